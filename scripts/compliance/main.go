@@ -1,8 +1,8 @@
-// Compliance runs Prometheus' compliance suite for remote write receivers against a
-// cluster of muster processes and checks the status code of every answer. The suite
-// itself accepts any refusal of what a receiver does not support. It covers remote write
-// 2.0; the requests of v1.go cover 1.0. The suite has its own module (suite/go.mod),
-// which keeps its dependencies out of ours.
+// Compliance runs Prometheus' compliance suite for remote write receivers against a cluster of
+// muster processes. It also checks the status code of every response, because the suite itself
+// accepts any refusal of an unsupported feature. The suite covers remote write 2.0, and the
+// requests in v1.go cover 1.0. The suite has its own module (suite/go.mod), which keeps its
+// dependencies out of ours.
 package main
 
 import (
@@ -28,10 +28,10 @@ type options struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.binary, "muster", "build/muster", "the binary")
-	flag.StringVar(&o.suite, "suite", "scripts/compliance/suite", "folder of the suite's module")
-	flag.IntVar(&o.nodes, "nodes", 3, "nodes of the cluster that is asked")
-	flag.BoolVar(&o.verbose, "v", false, "print every answer")
+	flag.StringVar(&o.binary, "muster", "build/muster", "path to the muster binary")
+	flag.StringVar(&o.suite, "suite", "scripts/compliance/suite", "directory of the suite's module")
+	flag.IntVar(&o.nodes, "nodes", 3, "number of nodes in the test cluster")
+	flag.BoolVar(&o.verbose, "v", false, "print every response")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -55,7 +55,7 @@ func run(ctx context.Context, o options) error {
 		return err
 	}
 	defer f.Stop()
-	node := f.Nodes[len(f.Nodes)-1] // not the leader, as mostly
+	node := f.Nodes[len(f.Nodes)-1] // Use a follower, as most requests do.
 	url := node.WriteURL()
 	return errors.Join(testV1(ctx, o, url), testV2(ctx, o, url, dir))
 }
@@ -81,7 +81,7 @@ func testV2(ctx context.Context, o options, url, dir string) error {
 		return err
 	}
 	if len(answers) < minAnswers {
-		return fmt.Errorf("the suite had %d answers, and has had %d at least", len(answers), minAnswers)
+		return fmt.Errorf("the suite received %d responses, want at least %d", len(answers), minAnswers)
 	}
 	err = report("remote write 2.0", answers, o.verbose)
 	if len(failed) > 0 {
@@ -90,7 +90,7 @@ func testV2(ctx context.Context, o options, url, dir string) error {
 	return err
 }
 
-// answer is an answer with the status codes that are allowed.
+// answer is a test's response, together with the allowed status codes.
 type answer struct {
 	test string
 	code int
@@ -98,7 +98,7 @@ type answer struct {
 	body string
 }
 
-// report prints wrong answers and a summary.
+// report prints the responses with an unexpected status code, and a summary.
 func report(what string, answers []answer, verbose bool) error {
 	wrong := 0
 	for _, a := range answers {
@@ -110,9 +110,9 @@ func report(what string, answers []answer, verbose bool) error {
 			fmt.Printf("%-5v %d, want %v: %s %s\n", ok, a.code, a.want, a.test, strings.TrimSpace(a.body))
 		}
 	}
-	fmt.Printf("%s: %d of %d answers have the status code they should have\n", what, len(answers)-wrong, len(answers))
+	fmt.Printf("%s: %d of %d responses have the expected status code\n", what, len(answers)-wrong, len(answers))
 	if wrong > 0 {
-		return fmt.Errorf("%s: %d answers with another status code", what, wrong)
+		return fmt.Errorf("%s: %d responses have an unexpected status code", what, wrong)
 	}
 	return nil
 }

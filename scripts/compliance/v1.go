@@ -14,18 +14,18 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// request is a request of remote write 1.0 and the status code that it should get.
+// request is a remote write 1.0 request and its expected status code.
 type request struct {
 	name   string
 	labels []prompb.Label
 	value  float64
 	age    time.Duration
-	header [2]string // to set
-	body   []byte    // instead of labels and value
+	header [2]string // name and value of a header to override
+	body   []byte    // raw body to send instead of labels and value
 	want   int
 }
 
-// requests of remote write 1.0, from its specification.
+// requests returns test cases derived from the remote write 1.0 specification.
 func requests() []request {
 	named := []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "job", Value: "first"}}
 	all := []request{
@@ -55,7 +55,7 @@ func requests() []request {
 	return all
 }
 
-// askV1 sends each request twice: a repeated request gets the same answer.
+// askV1 sends each request twice, because a retry must get the same response.
 func askV1(ctx context.Context, url string) ([]answer, error) {
 	var answers []answer
 	for i, p := range requests() {
@@ -98,7 +98,7 @@ func (p request) ask(ctx context.Context, url string, body []byte, attempt int) 
 	a := answer{test: p.name, code: got.Status, want: []int{p.want}, body: string(got.Body)}
 	for name := range got.Header {
 		if len(name) > 26 && name[:26] == "X-Prometheus-Remote-Write-" && got.Status/100 != 4 {
-			a.want, a.body = nil, name+" in an answer to 1.0 that refuses nothing"
+			a.want, a.body = nil, name+" must not be set in a non-4xx response to remote write 1.0"
 		}
 	}
 	return a, nil

@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// suitePackage holds the suite's tests.
+	// suitePackage is the import path of the suite's tests.
 	suitePackage = "github.com/prometheus/complicance/remotewrite2"
-	// receiver is the node's name in the suite's configuration, and so the last
-	// part of the names of those tests that ask it something.
+	// receiver is the node's name in the suite's configuration. It is also the last name element of
+	// every subtest that sends a request.
 	receiver = "muster"
-	// minAnswers is how many there were when this was written: a suite that asks
-	// nothing is no proof.
+	// minAnswers is the number of responses that the pinned suite produces. It guards against a
+	// suite that passes without sending requests.
 	minAnswers = 205
-	// validTwin is how the suite ends the name of a request that has a twin of the
-	// same content: this one may get nothing but 204.
+	// validTwin is the name suffix of a test that repeats another test's request and requires
+	// status 204. Its presence marks the request as valid.
 	validTwin = "_returns_204"
 )
 
@@ -38,7 +38,7 @@ var (
 	bodyLine = regexp.MustCompile(`Response body from "` + receiver + `": (".*")`)
 )
 
-// runSuite runs the suite and returns all answers, and the tests that failed.
+// runSuite runs the suite and returns all responses and the names of the failed tests.
 func runSuite(ctx context.Context, dir, config string) ([]answer, []string, error) {
 	cmd := exec.CommandContext(ctx, "go", "test", "-json", "-count=1", "-vet=off", "-timeout=10m", suitePackage)
 	cmd.Dir = dir
@@ -54,7 +54,7 @@ func runSuite(ctx context.Context, dir, config string) ([]answer, []string, erro
 		return nil, nil, fmt.Errorf("run the suite: %w: %s%s", runErr, stderr.Bytes(), out)
 	}
 	if runErr != nil && len(failed) == 0 {
-		failed = append(failed, fmt.Sprintf("as a whole: %v %s", runErr, stderr.Bytes()))
+		failed = append(failed, fmt.Sprintf("go test: %v %s", runErr, stderr.Bytes()))
 	}
 	var answers []answer
 	for _, test := range names {
@@ -71,7 +71,7 @@ func readEvents(out []byte) (codes map[string]int, bodies map[string]string, nam
 	for lines.Scan() {
 		var e event
 		if json.Unmarshal(lines.Bytes(), &e) != nil {
-			continue // the go command's own
+			continue // Skip the go command's own non-JSON output.
 		}
 		test := strings.TrimSuffix(e.Test, "/"+receiver)
 		if e.Action == "fail" && e.Test != test {
@@ -89,7 +89,8 @@ func readEvents(out []byte) (codes map[string]int, bodies map[string]string, nam
 	return codes, bodies, names, failed, lines.Err()
 }
 
-// withoutTwin are requests without a valid twin whose answer is not 400.
+// withoutTwin lists the allowed status codes for tests that have no validTwin counterpart but are
+// not expected to return 400.
 var withoutTwin = map[string][]int{
 	"TestBadContentTypes/application_json":            {415},
 	"TestBadContentTypes/image_png":                   {415},
@@ -98,12 +99,12 @@ var withoutTwin = map[string][]int{
 	"TestRW1BasicCompatibility":                       {204},
 	"TestEdgeCaseCombinations/metadata_without_data":  {204},
 	"TestEdgeCaseCombinations/mixed_timestamp_data":   {204},
-	"TestEdgeCaseCombinations/exemplars_without_data": {204, 400}, // drafts of the specification differ
+	"TestEdgeCaseCombinations/exemplars_without_data": {204, 400}, // Drafts of the specification disagree on this case.
 	"TestExemplarValidation/exemplar_with_valid_name": {204},
 	"TestMetadataValidation/metadata_with_valid_name": {204},
 }
 
-// wanted are the status codes allowed for a request of the suite.
+// wanted returns the allowed status codes for one of the suite's tests.
 func wanted(test string, codes map[string]int) []int {
 	if want, ok := withoutTwin[test]; ok {
 		return want
@@ -112,7 +113,7 @@ func wanted(test string, codes map[string]int) []int {
 		return []int{204}
 	}
 	twin := test + validTwin
-	if base, ok := strings.CutSuffix(test, "/#00"); ok { // both have no name
+	if base, ok := strings.CutSuffix(test, "/#00"); ok { // go test calls an unnamed subtest #00, and its counterpart's name is only the suffix.
 		twin = base + "/" + validTwin
 	}
 	if _, ok := codes[twin]; ok {

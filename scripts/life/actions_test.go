@@ -13,15 +13,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// chaos applies faults and operator actions, as its random numbers decide.
+// chaos applies random faults and operator actions.
 type chaos struct {
 	*cluster
 	random  *rand.Rand
-	longest time.Duration // of an outage
+	longest time.Duration // maximum duration of an outage
 }
 
-// actions are the faults and operator actions by name. Each ends with as many running nodes and
-// tenants as it began with. The tenants' changes also happen during outages.
+// actions maps names to faults and operator actions. Each action leaves the number of running nodes
+// and tenants unchanged. Tenant changes also happen during outages.
 var actions = map[string]func(*chaos){
 	"stop":      (*chaos).stopNode,
 	"kill":      (*chaos).killNode,
@@ -46,14 +46,15 @@ func (x *chaos) upTo(d time.Duration) time.Duration {
 	return time.Duration(x.random.Int64N(int64(d))).Truncate(time.Millisecond)
 }
 
-// span returns how long an outage lasts: less than a heartbeat's timeout, longer than dead_after,
-// longer than a block, or longer than a retention.
+// span returns a random outage duration. It may be shorter than the heartbeat timeout, or longer
+// than dead_after, a block or a retention period.
 func (x *chaos) span() time.Duration {
 	d := pick(x, []time.Duration{time.Second, 20 * time.Second, 10 * time.Minute, 45 * time.Minute, 45 * time.Minute, 3 * time.Hour, 3 * time.Hour, 7 * time.Hour, 17 * time.Hour})
 	return min(d+x.upTo(d/2), x.longest)
 }
 
-// outage lets a fault last. If a leader remains, an operator may change a tenant meanwhile.
+// outage waits for a random duration while a fault is active. If the cluster still has a leader, it
+// may change a tenant meanwhile.
 func (x *chaos) outage(what string, leaderRemains bool) {
 	d := x.span()
 	x.note("%s for %v", what, d.Round(time.Second))
@@ -71,7 +72,8 @@ func (x *chaos) stopNode() {
 	x.start(n)
 }
 
-// killNode kills a node, sometimes together with a second one, and sometimes again while it repairs.
+// killNode kills a node, sometimes together with a second node, and sometimes again during its
+// repair.
 func (x *chaos) killNode() {
 	victims := x.some(1 + x.random.IntN(3)/2)
 	x.kill(victims...)
@@ -85,7 +87,7 @@ func (x *chaos) killNode() {
 	}
 }
 
-// crash kills a node and starts it a minute later at most.
+// crash kills a node and restarts it within a minute.
 func (x *chaos) crash(n *node) {
 	x.note("%s crashes", n)
 	x.kill(n)
@@ -100,7 +102,8 @@ func (x *chaos) some(count int) (nodes []*node) {
 	return nodes
 }
 
-// partition cuts one or two nodes off, in one or both directions, or cuts one link. Clients reach all nodes.
+// partition cuts off one or two nodes in one or both directions, or cuts a single link. Clients can
+// still reach all nodes.
 func (x *chaos) partition() {
 	side := x.some(1 + x.random.IntN(len(x.nodes)/2))
 	others := slices.DeleteFunc(slices.Clone(x.nodes), func(n *node) bool { return slices.Contains(side, n) })
@@ -121,7 +124,7 @@ func (x *chaos) partition() {
 	cut(false)
 }
 
-// bucketOutage puts a file in the place of the directory above the bucket.
+// bucketOutage makes the bucket fail by replacing its parent directory with a regular file.
 func (x *chaos) bucketOutage() {
 	mount := filepath.Dir(x.bucket())
 	synctest.Wait()
@@ -134,7 +137,7 @@ func (x *chaos) bucketOutage() {
 	require.NoError(x.t, errors.Join(os.Remove(mount), os.Rename(mount+".away", mount)))
 }
 
-// blackout kills all nodes at once. They return one after the other.
+// blackout kills all nodes at once and restarts them one at a time.
 func (x *chaos) blackout() {
 	x.kill(x.nodes...)
 	x.outage("all nodes are killed", false)
@@ -144,8 +147,8 @@ func (x *chaos) blackout() {
 	}
 }
 
-// drain restarts a node as the manual does. The cluster refuses a drain that would cost a slot its
-// write quorum, so the ring of two replicas acknowledges with one copy meanwhile.
+// drain drains and restarts a node as the manual describes. The cluster refuses a drain that would
+// cost a slot its write quorum, so the two-replica ring uses a write quorum of one meanwhile.
 func (x *chaos) drain() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	n := pick(x, x.nodes)
@@ -157,7 +160,7 @@ func (x *chaos) drain() {
 	x.operate("ring", "set", "pair", "--write-quorum", "majority")
 }
 
-// replace lets a node join and removes another one. A cluster of five nodes shrinks first.
+// replace adds a node and removes another. A five-node cluster removes the node first.
 func (x *chaos) replace() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	steps := []func(){x.join, x.remove}
@@ -194,8 +197,8 @@ func (x *chaos) moveTenant() {
 	x.operate("tenant", "set", t.name, "--ring", t.ring)
 }
 
-// deleteTenant deletes the last tenant. Then it undeletes it within the delay, or creates a tenant of
-// the same name before or after the delay has ended.
+// deleteTenant deletes the last tenant. It then either undeletes the tenant within the deletion
+// delay, or recreates it before or after the delay has ended.
 func (x *chaos) deleteTenant() {
 	t := x.delete()
 	switch x.random.IntN(3) {
@@ -223,7 +226,8 @@ func (x *chaos) delete() *tenant {
 
 func (x *chaos) recreate(t *tenant) { x.createTenant(t.name, t.ring, t.retention) }
 
-// shortenRetention halves a retention, and restores it before or after that has taken effect.
+// shortenRetention halves a tenant's retention, and restores it before or after the change takes
+// effect.
 func (x *chaos) shortenRetention() {
 	t := x.tenants[0]
 	before := t.retention

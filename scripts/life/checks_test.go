@@ -23,8 +23,9 @@ import (
 const (
 	// recoveryTimeout is how long after the last fault the cluster may be unhealthy.
 	recoveryTimeout = 3 * time.Hour
-	// blockTimeout covers work that waits until a block is cut and uploaded: the block's range,
-	// an hour for late samples, a spread of the cuts, and an hour in the bucket.
+	// blockTimeout is the timeout for work that waits until a block is written and uploaded. It
+	// allows for the block's range, an hour for late samples, the jitter of head compactions, and
+	// an hour in the bucket.
 	blockTimeout = 2*blockDuration + 2*time.Hour
 )
 
@@ -35,7 +36,8 @@ func (c *cluster) liveTenants() (live []*tenant) {
 
 func (t *tenant) isLive() bool { return slices.Contains(t.cluster.liveTenants(), t) }
 
-// recover waits until the cluster has recovered from all faults, and checks every promise but the bucket's.
+// recover waits until the cluster has recovered from all faults, and checks all guarantees except
+// the bucket's contents.
 func (c *cluster) recover() {
 	c.await("the cluster is healthy", recoveryTimeout, c.checkHealthy)
 	c.await("the senders have no backlog", time.Hour, c.checkBacklogs)
@@ -55,7 +57,8 @@ func (c *cluster) recover() {
 	c.note("recovered")
 }
 
-// checkHealthy returns an error unless the status is HEALTHY, and nothing is repaired or moved.
+// checkHealthy returns an error unless the status is HEALTHY and no repair or slot move is in
+// progress.
 func (c *cluster) checkHealthy() error {
 	out, err := c.try(c.nodes[c.notes%len(c.nodes)], "cluster", "status", "-o", "json")
 	if err != nil {
@@ -84,7 +87,8 @@ func (c *cluster) checkBacklogs() (err error) {
 	return err
 }
 
-// verify runs cluster verify. A certificate that lasts only days always runs out soon.
+// verify runs `cluster verify`. It ignores the expiry finding if the test uses certificates that
+// last only days.
 func (c *cluster) verify() error {
 	out, err := c.try(c.nodes[0], "cluster", "verify")
 	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "certificate expires in") {
@@ -93,8 +97,8 @@ func (c *cluster) verify() error {
 	return err
 }
 
-// checkStores reads the stores of each node. Each sample that was acknowledged before a time must
-// have its copies, and expired samples must be gone.
+// checkStores reads every node's store. Each sample acknowledged before the given time must be
+// fully replicated, and expired samples must be gone.
 func (c *cluster) checkStores(before time.Time) error {
 	for _, t := range c.tenants {
 		samples := found{}
@@ -143,8 +147,8 @@ func (c *cluster) checkDeleted() error {
 	return nil
 }
 
-// checkBucket returns an error unless the blocks without a deletion mark have every sample that
-// was acknowledged before a time, and no sample of a deleted tenant.
+// checkBucket checks that the blocks without a deletion mark contain every sample acknowledged
+// before the given time, and no sample of a deleted tenant.
 func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 	blocks, err := c.blocksByTenant()
 	if err != nil {
@@ -207,13 +211,13 @@ func (t *tenant) collectBlock(dir string, into found) error {
 	return t.collect(q, anyHolder, into)
 }
 
-// finish checks all promises when the faults have ended.
+// finish checks all guarantees after the faults have ended.
 func (c *cluster) finish() (samples int) {
 	c.recover()
 	now := time.Now()
 	c.idle(2 * blockDuration)
 	c.await("deleted tenants are gone", blockTimeout, c.checkDeleted)
-	for last := false; ; last = true { // reading the whole bucket is too expensive to poll
+	for last := false; ; last = true { // Check at most twice, because reading the entire bucket is too expensive for polling.
 		samples, err := c.checkBucket(now)
 		if err == nil {
 			return samples

@@ -30,24 +30,26 @@ const (
 	day           = 24 * time.Hour
 	blockDuration = 2 * time.Hour
 	deletionDelay = 3 * time.Hour
-	// longestRetention is also the default retention, so that epochs expire within a run.
+	// longestRetention is the longest tenant retention. It is also the default retention, so that
+	// epochs expire within a run.
 	longestRetention = 18 * time.Hour
-	// ballastBytes is the size of the file that reserves space for Raft. A kill does not copy it.
+	// ballastBytes is the size of the file that reserves disk space for Raft. A simulated kill does
+	// not copy that file.
 	ballastBytes = 64 << 20
 )
 
-// settings are the timing of the nodes and the size of the load.
+// settings holds the nodes' timing parameters and the size of the load.
 type settings struct {
 	timing timing.Timing
-	scrape time.Duration // between two samples of a series
+	scrape time.Duration // interval between a series' samples
 	slots  string
 }
 
 // production has the timing of a real cluster.
 var production = settings{scrape: time.Minute, slots: "4096"}
 
-// stretched makes heartbeats 60 times as long, which saves most of the CPU time. Certificates are
-// renewed and Raft's log is compacted several times a week.
+// stretched makes heartbeat intervals 60 times as long, which saves most of the CPU time.
+// Certificates are renewed and the Raft log is compacted several times per simulated week.
 var stretched = settings{scrape: 5 * time.Minute, slots: "64", timing: timing.Timing{
 	Heartbeat: 2 * time.Minute, Election: 2 * time.Minute, Lease: time.Minute, Commit: 20 * time.Second,
 	Report: time.Minute, Round: time.Minute, Fresh: 3 * time.Minute, Batch: 30 * time.Second, MinInterval: time.Minute,
@@ -55,24 +57,24 @@ var stretched = settings{scrape: 5 * time.Minute, slots: "64", timing: timing.Ti
 	SnapshotInterval: 30 * time.Minute, SnapshotThreshold: 32, TrailingLogs: 16, Certificate: 3 * day,
 }}
 
-// cluster is a cluster of whole nodes in a bubble.
+// cluster is a cluster of complete nodes in a synctest bubble.
 type cluster struct {
 	settings
 	*testkit.World
 	*journal
 	t      *testing.T
 	limits *oslimit.Limits
-	added  int // nodes ever
+	added  int // number of nodes ever created
 
 	mu      sync.Mutex
-	nodes   []*node // the members
+	nodes   []*node // current members
 	tenants []*tenant
 }
 
-// node is one member, through its restarts.
+// node is one cluster member. It persists across restarts.
 type node struct {
 	cfg  server.Config
-	run  *server.Node // nil while it is stopped; written under cluster.mu
+	run  *server.Node // nil while the node is stopped; written under cluster.mu
 	end  context.CancelFunc
 	done chan error
 	log  *nodeLog
@@ -80,7 +82,7 @@ type node struct {
 
 func (n *node) String() string { return n.cfg.Name }
 
-// simulate forms a cluster in a bubble and passes it to story.
+// simulate forms a cluster in a synctest bubble and runs the test function on it.
 func simulate(t *testing.T, s settings, size int, story func(c *cluster)) {
 	testkit.Long(t)
 	j := &journal{}
@@ -132,7 +134,7 @@ func (c *cluster) locked(f func()) {
 	f()
 }
 
-// running returns the members that run.
+// running returns the members that are running.
 func (c *cluster) running() []*node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -152,7 +154,7 @@ func (c *cluster) start(n *node) {
 	go func() { done <- run.Run(ctx) }()
 }
 
-// stop stops a node as SIGTERM does, if it runs.
+// stop shuts a node down gracefully, like SIGTERM. It does nothing if the node is not running.
 func (c *cluster) stop(n *node) {
 	run, end := n.run, n.end
 	if run == nil {
@@ -165,9 +167,9 @@ func (c *cluster) stop(n *node) {
 	}
 }
 
-// kill leaves behind what SIGKILL would. It copies the data directories while all goroutines wait,
-// and resets the connections in the same instant. The copies replace the directories when the
-// nodes have stopped.
+// kill simulates SIGKILL. It copies the data directories while all goroutines are blocked, and
+// resets the connections at the same instant. The copies replace the directories after the nodes
+// have stopped.
 func (c *cluster) kill(nodes ...*node) {
 	synctest.Wait()
 	for _, n := range nodes {
@@ -215,10 +217,10 @@ func (c *cluster) try(n *node, args ...string) (string, error) {
 	return out.String(), nil
 }
 
-// commandTimeout is how long an operator waits for a command, or repeats it.
+// commandTimeout limits how long a CLI command may run or be retried.
 const commandTimeout = 6 * time.Hour
 
-// must repeats a command on one node until it succeeds.
+// must retries a command on one node until it succeeds.
 func (c *cluster) must(n *node, args ...string) (out string) {
 	c.await("muster "+strings.Join(args[:2], " ")+" succeeds", commandTimeout, func() (err error) {
 		out, err = c.try(n, args...)
@@ -227,7 +229,7 @@ func (c *cluster) must(n *node, args ...string) (out string) {
 	return out
 }
 
-// operate repeats a change on one running node after the other until it succeeds.
+// operate retries a mutating command on each running node in turn until it succeeds.
 func (c *cluster) operate(args ...string) {
 	c.note("muster %s", strings.Join(args, " "))
 	request, turn := fmt.Sprintf("%032x", c.notes), 0
@@ -249,7 +251,8 @@ func (c *cluster) join() {
 	c.must(n, "cluster", "join", "--token", made.Token, through.cfg.Peer, "-o", "json")
 }
 
-// await repeats a check, less and less often, and ends the test if it still fails after the timeout.
+// await retries a check with backoff, and fails the test if the check still fails after the
+// timeout.
 func (c *cluster) await(what string, timeout time.Duration, check func() error) {
 	deadline := time.Now().Add(timeout)
 	for pause := 30 * time.Second; ; pause = min(2*pause, timeout/16) {
@@ -268,7 +271,7 @@ func (c *cluster) await(what string, timeout time.Duration, check func() error) 
 	}
 }
 
-// sleep lets time pass, and ends the test soon after a check in the background has failed.
+// sleep advances the virtual clock, and stops the test soon after a background check has failed.
 func (c *cluster) sleep(d time.Duration) {
 	for ; d > 0; d -= time.Hour {
 		time.Sleep(min(d, time.Hour))

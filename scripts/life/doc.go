@@ -1,8 +1,8 @@
-// Package life has tests in which whole nodes (Raft, gRPC over TLS, the TSDB and a bucket) run for
-// days on a virtual clock, while a seed chooses faults and operator actions. docs/testing.md
-// describes the checks and how to run them.
+// Package life has tests in which complete nodes (Raft, gRPC over TLS, the TSDB and a bucket) run
+// for days on a virtual clock, with faults and operator actions chosen from a random seed.
+// docs/testing.md describes the checks and how to run them.
 //
-// Work takes no time on the virtual clock. So these tests cannot show clocks that differ, frozen
-// processes, slow disks, memory limits or a crash in the middle of a step; scripts/robust and the
-// crash tests of each package do.
+// Work takes no time on the virtual clock, so these tests cannot cover clock skew, frozen
+// processes, slow disks, memory limits or a crash in the middle of an operation. scripts/robust and
+// each package's crash tests cover those cases.
 package life

@@ -20,14 +20,15 @@ import (
 
 var profileFlag = flag.String("profiles", "", "directory for a heap profile and the goroutines at each measurement")
 
-// maxIdleEntriesPerHour bounds the growth of Raft's log while no operator acts. Each linearizable
-// read adds an entry, so a command that waits for the cluster adds many more.
+// maxIdleEntriesPerHour limits the growth of the Raft log while no commands run. Each linearizable
+// read adds an entry, so a command that polls the cluster adds many more.
 const maxIdleEntriesPerHour = 50
 
-// gauges are the resources of the whole process, which must not grow with time.
+// gauges holds the resource usage of the test process, which must not grow over time.
 type gauges struct {
 	goroutines, heapKiB, descriptors, connections, files int
-	// epochKiB is the part of the heap that holds ended epochs. It depends on the faults of the last two days.
+	// epochKiB is the heap memory used by ended epochs. It depends on the faults of the last two
+	// days.
 	epochKiB int
 }
 
@@ -36,8 +37,8 @@ func (g gauges) String() string {
 		g.goroutines, g.heapKiB, g.epochKiB, g.descriptors, g.connections, g.files)
 }
 
-// measure returns the lowest value of each gauge over the range of one block, because most of
-// them rise and fall with the cuts.
+// measure returns the lowest value of each gauge over one block duration, because most gauges rise
+// and fall with head compactions.
 func (c *cluster) measure() gauges {
 	const readings = 4
 	low := c.read()
@@ -65,7 +66,7 @@ func (c *cluster) read() gauges {
 	c.Client.CloseIdleConnections()
 	time.Sleep(time.Second)
 	runtime.GC()
-	runtime.GC() // empties each sync.Pool
+	runtime.GC() // The second collection empties every sync.Pool.
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
 	descriptors, _ := os.ReadDir("/dev/fd")
@@ -77,8 +78,8 @@ func (c *cluster) read() gauges {
 	return g
 }
 
-// checkEpochs counts a node's ended epochs, and checks that they expire a day after the longest retention.
-// A late sample that passes its retention before its upload delays that.
+// checkEpochs counts a node's ended epochs, and checks that they expire a day after the longest
+// retention. A late sample that exceeds its retention before it is uploaded delays the expiry.
 func (c *cluster) checkEpochs(n *node) (count int) {
 	expired := time.Now().Add(-longestRetention - day - blockTimeout - 2*c.timing.WithDefaults().Expire)
 	for _, r := range n.run.Cluster.State().AllRings() {
@@ -92,9 +93,10 @@ func (c *cluster) checkEpochs(n *node) (count int) {
 	return count
 }
 
-// checkGrowth compares the gauges with those after the first day. The number of nodes is the same.
+// checkGrowth compares the final gauges with their values after the first day, when the cluster had
+// the same number of nodes.
 func (c *cluster) checkGrowth(first, last gauges) {
-	if c.settings == production { // with 4,096 slots, one move of all slots adds a twentieth to the heap
+	if c.settings == production { // Exclude epochs, because moving all 4,096 slots once adds 5% to the heap.
 		first.heapKiB, last.heapKiB = first.heapKiB-first.epochKiB, last.heapKiB-last.epochKiB
 	}
 	for _, g := range []struct {
@@ -102,11 +104,12 @@ func (c *cluster) checkGrowth(first, last gauges) {
 		first, last, percent int
 	}{
 		{"the heap", first.heapKiB, last.heapKiB, 20},
-		// These depend on which nodes have talked to each other since they started.
+		// The goroutine, connection and descriptor counts depend on which nodes have communicated
+		// since they started.
 		{"the number of goroutines", first.goroutines, last.goroutines, 30},
 		{"the number of connections", first.connections, last.connections, 50},
 		{"the number of descriptors", first.descriptors, last.descriptors, 30},
-		// Repairs and removals add blocks until these expire.
+		// Repairs and node removals add blocks, which remain until they expire.
 		{"the number of files", first.files, last.files, 100},
 	} {
 		if g.last > g.first*(100+g.percent)/100 {
@@ -115,7 +118,8 @@ func (c *cluster) checkGrowth(first, last gauges) {
 	}
 }
 
-// idle lets time pass without faults or commands, and checks that little is written to Raft meanwhile.
+// idle waits without faults or commands, and checks that few entries are added to the Raft log
+// meanwhile.
 func (c *cluster) idle(d time.Duration) {
 	state := c.nodes[0].run.Cluster.State
 	before := state().Revision()

@@ -23,21 +23,21 @@ var logFlag = flag.Bool("logs", false, "print the timeline and the logs of all n
 const (
 	// timelineLength is how many events a failure prints.
 	timelineLength = 25
-	// maxLinesPerHour bounds the log of one node, also during faults.
+	// maxLinesPerHour limits the log output of each node, even during faults.
 	maxLinesPerHour = 2000
 	// maxStall is how long the virtual clock may stand still, in real time.
 	maxStall = 5 * time.Minute
 )
 
-// journal keeps the timeline of a run and reports its failures.
+// journal records the timeline of a run and reports its failures.
 type journal struct {
 	test  *testing.T
-	ticks atomic.Int64 // minutes of the virtual clock
+	ticks atomic.Int64 // minutes elapsed on the virtual clock
 
 	lock        sync.Mutex
 	timeline    []string
 	notes       int
-	busiestHour int // most log lines of one node in an hour
+	busiestHour int // highest number of lines that any node logged in one hour
 }
 
 func (j *journal) begin(t *testing.T) {
@@ -45,8 +45,9 @@ func (j *journal) begin(t *testing.T) {
 	go timing.Every(t.Context(), time.Minute, func() { j.ticks.Add(1) })
 }
 
-// watchClock ends the process with all stacks if the virtual clock stands still, which happens if
-// a goroutine waits for a mutex whose holder waits for a timer. It is called outside the bubble.
+// watchClock crashes the process with all stack traces if the virtual clock stops advancing. That
+// happens when a goroutine waits for a mutex whose holder waits for a timer. Call it outside the
+// bubble.
 func (j *journal) watchClock() (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	last := int64(-1)
@@ -98,7 +99,7 @@ func (j *journal) stopIfFailed() {
 type nodeLog struct {
 	journal *journal
 	node    string
-	killed  atomic.Bool // the process is dead, and only its goroutines are still ending
+	killed  atomic.Bool // whether the node was killed and its goroutines are only shutting down
 
 	hour  time.Time
 	lines int
@@ -110,7 +111,7 @@ func (l *nodeLog) logger() *slog.Logger {
 	return slog.New(new(logging.Throttle).Handler(slog.NewTextHandler(l, nil)))
 }
 
-// Write takes one line. The handler does not call it concurrently.
+// Write counts one log line. The slog handler never calls it concurrently.
 func (l *nodeLog) Write(line []byte) (int, error) {
 	if l.killed.Load() {
 		return len(line), nil

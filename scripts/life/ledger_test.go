@@ -22,21 +22,23 @@ type point struct {
 // holders has one bit for each node that has a sample.
 type holders uint64
 
-// anyHolder is for answers and for the bucket, where copies are not counted.
+// anyHolder is the holder for samples from query results and the bucket, where replicas are not
+// counted.
 const anyHolder holders = 1
 
-// found has the samples that were read.
+// found maps each sample that was read to the nodes that hold it.
 type found map[point]holders
 
-// expectation selects the ledger entries that must have been found: the samples in (from, to]
-// that were acknowledged before a time.
+// expectation selects the ledger entries that must be present: the samples in (from, to] that were
+// acknowledged before ackedBefore.
 type expectation struct {
 	from, to, ackedBefore int64
-	// replicated demands as many nodes as the sample's ring has replicas.
+	// replicated requires each sample to be on as many nodes as its ring's replication factor.
 	replicated bool
 }
 
-// compare returns an error if an expected sample lacks copies, or a sample was never sent.
+// compare returns an error if an expected sample has too few replicas, or if a stored sample was
+// never sent.
 func (t *tenant) compare(samples found, want expectation) (checked int, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -25,7 +25,8 @@ var (
 	actionsFlag    = flag.String("actions", "", "the only actions to take, such as kill,partition; none: no faults")
 )
 
-// TestMain saves CPU time: nodes write many small files, and each new block allocates megabytes.
+// TestMain uses tmpfs and a high GC target to save CPU time, because nodes write many small files
+// and each new block allocates megabytes.
 func TestMain(m *testing.M) {
 	const memoryDir, neededBytes = "/dev/shm", 4 << 30
 	if free, err := consensus.FreeBytes(memoryDir); err == nil && free >= neededBytes && os.Getenv("TMPDIR") == "" {
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// startTenants creates a second ring and four tenants, which send from then on.
+// startTenants creates a second ring and four tenants, and starts the tenants' senders.
 func (c *cluster) startTenants() {
 	c.operate("ring", "create", "pair", "--tenants", "paired", "--replication-factor", "2", "--slots", c.slots)
 	c.createTenant("long", "default", longestRetention)
@@ -44,7 +45,7 @@ func (c *cluster) startTenants() {
 	c.createTenant("brief", "default", 9*time.Hour)
 }
 
-// TestLife lets a cluster live through faults and operator actions. Without flags it is short.
+// TestLife runs a cluster through random faults and operator actions. By default, the run is short.
 func TestLife(t *testing.T) {
 	s, size, names := stretched, *nodesFlag, slices.Sorted(maps.Keys(actions))
 	if *productionFlag {
@@ -92,8 +93,8 @@ func TestLife(t *testing.T) {
 	})
 }
 
-// play takes all actions in a random order, again and again, while more returns true. A third of the
-// actions hit a cluster that has not recovered from the last one.
+// play repeatedly runs all actions in random order while more returns true. A third of the actions
+// start before the cluster has recovered from the previous action.
 func (x *chaos) play(names []string, more func(played int) bool) {
 	var order []int
 	for played := 0; more(played); played++ {

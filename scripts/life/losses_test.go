@@ -22,13 +22,13 @@ func (x *chaos) loseDisk() {
 	case 0:
 		x.sleep(x.upTo(5 * time.Minute))
 		x.crash(pick(x, x.nodes))
-	case 1: // another node begins to leave before the backfill has ended
+	case 1: // Start removing a node before the backfill has finished.
 		if len(x.nodes) < 5 {
 			x.join()
 		}
 		n := pick(x, x.nodes)
 		x.await("the removal has begun", time.Hour, func() error {
-			_, err := x.try(x.nodes[0], "cluster", "remove", n.cfg.Name, "--timeout", "1s") // does not wait for its end
+			_, err := x.try(x.nodes[0], "cluster", "remove", n.cfg.Name, "--timeout", "1s") // Do not wait for the removal to finish.
 			if m := x.nodes[0].run.Cluster.State().Member(n.cfg.Name); m == nil || m.GetDeparture() != nil {
 				return nil
 			}
@@ -45,8 +45,8 @@ func (x *chaos) loseDisk() {
 	x.acceptLosses(x.checkHealthy)
 }
 
-// replaceDisk lets a node join again with an empty data directory, and returns what the command printed.
-// Folders are made in the new directory before that.
+// replaceDisk rejoins a node with an empty data directory, and returns the join command's output.
+// It first creates the given subdirectories in the new data directory.
 func (c *cluster) replaceDisk(n *node, folders ...string) string {
 	c.note("%s loses its disk", n)
 	c.kill(n)
@@ -61,13 +61,13 @@ func (c *cluster) replaceDisk(n *node, folders ...string) string {
 	return c.must(n, "cluster", "join", "--replace", "--token", made.Token, through.cfg.Peer, "-o", "json")
 }
 
-// acceptLosses accepts the named losses until a check passes. Only tenants with two replicas
-// may have one. Their samples of that time are no longer expected.
+// acceptLosses accepts the reported data losses until done returns nil. Only tenants with two
+// replicas may lose data. Their samples from the affected period are no longer expected.
 func (c *cluster) acceptLosses(done func() error) {
 	var last time.Time
 	c.await("the losses are accepted", recoveryTimeout, func() error {
 		out, err := c.try(c.nodes[0], "cluster", "accept-loss", "-o", "json")
-		if err != nil { // that node may have been removed
+		if err != nil { // The first node may have been removed.
 			out, err = c.try(c.nodes[1], "cluster", "accept-loss", "-o", "json")
 		}
 		if err != nil {
@@ -78,7 +78,7 @@ func (c *cluster) acceptLosses(done func() error) {
 		for _, loss := range answer.Losses {
 			c.note("accepted: %s", loss.Text)
 			until, err := time.Parse(time.RFC3339, loss.Until)
-			if err != nil { // an epoch was still open
+			if err != nil { // The loss has no end time because an epoch was still open.
 				until = time.Now().Add(recoveryTimeout)
 			}
 			if until.After(last) {
@@ -95,7 +95,7 @@ func (c *cluster) acceptLosses(done func() error) {
 	c.sleep(time.Until(last) + 2*c.scrape)
 }
 
-// forgive stops expecting the samples that were acknowledged so far.
+// forgive marks the samples acknowledged so far as allowed to be missing.
 func (t *tenant) forgive(until time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,8 +112,8 @@ func (t *tenant) forgive(until time.Time) {
 	}
 }
 
-// deleteFiles removes the log, a block or the whole directory of a tenant from a stopped node, or
-// damages the index of a block.
+// deleteFiles deletes a tenant's WAL, WBL, block or entire directory on a stopped node, or corrupts
+// a block's index.
 func (x *chaos) deleteFiles() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	n := pick(x, x.nodes)
@@ -133,17 +133,17 @@ func (x *chaos) deleteFiles() {
 	}
 	x.start(n)
 	x.await("a read finds the damage", time.Hour, func() error { return x.tenants[0].collectNode(n, found{}) })
-	x.sleep(10 * time.Minute) // the leader hears of the gap with the next heartbeat
+	x.sleep(10 * time.Minute) // The next heartbeat reports the gap to the leader.
 	damaged, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", "*", "archive", "*.damaged"))
 	require.NoError(x.t, err)
-	for _, path := range damaged { // the operator ends the alarm
+	for _, path := range damaged { // Clear the alert by deleting the damaged blocks, as an operator would.
 		require.NoError(x.t, os.RemoveAll(path))
 	}
 }
 
-// TestAllDisksAreReplacedInTurn replaces each disk when the status is HEALTHY again. The tenants with
-// three replicas lose nothing, whatever happens to the ring of two and to a tenant that is deleted
-// for a while.
+// TestAllDisksAreReplacedInTurn replaces each node's disk as soon as the status is HEALTHY again.
+// Tenants with three replicas must lose nothing, regardless of what happens to the two-replica ring
+// and to a temporarily deleted tenant.
 func TestAllDisksAreReplacedInTurn(t *testing.T) {
 	simulate(t, stretched, 3, func(c *cluster) {
 		c.startTenants()
@@ -176,8 +176,8 @@ func TestAllDisksAreReplacedInTurn(t *testing.T) {
 	})
 }
 
-// TestADrainIsRefusedWhileARepairNeedsTheNode delays a backfill, which cannot save its progress. The status names
-// the repair, and its sources cannot be drained.
+// TestADrainIsRefusedWhileARepairNeedsTheNode stalls a backfill by preventing it from saving its
+// progress. The status must report the repair, and the repair's source nodes cannot be drained.
 func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {
 	simulate(t, stretched, 4, func(c *cluster) {
 		c.operate("ring", "set", "default", "--nodes", "n1,n2,n3")
@@ -189,7 +189,7 @@ func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {
 		_, err := c.try(c.nodes[1], "cluster", "drain", "n2")
 		require.ErrorContains(t, err, "n2 may have the only copy of some samples: the samples of tenant kept")
 		require.NoError(t, os.Remove(filepath.Join(c.nodes[0].cfg.DataDir, "backfill.json")))
-		c.operate("cluster", "drain", "n2", "--timeout", "1h") // is repeated until the repair has ended
+		c.operate("cluster", "drain", "n2", "--timeout", "1h") // The drain is retried until the repair has finished.
 		c.stop(c.nodes[1])
 		require.NoError(t, kept.query(c.nodes[0], day))
 	})

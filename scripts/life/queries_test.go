@@ -16,14 +16,14 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// queryInterval is the mean time between two queries in the background.
+// queryInterval is the mean interval between background queries.
 const queryInterval = 10 * time.Minute
 
-// queryCounts are the queries in the background.
+// queryCounts counts the background queries and how many of their results were complete.
 type queryCounts struct{ all, complete int }
 
 // queryContinuously queries random nodes for random tenants, and fails the test if a complete
-// answer differs from the ledger.
+// result differs from the ledger.
 func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var counts queryCounts
@@ -49,8 +49,8 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 	return func() queryCounts { cancel(); running.Wait(); return counts }
 }
 
-// query reads the raw samples of the last span through a node. It returns an error if there is no
-// complete answer, and fails the test if a complete answer is wrong.
+// query reads the raw samples of the most recent span through a node. It returns an error if there
+// is no complete result, and fails the test if a complete result is wrong.
 func (t *tenant) query(n *node, span time.Duration) error {
 	now := time.Now().Truncate(time.Second)
 	form := url.Values{"query": {fmt.Sprintf("m[%ds]", span/time.Second)}, "time": {strconv.FormatInt(now.Unix(), 10)}}
@@ -71,7 +71,7 @@ func (t *tenant) query(n *node, span time.Duration) error {
 	return nil
 }
 
-// parse returns the samples of a query's answer, and checks their values and order.
+// parse returns the samples in a query response, and checks their values and order.
 func (t *tenant) parse(body []byte) (found, error) {
 	var answer struct {
 		Data struct{ Result []matrixSeries }
@@ -103,7 +103,7 @@ func (t *tenant) parse(body []byte) (found, error) {
 	return samples, nil
 }
 
-// matrixSeries is a series in the answer to a range selector.
+// matrixSeries is one series in the result of a range selector.
 type matrixSeries struct {
 	Metric     struct{ ID string }
 	Values     [][2]quotedOrNot

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestSabotageIsCaught compiles the product with one deliberate bug at a time, and expects a short
-// life to fail in the check that is meant to find that bug.
+// TestSabotageIsCaught compiles muster with one deliberate bug at a time, and expects a short run
+// of TestLife to fail in the check that is meant to find that bug.
 func TestSabotageIsCaught(t *testing.T) {
 	for name, bug := range map[string]struct{ file, correct, broken, actions, failure string }{
 		"one copy counts as a quorum": {
@@ -39,8 +39,8 @@ func TestSabotageIsCaught(t *testing.T) {
 	}
 }
 
-// TestTheModelNeedsEachRule disables one rule about copies at a time, and expects the model test to
-// find a broken promise.
+// TestTheModelNeedsEachRule disables one replica coverage rule at a time, and expects the model
+// test to find a violated guarantee.
 func TestTheModelNeedsEachRule(t *testing.T) {
 	const judge, planner = "cluster/coverage/judge.go", "cluster/coverage/targets.go"
 	for name, bug := range map[string]struct{ file, correct, broken string }{

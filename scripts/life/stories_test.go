@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// TestAClusterReturnsAfterItsCertificatesHaveExpired turns all nodes off for longer than a
-// certificate lasts. They must get new ones by themselves, and still have their samples.
+// TestAClusterReturnsAfterItsCertificatesHaveExpired keeps all nodes down for longer than the
+// certificate lifetime. The nodes must renew their certificates automatically and still have their
+// samples.
 func TestAClusterReturnsAfterItsCertificatesHaveExpired(t *testing.T) {
 	s := stretched
-	s.timing.Certificate = 0 // 30 days
+	s.timing.Certificate = 0 // Use the default lifetime of 30 days.
 	simulate(t, s, 3, func(c *cluster) {
 		tenant := c.createTenant("kept", "default", 90*day)
 		c.sleep(time.Hour)

@@ -17,24 +17,26 @@ import (
 )
 
 const (
-	// steadySeries get a sample with each scrape. The first histogramSeries of them are native histograms.
+	// steadySeries is the number of series that get a sample in every scrape. The first
+	// histogramSeries of them are native histograms.
 	steadySeries, histogramSeries = 14, 3
-	// lateSeries is how many of them also get late samples.
+	// lateSeries is the number of steady series that also get late samples.
 	lateSeries = 6
 	// maxLateness is the greatest age of a late sample when it is first sent.
 	maxLateness = 6 * time.Hour
-	// maxSampleAge is the age up to which the manual promises to accept a sample within the retention.
+	// maxSampleAge is the age up to which the manual guarantees that a sample within the retention
+	// is accepted.
 	maxSampleAge = day
-	// scrapesPerRequest bounds the requests that send a backlog.
+	// scrapesPerRequest limits the size of a request when sending a backlog.
 	scrapesPerRequest = 24
 )
 
-// scrape is a ledger entry: one sample for each of some series, at one time.
+// scrape is a ledger entry for a set of series that each have one sample at the same timestamp.
 type scrape struct {
 	at     int64
-	acked  int64 // when it was acknowledged; 0: it may or may not be stored
+	acked  int64 // time of the acknowledgement; if 0, the samples may or may not be stored
 	late   bool
-	copies int8 // replication factor when it was written
+	copies int8 // replication factor at the time of the write
 }
 
 // series returns the IDs of the scrape's series. Two of them are replaced every hour.
@@ -50,7 +52,7 @@ func (s scrape) series() []int {
 	return append(ids, 2*hour, 2*hour+1)
 }
 
-// tenant sends samples like a Prometheus, which keeps a backlog, and is the ledger of these samples.
+// tenant sends samples with a retry backlog, like Prometheus, and keeps a ledger of all samples.
 type tenant struct {
 	cluster *cluster
 	name    string
@@ -62,17 +64,18 @@ type tenant struct {
 	ledger []scrape
 	next   int // ledger[next:] is the backlog
 	copies int8
-	// retention is in force until shorterAt, and shorter from then on, unless shorterAt is zero.
+	// retention applies until shorterAt, and shorter applies from then on. shorterAt is zero if no
+	// change is pending.
 	retention, shorter time.Duration
 	shorterAt          time.Time
 	expired            time.Time // samples up to this time may be gone
-	lostUntil          time.Time // answers up to this time carry the warning of an accepted loss
+	lostUntil          time.Time // queries for times up to this one return a warning about an accepted loss
 }
 
-// replicationFactors has the rings.
+// replicationFactors maps each ring's name to its replication factor.
 var replicationFactors = map[string]int8{"default": 3, "pair": 2}
 
-// value is the value of a float sample, and the number of observations of a histogram.
+// value returns the expected value of a float sample, or the observation count of a histogram.
 func (t *tenant) value(series int, at int64) int64 {
 	return at - testkit.Epoch.Add(-day).UnixMilli() + int64(series) + t.salt
 }
@@ -91,7 +94,7 @@ func (c *cluster) createTenant(name, ring string, retention time.Duration) *tena
 	return t
 }
 
-// start starts the sender. Every sixth scrape is followed by a late one.
+// start starts the tenant's sender. Every sixth scrape is followed by a batch of late samples.
 func (t *tenant) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -102,7 +105,7 @@ func (t *tenant) start() {
 			t.mu.Lock()
 			for ; !due.After(time.Now()); due, k = due.Add(t.cluster.scrape), k+1 {
 				t.ledger = append(t.ledger, scrape{at: due.UnixMilli()})
-				if n := len(t.ledger); k%6 == 5 { // the milliseconds keep it apart from the regular scrapes
+				if n := len(t.ledger); k%6 == 5 { // A millisecond offset keeps late timestamps distinct from regular scrapes.
 					lateness := time.Duration(n*7919) * time.Second % maxLateness
 					t.ledger = append(t.ledger, scrape{at: due.Add(-lateness).UnixMilli() - int64(1+n%999), late: true})
 				}
@@ -118,7 +121,8 @@ func (t *tenant) start() {
 	})
 }
 
-// send offers the oldest part of the backlog to each node in turn, and reports whether it is done with it.
+// send tries to send the oldest part of the backlog to each node in turn, and reports whether that
+// part left the backlog.
 func (t *tenant) send(turn int) bool {
 	t.mu.Lock()
 	part := t.ledger[t.next:min(len(t.ledger), t.next+scrapesPerRequest)]
@@ -185,8 +189,8 @@ func (t *tenant) horizon() int64 {
 	return t.expired.UnixMilli()
 }
 
-// setRetention changes the retention. A shorter one takes effect after deletionDelay, unless a longer
-// one is set before.
+// setRetention changes the retention. A shorter retention takes effect after deletionDelay, unless
+// a longer one is set first.
 func (t *tenant) setRetention(d time.Duration) {
 	shorter := false
 	t.change(func() {

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// writeArchive packs a folder, under its own name, into a tar.gz. The same files give the same
-// bytes: owners and times are not those of this machine.
+// writeArchive packs a directory, including its base name, into a tar.gz file. Owners and
+// timestamps are fixed, so the output is reproducible.
 func writeArchive(path, folder string, date time.Time) (err error) {
 	out, err := os.Create(path)
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestPackageKeepsDataAndSettings installs the deb on a copy of this machine, upgrades it, removes
-// and purges it. The copy is an overlay that only the test sees.
+// TestPackageKeepsDataAndSettings installs, upgrades, removes and purges the deb on a copy of this
+// machine. The copy is an overlay mount that is private to the test.
 func TestPackageKeepsDataAndSettings(t *testing.T) {
 	needRoot(t)
 	testkit.Program(t, "dpkg")
@@ -37,7 +37,8 @@ func TestPackageKeepsDataAndSettings(t *testing.T) {
 	onACopy(t, documented(t), first...)
 }
 
-// TestRPMKeepsDataAndSettings does the same with the rpm, on a machine without dnf.
+// TestRPMKeepsDataAndSettings checks that upgrading and removing the rpm keeps data and settings.
+// It does not need dnf.
 func TestRPMKeepsDataAndSettings(t *testing.T) {
 	t.Chdir(filepath.Join("..", ".."))
 	programs, dir := machinePrograms(t), twoReleases(t, "rpm")
@@ -53,8 +54,8 @@ func needRoot(t *testing.T) {
 	}
 }
 
-// twoReleases returns a folder with the packages of versions 1.0.0 and 1.1.0. The program of the
-// second one says only that it is that.
+// twoReleases returns a directory with packages of versions 1.0.0 and 1.1.0. The binary in 1.1.0 is
+// a script that prints "upgraded".
 func twoReleases(t *testing.T, format string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -71,7 +72,8 @@ func twoReleases(t *testing.T, format string) string {
 	return dir
 }
 
-// stageOf returns the folder with the files of version 1.0.0, with the name that it has in an archive.
+// stageOf renames the staging directory of version 1.0.0 to its name in the tar archive, and
+// returns the new path.
 func stageOf(t *testing.T, dir string) string {
 	t.Helper()
 	named := filepath.Join(dir, "muster-1.0.0-linux-"+runtime.GOARCH)
@@ -79,10 +81,11 @@ func stageOf(t *testing.T, dir string) string {
 	return named
 }
 
-// onACopy runs a script on a copy of this machine that has the files, and the content of folders.
+// onACopy runs a script on an overlay copy of this machine, after copying the given files and
+// directory contents into it.
 func onACopy(t *testing.T, script string, files ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute) // then its output says what it waits for
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute) // After a timeout, the script's output shows what it was waiting for.
 	defer cancel()
 	cmd := exec.CommandContext(ctx, testkit.Program(t, "unshare"), append([]string{"--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "scripts/packages/testdata/copy.sh"}, files...)...)
 	cmd.Stdin = strings.NewReader(script)
@@ -101,7 +104,7 @@ func installDocument(t *testing.T) string {
 	return strings.ReplaceAll(string(text), "amd64", runtime.GOARCH)
 }
 
-// installCommands returns the first commands behind a text in docs/install.md.
+// installCommands returns the first block of commands after the given text in docs/install.md.
 func installCommands(t *testing.T, behind, begin, end string) string {
 	t.Helper()
 	_, rest, found := strings.Cut(installDocument(t), behind)
@@ -111,8 +114,8 @@ func installCommands(t *testing.T, behind, begin, end string) string {
 	return block + "\n"
 }
 
-// documented is the script for all machines in docs/install.md, and the commands for the archive. A
-// systemctl that only notes what it is asked takes the place of the real one, so no node starts.
+// documented returns a script that runs the installation commands from docs/install.md, for both
+// the package and the tar archive. A stub systemctl only records its arguments, so no node starts.
 func documented(t *testing.T) string {
 	t.Helper()
 	return `

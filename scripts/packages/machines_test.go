@@ -22,7 +22,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// machinePrograms returns the folder into which scripts/packages/machine.sh unpacks its programs.
+// machinePrograms returns the directory into which scripts/packages/machine.sh unpacks its
+// programs.
 func machinePrograms(t *testing.T) string {
 	t.Helper()
 	needRoot(t)
@@ -34,8 +35,8 @@ func machinePrograms(t *testing.T) string {
 	return dir
 }
 
-// TestExamplesMakeClustersOfNewMachines runs the examples for cloud-init and Ansible on copies of
-// this machine, which have systemd and a network of their own.
+// TestExamplesMakeClustersOfNewMachines runs the cloud-init and Ansible examples on copies of this
+// machine, each with its own systemd and network namespace.
 func TestExamplesMakeClustersOfNewMachines(t *testing.T) {
 	t.Chdir(filepath.Join("..", ".."))
 	programs, dir := machinePrograms(t), t.TempDir()
@@ -47,7 +48,7 @@ func TestExamplesMakeClustersOfNewMachines(t *testing.T) {
 	debs, err := filepath.Glob(filepath.Join(dir, "*.deb"))
 	require.NoError(t, err)
 	require.Len(t, debs, 1)
-	deb := filepath.Join(dir, "muster_amd64.deb") // as the examples name it
+	deb := filepath.Join(dir, "muster_amd64.deb") // file name that the examples use
 	require.NoError(t, os.Rename(debs[0], deb))
 	secret, err := exec.CommandContext(t.Context(), binary, "secret", "new").Output()
 	require.NoError(t, err)
@@ -84,8 +85,8 @@ grep 'machine 1: failed units: muster.service' /said
 `, machinePrograms(t), "scripts/packages/testdata/machines.sh")
 }
 
-// TestContainerRunsAsDocumented runs the commands for containers in docs/install.md, with Podman in
-// Docker's place.
+// TestContainerRunsAsDocumented runs the container commands from docs/install.md, using Podman
+// instead of Docker.
 func TestContainerRunsAsDocumented(t *testing.T) {
 	t.Chdir(filepath.Join("..", ".."))
 	programs, dir := machinePrograms(t), t.TempDir()
@@ -96,7 +97,7 @@ func TestContainerRunsAsDocumented(t *testing.T) {
 	said, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", said)
 
-	// A person types the last command when the server has started.
+	// Wait for the server to start before the last command, as a user would.
 	commands := strings.NewReplacer("VERSION", "v1.0.0", "    docker exec", "until docker exec n1 muster health; do sleep 0.2; done\ndocker exec").
 		Replace(installCommands(t, "as an OCI archive that Docker and Podman load:", "\n\n", "\n\n"))
 	forPodman := regexp.MustCompile("`(--health-cmd '.+?')`").FindStringSubmatch(installDocument(t))
@@ -117,7 +118,7 @@ test "$(docker inspect --format '{{.State.ExitCode}}' n1)" = 0
 `, programs, image)
 }
 
-// healthCheck is the command by which Docker checks a container of the image.
+// healthCheck returns the image's Docker health check command.
 func healthCheck(t *testing.T, image string) []string {
 	t.Helper()
 	f, err := os.Open(image)

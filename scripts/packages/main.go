@@ -1,5 +1,5 @@
-// Command packages writes a deb, an rpm and a tar archive of muster for each architecture, and the
-// checksums of all. Its arguments name the binaries: amd64=build/linux-amd64/muster.
+// Command packages writes a deb, an rpm and a tar archive of muster for each architecture, and a
+// checksum file. Its arguments name the binaries: amd64=build/linux-amd64/muster.
 package main
 
 import (
@@ -25,7 +25,7 @@ import (
 func main() {
 	log.SetFlags(0)
 	version := flag.String("version", "", "semantic version of the binaries")
-	out := flag.String("out", "build/packages", "`folder` for the packages")
+	out := flag.String("out", "build/packages", "output `directory`")
 	flag.Parse()
 	if err := run(context.Background(), *version, *out, flag.Args()); err != nil {
 		log.Fatal(err)
@@ -34,7 +34,7 @@ func main() {
 
 func run(ctx context.Context, version, out string, binaries []string) error {
 	if len(binaries) == 0 {
-		return errors.New("name the binaries, such as amd64=build/linux-amd64/muster")
+		return errors.New("no binaries given: pass arguments such as amd64=build/linux-amd64/muster")
 	}
 	seconds, err := strconv.ParseInt(cmp.Or(os.Getenv("SOURCE_DATE_EPOCH"), "0"), 10, 64)
 	if err != nil {
@@ -56,10 +56,10 @@ func run(ctx context.Context, version, out string, binaries []string) error {
 	return writeChecksums(out)
 }
 
-// release is what all packages have in common.
+// release holds the parameters that all packages share.
 type release struct {
 	version string
-	date    time.Time // of all files in the packages, so that they are the same each time
+	date    time.Time // fixed timestamp for all files, which makes the packages reproducible
 	out     string
 }
 
@@ -84,7 +84,7 @@ func (r release) build(ctx context.Context, arch, binary string) error {
 	return errors.Join(r.pack(ctx, "deb", arch, stage), r.pack(ctx, "rpm", arch, stage))
 }
 
-// pack makes a deb or an rpm of the files in stage.
+// pack builds a deb or an rpm from the files in stage.
 func (r release) pack(ctx context.Context, kind, arch, stage string) error {
 	version, err := packageVersion(r.version)
 	if err != nil {
@@ -99,7 +99,7 @@ func (r release) pack(ctx context.Context, kind, arch, stage string) error {
 	return nil
 }
 
-// fill writes the files that every package has.
+// fill writes the files that every package contains to the staging directory.
 func (r release) fill(stage, binary string) error {
 	files := map[string][]byte{}
 	for name, source := range map[string]string{
@@ -137,7 +137,7 @@ func (r release) fill(stage, binary string) error {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { //nolint:gosec // packages are public
 			return err
 		}
-		if err := errors.Join(os.WriteFile(path, content, mode), os.Chmod(path, mode)); err != nil { // whatever the umask
+		if err := errors.Join(os.WriteFile(path, content, mode), os.Chmod(path, mode)); err != nil { // Chmod overrides the umask.
 			return err
 		}
 	}

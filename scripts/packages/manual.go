@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/cli"
 )
 
-// manual returns the man pages by file name: muster.1, and one for each command below it, such as
-// muster-cluster.1, which has that command's own subcommands.
+// manual returns the man pages by file name: muster.1, and one page for each top-level command and
+// its subcommands, such as muster-cluster.1.
 func manual(version string, date time.Time) map[string][]byte {
 	app := cli.Commands()
 	pages := map[string][]byte{}
@@ -31,22 +31,22 @@ func manual(version string, date time.Time) map[string][]byte {
 		main.printf(".TP\n.BR muster\\-%s (1)\n%s\n", c.Name, escape(c.Usage))
 		p := newPage("muster-"+c.Name, c.Usage)
 		p.command("muster", c)
-		p.printf(".SH SEE ALSO\n.BR muster (1)\nhas the options that every command takes.\n")
+		p.printf(".SH SEE ALSO\n.BR muster (1)\nlists the global options.\n")
 		pages["muster-"+c.Name+".1"] = p.Bytes()
 	}
-	main.printf(".SH OPTIONS\nThey may stand anywhere on the command line.\n")
+	main.printf(".SH OPTIONS\nGlobal options can appear anywhere on the command line.\n")
 	main.flags(app.Flags)
-	main.printf(".SH FILES\n.TP\n.I /var/lib/muster\nsamples and state of the node\n.TP\n.I /etc/muster/muster.env\nsettings of the service, as variables\n")
+	main.printf(".SH FILES\n.TP\n.I /var/lib/muster\nthe node's samples and state\n.TP\n.I /etc/muster/muster.env\nenvironment variables that configure the service\n")
 	pages["muster.1"] = main.Bytes()
 	return pages
 }
 
-// manPage is a page in the language of man(7).
+// manPage is a buffer for a page in man(7) format.
 type manPage struct{ bytes.Buffer }
 
 func (p *manPage) printf(format string, args ...any) { fmt.Fprintf(p, format, args...) }
 
-// command describes a command and those below it, each in a section.
+// command writes one section for a command and one for each of its subcommands.
 func (p *manPage) command(parent string, c *urfave.Command) {
 	if c.Hidden {
 		return
@@ -85,7 +85,7 @@ func (p *manPage) flags(flags []urfave.Flag) {
 	}
 }
 
-// escape makes a text mean itself.
+// escape escapes the characters in text that roff would interpret.
 func escape(text string) string {
 	lines := strings.Split(strings.NewReplacer(`\`, `\e`, "-", `\-`).Replace(text), "\n")
 	for i, line := range lines {

@@ -1,5 +1,5 @@
-// Command reference writes docs/reference.md: all commands with their flags, the settings
-// and the fields of tenants. It reads them from the program.
+// Command reference generates docs/reference.md from the program's own definitions: all commands
+// with their flags, the cluster settings and the tenant fields.
 package main
 
 import (
@@ -42,11 +42,11 @@ func main() {
 	}
 }
 
-// page is the document as it is written.
+// page is a buffer for the generated document.
 type page struct {
 	bytes.Buffer
 
-	shared []urfave.Flag // flags of many commands, which are described once
+	shared []urfave.Flag // flags that many commands have, which are described only once
 }
 
 func (p *page) printf(format string, args ...any) { fmt.Fprintf(p, format, args...) }
@@ -72,7 +72,7 @@ func reference() ([]byte, error) {
 	return p.Bytes(), nil
 }
 
-// sharedFlags returns the flags that more than ten commands have.
+// sharedFlags returns the flags that at least ten commands have.
 func sharedFlags(commands []*urfave.Command) []urfave.Flag {
 	var shared []urfave.Flag
 	uses := map[string]int{}
@@ -91,7 +91,7 @@ func sharedFlags(commands []*urfave.Command) []urfave.Flag {
 	return shared
 }
 
-// command describes a command and those below it.
+// command writes the documentation of a command and its subcommands.
 func (p *page) command(heading, parent string, c *urfave.Command) {
 	if c.Hidden {
 		return
@@ -130,7 +130,7 @@ func (p *page) command(heading, parent string, c *urfave.Command) {
 	}
 }
 
-// description writes the lines of a text as a paragraph, and indented ones as code.
+// description writes a command's description as a paragraph, with indented lines as a code block.
 func (p *page) description(text string) {
 	if text == "" {
 		return
@@ -150,7 +150,7 @@ func (p *page) description(text string) {
 	p.printf("\n")
 }
 
-// isTenantFlag reports whether a flag sets a field of a tenant.
+// isTenantFlag reports whether a flag sets a tenant field.
 func isTenantFlag(flag urfave.Flag) bool {
 	return slices.ContainsFunc(admin.TenantFields(), func(f admin.Field) bool {
 		return !f.ReadOnly && flag.Names()[0] == cli.TenantFlag(f) && strings.Contains(documented(flag).GetUsage(), f.Description)
@@ -200,7 +200,7 @@ func defaultOf(f urfave.Flag) string {
 	return code(value)
 }
 
-// fields describes the settings and the fields of tenants.
+// fields writes the tables of cluster settings and tenant fields.
 func (p *page) fields() error {
 	defaults, err := admin.DefaultSettings()
 	if err != nil {
@@ -220,7 +220,7 @@ func (p *page) fields() error {
 	for _, f := range admin.TenantFields() {
 		flag := code("--" + cli.TenantFlag(f))
 		if f.Path == "id" {
-			flag = "" // it is the argument
+			flag = "" // The ID is a positional argument.
 		}
 		if !f.ReadOnly {
 			p.row([]string{code(f.Path), flag, valueOf(f), code(cmp.Or(f.Default, defaults[tenantDefaults+f.Path])), f.Description}, false)
@@ -229,7 +229,7 @@ func (p *page) fields() error {
 	return nil
 }
 
-// valueOf says what a field accepts.
+// valueOf describes the values that a field accepts.
 func valueOf(f admin.Field) string {
 	switch {
 	case f.Values != nil:
@@ -254,7 +254,7 @@ func code(text string) string {
 	return "`" + text + "`"
 }
 
-// row writes a row of a table; the first one is its heading.
+// row writes a table row, or the table's header if heading is true.
 func (p *page) row(cells []string, heading bool) {
 	for i := range cells {
 		cells[i] = strings.NewReplacer("|", `\|`, " __replica__", " `__replica__`").Replace(cells[i])

@@ -1,6 +1,6 @@
-// Robust tests clusters of muster processes under faults. It kills, freezes and partitions
-// nodes while clients change and read tenants and write samples, and checks every answer.
-// It also measures how long changes take, and how long they wait for a new leader.
+// Robust tests clusters of muster processes under faults. It kills, freezes and partitions nodes
+// while clients change and read tenants and write samples, and checks every response. It also
+// measures the latency of control state changes, including during leader failover.
 package main
 
 import (
@@ -48,7 +48,7 @@ type options struct {
 	profile bool
 }
 
-// parts of a run, in their order. Slow ones run only if --only names them.
+// parts lists the parts of a run in execution order. Slow parts run only if --only names them.
 var parts = []struct {
 	name string
 	run  func(context.Context, options) error
@@ -67,30 +67,30 @@ var parts = []struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.binary, "muster", "build/muster", "the binary")
+	flag.StringVar(&o.binary, "muster", "build/muster", "path to the muster binary")
 	flag.IntVar(&o.seeds, "seeds", 4, "number of consistency checks, on three, four and five nodes in turn")
 	flag.Uint64Var(&o.first, "seed", 1, "the first seed")
-	flag.DurationVar(&o.duration, "duration", time.Minute, "duration of the faults of each seed")
-	flag.IntVar(&o.nodes, "nodes", 0, "size of the cluster; 0: several sizes in turn")
+	flag.DurationVar(&o.duration, "duration", time.Minute, "how long faults are injected for each seed")
+	flag.IntVar(&o.nodes, "nodes", 0, "cluster size; 0 tests several sizes in turn")
 	flag.IntVar(&o.kills, "kills", 20, "number of leaders to kill")
-	flag.IntVar(&o.rounds, "rounds", 20, "writes: number of times that nodes are killed")
-	flag.IntVar(&o.changes, "changes", 300, "number of changes of a tenant to time")
-	flag.StringVar(&o.consistency, "reads", "", "local: check reads of ?consistency=local, which are not linearizable and must be found")
+	flag.IntVar(&o.rounds, "rounds", 20, "writes: number of rounds of killing nodes")
+	flag.IntVar(&o.changes, "changes", 300, "number of tenant updates to time")
+	flag.StringVar(&o.consistency, "reads", "", "set to local to read with ?consistency=local, which is not linearizable, so the check must fail")
 	flag.StringVar(&o.only, "only", "", "parts to run, separated by commas: "+partNames())
-	flag.IntVar(&o.limit, "limit", 5000, "limits: active_series of each tenant")
-	flag.IntVar(&o.series, "series", 0, "number of series; 0: 100,000 for growth, 50,000 for heal")
-	flag.IntVar(&o.request, "request", 500, "heal: samples in a request; larger ones leave more of the machine, smaller ones give more latencies to judge")
-	flag.IntVar(&o.late, "late", 10, "heal: one in so many requests has late samples, which cost much more; 0: none")
+	flag.IntVar(&o.limit, "limit", 5000, "limits: the active_series limit of every tenant")
+	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for growth and 50,000 for heal")
+	flag.IntVar(&o.request, "request", 500, "heal: samples per request; larger requests use less CPU, smaller requests yield more latency measurements")
+	flag.IntVar(&o.late, "late", 10, "heal: every Nth request carries late samples, which cost much more; 0 disables late samples")
 	flag.StringVar(&o.scenario, "scenario", "", "heal: scenarios to run, separated by commas: "+healScenarioNames()+"; random runs --seeds times")
-	flag.DurationVar(&o.away, "away", 10*time.Minute, "heal: how long a node is away; at least 20s")
-	flag.Float64Var(&o.share, "share", 0.7, "growth: part of the highest possible load to write")
-	flag.Float64Var(&o.rate, "rate", 0, "samples a second; 0: --share of the highest possible load for growth, 20,000 for heal")
-	flag.IntVar(&o.pace, "pace", 0, "growth: move_series_per_second; 0: the cluster's default")
-	flag.Float64Var(&o.cores, "cores", -1, "CPU quota of each node, which needs root; 0: nodes share the machine's cores; below 0: growth shares them evenly, storm sets no quota")
+	flag.DurationVar(&o.away, "away", 10*time.Minute, "heal: how long a node is down; at least 20s")
+	flag.Float64Var(&o.share, "share", 0.7, "growth: write load as a fraction of the maximum throughput")
+	flag.Float64Var(&o.rate, "rate", 0, "samples per second; 0 means --share of the maximum throughput for growth and 20,000 for heal")
+	flag.IntVar(&o.pace, "pace", 0, "growth: value of move_series_per_second; 0 uses the cluster's default")
+	flag.Float64Var(&o.cores, "cores", -1, "CPU quota of each node (needs root); 0 sets no quota; if negative, growth divides the cores evenly and storm sets no quota")
 	flag.DurationVar(&o.before, "before", 2*time.Minute, "growth, heal: duration of the baseline before the change")
-	flag.DurationVar(&o.watch, "watch", 10*time.Minute, "growth: how long the number of series in memory may take to fall back; less if the run would exceed 20 minutes")
+	flag.DurationVar(&o.watch, "watch", 10*time.Minute, "growth: how long to wait for the number of in-memory series to drop again; shortened if the run would exceed 20 minutes")
 	flag.BoolVar(&o.profile, "profile", false, "growth: keep CPU profiles of the nodes in --dir")
-	flag.StringVar(&o.keep, "dir", "", "keep data directories, logs and pictures of bad histories there")
+	flag.StringVar(&o.keep, "dir", "", "directory for node data, logs and visualizations of non-linearizable histories")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -101,16 +101,16 @@ func main() {
 	}
 }
 
-// memoryDisk is a file system in memory, memoryWanted the bytes that a growth writes at
-// most.
+// memoryDisk is an in-memory file system. memoryWanted is the maximum number of bytes that the
+// growth scenario writes.
 const (
 	memoryDisk   = "/dev/shm"
 	memoryWanted = 8 << 30
 )
 
-// disk is the directory for the nodes' data; "" for the default. If each node has its own
-// CPU quota, it should not wait for the others' fsync either: then the data are kept in
-// memory, if there is enough.
+// disk returns the parent directory for the nodes' data, or "" for the default. Nodes with separate
+// CPU quotas should not wait for each other's fsync either, so their data is kept in memory if
+// there is enough space.
 func (o options) disk() string {
 	var st unix.Statfs_t
 	if o.only != "growth" || o.cores == 0 || unix.Statfs(memoryDisk, &st) != nil || st.Bavail*uint64(st.Bsize) < memoryWanted {
@@ -153,7 +153,7 @@ func run(ctx context.Context, o options) error {
 	return os.RemoveAll(o.keep)
 }
 
-// sizes are the clusters to test: three and five nodes, unless --nodes chooses.
+// sizes returns the cluster sizes to test: three and five nodes, unless --nodes is set.
 func (o options) sizes() []int {
 	if o.nodes != 0 {
 		return []int{o.nodes}
@@ -163,7 +163,7 @@ func (o options) sizes() []int {
 
 func say(format string, args ...any) { fmt.Fprintf(os.Stderr, "  "+format+"\n", args...) }
 
-// play runs a scenario on a cluster of its own and prints what came of it.
+// play runs a scenario on a new cluster and prints the result.
 func (o options) play(ctx context.Context, part string, nodes int, seed uint64, scenario func(context.Context, *testbed.Run) error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -176,7 +176,7 @@ func (o options) play(ctx context.Context, part string, nodes int, seed uint64, 
 	}
 	if err := scenario(ctx, r); err != nil {
 		err = fmt.Errorf("%s: %w", name, err)
-		say("%v", err) // the next scenario may take an hour
+		say("%v", err) // Print the error now, because the next scenario may take an hour.
 		return err
 	}
 	return r.Report(name)

@@ -40,7 +40,7 @@ func consistency(ctx context.Context, o options) error {
 	return errors.Join(failed...)
 }
 
-// onEachSize plays a scenario on a cluster of each size.
+// onEachSize runs a scenario once for each cluster size.
 func (o options) onEachSize(ctx context.Context, part string, scenario func(context.Context, *testbed.Run) error) error {
 	var failed []error
 	for _, nodes := range o.sizes() {
@@ -49,14 +49,15 @@ func (o options) onEachSize(ctx context.Context, part string, scenario func(cont
 	return errors.Join(failed...)
 }
 
-// limits lets tenants send more series than their limit and counts what is accepted.
+// limits makes tenants exceed their series limit and counts the accepted series.
 func limits(ctx context.Context, o options) error {
 	return o.onEachSize(ctx, "limits", func(ctx context.Context, r *testbed.Run) error {
 		return scenarios.Limits(ctx, r, scenarios.OverLimit{Tenants: 20, Series: o.limit, PerRequest: 500, Rounds: 3})
 	})
 }
 
-// fencingClusters are the clusters for the fencing scenarios, and the scenarios of each.
+// fencingClusters lists the cluster configurations for the fencing tests and the scenarios to run
+// on each.
 var fencingClusters = []struct {
 	nodes, factor int
 	scenarios     []fencing.Scenario
@@ -67,17 +68,17 @@ var fencingClusters = []struct {
 	{5, 2, []fencing.Scenario{fencing.Silent}},
 }
 
-// faultTime prolongs the faults of the fencing scenarios, because a node waits ten
-// seconds for a silent one before it answers a query.
+// faultTime prolongs the faults of the fencing scenarios, because a query waits ten seconds for an
+// unresponsive node.
 const faultTime = 12 * time.Second
 
-// fencingTests runs the scenarios of a cluster on it, one after the other.
+// fencingTests starts each cluster in fencingClusters and runs its scenarios sequentially.
 func fencingTests(ctx context.Context, o options) error {
 	var failed []error
-	for i := range max(1, o.seeds/4) { // one takes as long as four of the consistency check
+	for i := range max(1, o.seeds/4) { // One fencing seed takes as long as four consistency seeds.
 		for _, f := range fencingClusters {
 			c := fencing.Config{Factor: f.factor, Hold: faultTime}
-			part := fmt.Sprintf("fencing %d copies", f.factor)
+			part := fmt.Sprintf("fencing RF %d", f.factor)
 			failed = append(failed, o.play(ctx, part, f.nodes, o.first+uint64(i), func(ctx context.Context, r *testbed.Run) error {
 				if err := c.Start(ctx, r); err != nil {
 					return err
@@ -100,14 +101,14 @@ func fencingTests(ctx context.Context, o options) error {
 	return errors.Join(failed...)
 }
 
-// growthTime bounds the whole growth measurement, without the counting at its end.
+// growthTime limits the duration of the growth measurement, excluding the final count of samples.
 const growthTime = 17 * time.Minute
 
-// growth lets a node join and another leave under load.
+// growth adds one node and removes another under load.
 func growth(ctx context.Context, o options) error {
 	began, left := time.Now(), len(o.sizes())
 	return o.onEachSize(ctx, "growth", func(ctx context.Context, r *testbed.Run) error {
-		until := time.Now().Add((growthTime - time.Since(began)) / time.Duration(left)) // the remaining time is shared evenly
+		until := time.Now().Add((growthTime - time.Since(began)) / time.Duration(left)) // Divide the remaining time evenly among the remaining cluster sizes.
 		left--
 		return scenarios.RunGrowth(ctx, r, scenarios.Growth{
 			Series: cmp.Or(o.series, 100_000), Tenants: 4, PerRequest: 2000,
@@ -117,8 +118,8 @@ func growth(ctx context.Context, o options) error {
 	})
 }
 
-// coresOf is the CPU quota of each node: the machine's cores shared by the nodes, the one
-// that joins, and the load, which gets twice as much.
+// coresOf returns the CPU quota of each node. The machine's cores are divided among the initial
+// nodes, the joining node and the load generator, which gets a double share.
 func coresOf(o options, nodes int) float64 {
 	if o.cores >= 0 {
 		return o.cores
@@ -128,17 +129,17 @@ func coresOf(o options, nodes int) float64 {
 		return 0
 	}
 	cores := float64(runtime.NumCPU()) / float64(nodes+1+2)
-	say("%.2f cores for each node", cores)
+	say("%.2f cores per node", cores)
 	return cores
 }
 
-// storm lets one tenant send as much as it can while others write at a steady rate.
+// storm makes one tenant send as fast as it can while other tenants write at a steady rate.
 func storm(ctx context.Context, o options) error {
 	c := scenarios.Storm{
-		Budget: 512 << 20, // so little that a flood of new series uses it up in a minute or two
+		Budget: 512 << 20, // small enough that a flood of new series exhausts the budget in a minute or two
 		Steady: 4, Series: 4000, SteadyPerRequest: 100, Rate: 4000,
 		Senders: 64, PerRequest: 1000, Each: min(o.duration, 40*time.Second),
-		Cores: max(o.cores, 0), // with a CPU quota the storm would throttle everybody
+		Cores: max(o.cores, 0), // With a CPU quota, the storm would throttle all tenants.
 	}
 	storm := func(ctx context.Context, r *testbed.Run) error { return scenarios.RunStorm(ctx, r, c) }
 	err := o.onEachSize(ctx, "storm", storm)
@@ -146,10 +147,10 @@ func storm(ctx context.Context, o options) error {
 	return errors.Join(err, o.onEachSize(ctx, "flood", storm))
 }
 
-// minAway is how long a node must be away, to miss something.
+// minAway is the shortest downtime after which a node is certain to have missed samples.
 const minAway = 20 * time.Second
 
-// healScenarioNames are the names for --scenario.
+// healScenarioNames returns the valid values of --scenario, separated by commas.
 func healScenarioNames() string {
 	var names []string
 	for _, s := range append(slices.Clone(scenarios.HealScenarios), scenarios.RandomFaults) {
@@ -158,21 +159,22 @@ func healScenarioNames() string {
 	return strings.Join(names, ",")
 }
 
-// heal lets stores miss samples in each way, and checks that they get them from the others.
+// heal makes stores miss samples in various ways, and checks that they are repaired from other
+// replicas.
 func heal(ctx context.Context, o options) error {
 	chosen := func(name string) bool {
 		return o.scenario == "" || slices.Contains(strings.Split(o.scenario, ","), name)
 	}
 	for name := range strings.SplitSeq(o.scenario, ",") {
 		if name != "" && !slices.Contains(strings.Split(healScenarioNames(), ","), name) {
-			return fmt.Errorf("there is no scenario %q: choose from %s", name, healScenarioNames())
+			return fmt.Errorf("unknown scenario %q: choose from %s", name, healScenarioNames())
 		}
 	}
 	if o.away < minAway {
-		return fmt.Errorf("--away %v is too short: a node must be away for %v at least", o.away, minAway)
+		return fmt.Errorf("--away %v is too short: a node must be down for at least %v", o.away, minAway)
 	}
 	if o.request <= 0 || o.request%load.Names != 0 {
-		return fmt.Errorf("--request %d is no multiple of %d, the number of metric names", o.request, load.Names)
+		return fmt.Errorf("--request %d is not a multiple of %d, the number of metric names", o.request, load.Names)
 	}
 	once := func(s scenarios.HealScenario, nodes int, seed uint64) error {
 		dir := ""
@@ -183,7 +185,7 @@ func heal(ctx context.Context, o options) error {
 				LateEvery: o.late, Budget: 1 << 30, Before: min(o.before, o.away), Away: o.away,
 			})
 		})
-		if err == nil { // its data take gigabytes
+		if err == nil { // Delete the data of a successful run, which takes gigabytes.
 			return os.RemoveAll(dir)
 		}
 		return err

@@ -18,19 +18,21 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/memnet"
 )
 
-// Epoch is the time at which each bubble begins.
+// Epoch is the initial time of the virtual clock in every synctest bubble.
 var Epoch = time.Date(2027, 1, 1, 0, 7, 0, 0, time.UTC)
 
-// World is the surroundings of a test on the virtual clock.
+// World is the environment of a test that runs on the virtual clock: a network and a directory.
 type World struct {
 	*memnet.Net
-	// Dir is a temporary directory with a short path. Unix sockets below it are in memory.
+	// Dir is a temporary directory with a short path. Unix sockets under it are simulated in
+	// memory.
 	Dir string
-	// Client reaches the addresses of the Net. http.DefaultClient must not be used in a bubble.
+	// Client is an HTTP client for the in-memory network. http.DefaultClient must not be used in a
+	// bubble.
 	Client *http.Client
 }
 
-var worlds sync.Map // *testing.T to *World
+var worlds sync.Map // maps *testing.T to *World
 
 // WorldOf returns the World of a test that Bubble runs, or nil for a test on the real clock.
 func WorldOf(t testing.TB) *World {
@@ -40,13 +42,14 @@ func WorldOf(t testing.TB) *World {
 	return nil
 }
 
-// Bubble runs a test in a testing/synctest bubble, whose clock jumps whenever all of its goroutines
-// wait. So the machine's load cannot make a timeout expire. t.Run and t.Parallel belong outside
-// the bubble. A goroutine that outlives the test fails it.
+// Bubble runs a test in a testing/synctest bubble, whose clock advances only when all of its
+// goroutines are blocked. A busy machine therefore cannot make a timeout expire. Call t.Run and
+// t.Parallel outside the bubble. The test fails if it leaks a goroutine.
 func Bubble(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	if Race {
-		// The race detector crashes if two processors fire timers of one bubble: go.dev/issue/78156.
+		// The race detector crashes if two threads fire timers of the same bubble:
+		// go.dev/issue/78156.
 		runtime.GOMAXPROCS(1)
 	}
 	initResolver()
@@ -64,7 +67,7 @@ func Bubble(t *testing.T, test func(t *testing.T)) {
 		worlds.Store(t, w)
 		t.Cleanup(func() {
 			w.Client.CloseIdleConnections()
-			time.Sleep(time.Hour) // for goroutines that end when a timer fires
+			time.Sleep(time.Hour) // Let goroutines that wait for a timer exit.
 			w.Close()
 			worlds.Delete(t)
 		})
@@ -73,7 +76,8 @@ func Bubble(t *testing.T, test func(t *testing.T)) {
 }
 
 // initResolver makes package net create its process-wide channels outside a bubble. If a bubble
-// created them, a lookup in any other bubble would crash. The name is invalid, so no server is asked.
+// created them, a lookup in any other bubble would crash. The name is invalid, so no DNS query is
+// sent.
 var initResolver = sync.OnceFunc(func() { _, _ = net.DefaultResolver.LookupIPAddr(context.Background(), "invalid..name") })
 
 var bubbleID = regexp.MustCompile(`synctest bubble \d+\b`)

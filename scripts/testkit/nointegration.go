@@ -2,5 +2,5 @@
 
 package testkit
 
-// Integration reports whether the tests run at the level of make test-all.
+// Integration reports whether the tests were built with the integration tag, as in make test-all.
 const Integration = false

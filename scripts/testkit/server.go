@@ -17,7 +17,8 @@ func Host(t testing.TB, i int) string {
 	return "127.0.0.1"
 }
 
-// Listen opens a free TCP port of Host 1 until the test ends. Clients connect with network.Dial.
+// Listen listens on a free TCP port of host 1 until the test ends. Clients must connect with
+// network.Dial.
 func Listen(t testing.TB) net.Listener {
 	t.Helper()
 	l, err := network.Listen(t.Context(), "tcp", Host(t, 1)+":0")
@@ -38,7 +39,7 @@ func NewServer(t testing.TB, h http.Handler) *httptest.Server {
 func NewTLSServer(t testing.TB, h http.Handler) *httptest.Server {
 	t.Helper()
 	s := startServer(t, h, (*httptest.Server).StartTLS)
-	s.Client().Transport.(*http.Transport).TLSClientConfig.ServerName = "example.com" // in httptest's certificate
+	s.Client().Transport.(*http.Transport).TLSClientConfig.ServerName = "example.com" // httptest's certificate is valid for this name.
 	return s
 }
 

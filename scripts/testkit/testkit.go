@@ -1,6 +1,6 @@
-// Package testkit has the fixtures that the tests of all packages share: a virtual clock with a
-// network in memory, waiting for a condition, and the choice of tests by level. docs/testing.md
-// describes the levels.
+// Package testkit provides the fixtures that the tests of all packages share: a virtual clock with
+// an in-memory network, helpers that wait for a condition, and test selection by level.
+// docs/testing.md describes the levels.
 package testkit
 
 import (
@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// Patience bounds each wait for a condition. Tests check that something happens, not how fast.
+// Patience is the timeout when waiting for a condition. Tests check that something happens, not how
+// fast.
 const Patience = 90 * time.Second
 
 // maxPollInterval is the longest pause between two checks of a condition.
@@ -33,25 +34,25 @@ func poll(t testing.TB, timeout time.Duration, what string, check func() error) 
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v until %s: %v", timeout, what, err)
+			t.Fatalf("timed out after %v waiting until %s: %v", timeout, what, err)
 		}
 		time.Sleep(pause)
 	}
 }
 
-// Until is Eventually for a condition that has no explanation.
+// Until is like Eventually, but for a boolean condition.
 func Until(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	Within(t, Patience, what, holds)
 }
 
-// Within is Until with another timeout. It is for tests on the virtual clock in which a timeout
-// of the product would make the condition hold later, for the wrong reason.
+// Within is like Until, but with a custom timeout. Use it on the virtual clock when one of muster's
+// own timeouts would eventually satisfy the condition for the wrong reason.
 func Within(t testing.TB, timeout time.Duration, what string, holds func() bool) {
 	t.Helper()
 	poll(t, timeout, what, func() error {
 		if !holds() {
-			return errors.New("the condition does not hold")
+			return errors.New("the condition is still false")
 		}
 		return nil
 	})
@@ -61,12 +62,12 @@ func Within(t testing.TB, timeout time.Duration, what string, holds func() bool)
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("not a part of make test-short")
+		t.Skip("skipped in make test-short")
 	}
 }
 
-// Missing reports that this machine lacks something that an integration test needs. It skips
-// the test, except in CI, where it fails the test.
+// Missing skips an integration test because a prerequisite is not available on this machine. In CI,
+// it fails the test instead.
 func Missing(t testing.TB, what string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
@@ -85,7 +86,7 @@ func Program(t testing.TB, name string) string {
 	return path
 }
 
-// Cases returns how many random cases a test tries: full in make test-all, quick in make test,
+// Cases returns how many random cases a test should run: full in make test-all, quick in make test,
 // and a tenth of quick in make test-short.
 func Cases(quick, full int) int {
 	switch {

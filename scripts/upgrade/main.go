@@ -1,6 +1,6 @@
-// Upgrade starts clusters of each released muster and upgrades them to this one, node by
-// node, while they are written to (scripts/upgrade/rollout). With --preserve it only
-// saves a data directory, for the tests of later releases.
+// Upgrade starts clusters of each muster release and upgrades them node by node to the current
+// build, under write load (see scripts/upgrade/rollout). With --preserve, it only saves a data
+// directory as a fixture for the tests of later releases.
 package main
 
 import (
@@ -20,9 +20,9 @@ import (
 )
 
 func main() {
-	binary := flag.String("muster", "build/muster", "the new binary")
-	sizes := flag.String("nodes", "3,5", "sizes of the clusters")
-	preserve := flag.String("preserve", "", "write a data directory of --muster into this archive, and do nothing else")
+	binary := flag.String("muster", "build/muster", "path to the new muster binary")
+	sizes := flag.String("nodes", "3,5", "cluster sizes, separated by commas")
+	preserve := flag.String("preserve", "", "only save a data directory created by --muster to this archive file")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -47,7 +47,7 @@ func run(ctx context.Context, binary string, sizes []string) error {
 	for _, size := range sizes {
 		nodes, err := strconv.Atoi(size)
 		if err != nil || nodes < 3 {
-			return fmt.Errorf("--nodes %q: want numbers from 3, such as 3,5", size)
+			return fmt.Errorf("invalid --nodes value %q: want cluster sizes of at least 3, such as 3,5", size)
 		}
 		counts = append(counts, nodes)
 	}

@@ -13,21 +13,22 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// counts are what a scenario had, to say whether it has tested anything.
+// counts holds a scenario's statistics, which show whether the scenario tested anything.
 type counts struct {
-	// unaffected writes were of slots that did not change, at nodes that reached a
-	// quorum; refused counts those of them that were refused, which is 0.
+	// unaffected counts writes to slots that did not move, sent to nodes that could reach a quorum.
+	// refused counts how many of these writes were refused, and must be 0.
 	unaffected, refused int
-	// moving writes were of slots that moved; movingRefused have to be repeated.
+	// moving counts writes to slots that moved. movingRefused counts how many of these writes were
+	// refused and need a retry.
 	moving, movingRefused int
-	// closed counts the writes that an unaware node could not have acknowledged in a closed
-	// epoch, partly the requests of which all was stored but what had moved, and late the
-	// samples that former owners were offered too late and do not have.
+	// closed counts refused writes that a node with an outdated slot table sent in a closed epoch.
+	// partly counts requests that were stored except for the series of moved slots. late counts
+	// samples that reached a former owner after the move, and which it must not store.
 	closed, partly, late int
 }
 
-// check queries every node a last time, checks all writes and stores, and sums up. counted are
-// the nodes' counters at the beginning.
+// check queries every node one last time, checks all writes and stores, and sets the summary.
+// counted holds the nodes' counters at the start of the scenario.
 func (a *scenarioRun) check(ctx context.Context, counted map[string]map[string]float64) error {
 	for _, n := range a.Fleet.Nodes {
 		if err := a.readers.lastAnswer(ctx, n); err != nil {
@@ -49,7 +50,8 @@ func (a *scenarioRun) check(ctx context.Context, counted map[string]map[string]f
 		stale += c["stale series"] + c["stale shares"] - counted[node]["stale series"] - counted[node]["stale shares"]
 	}
 	for _, n := range a.Fleet.Nodes {
-		// A replica that fetches what it missed gets whole minutes, also those in which a slot moved.
+		// Repair fetches entire minutes, including minutes in which a slot moved, so skip repaired
+		// stores.
 		if fetched := "fetched from replicas"; a.Undisturbed(n.Name) && now[n.Name][fetched] == counted[n.Name][fetched] {
 			if err := a.checkStore(ctx, n, answers); err != nil {
 				return err
@@ -61,23 +63,23 @@ func (a *scenarioRun) check(ctx context.Context, counted map[string]map[string]f
 	}
 	moved := len(a.moved(after))
 	if moved == 0 || moved == len(a.watched) || a.unaffected == 0 {
-		a.Found("no slot moved, or all of them did: nothing was tested")
+		a.Found("either no slot or every slot moved: nothing was tested")
 	}
-	a.Summary = fmt.Sprintf("%d of %d slots moved; %d requests acknowledged; %d writes of slots that stayed, %d refused; %d writes of slots that moved, %d to be repeated; "+
-		"fences refused %.0f series; refused: %d writes in closed epochs, %d requests in part, %d late samples; queries: %d complete, %d incomplete",
+	a.Summary = fmt.Sprintf("%d of %d slots moved; %d requests acknowledged; %d writes to unmoved slots, %d refused; %d writes to moved slots, %d need a retry; "+
+		"fences refused %.0f series; refused: %d writes in closed epochs, %d requests partially, %d late samples; queries: %d complete, %d incomplete",
 		moved, len(a.watched), len(answers)-len(answers.Refused()), a.unaffected, a.refused, a.moving, a.movingRefused,
 		stale, a.closed, a.partly, a.late, a.readers.complete, a.readers.incomplete)
 	return nil
 }
 
-// reachable says whether the node could reach a quorum of the slot's replicas throughout
-// the write.
+// reachable reports whether the receiving node could reach a quorum of the slot's replicas
+// throughout the write.
 func (a *scenarioRun) reachable(p *load.Answer, s testbed.Slot) bool {
 	return a.Reached(p.Target, s.Replicas, p.Began, p.Ended) >= s.Quorum
 }
 
-// checkWrite checks a write: it must not be refused for series whose slots have not moved and
-// whose quorum could be reached.
+// checkWrite checks that a write was not refused for series whose slots did not move and had a
+// reachable quorum.
 func (a *scenarioRun) checkWrite(p *load.Answer, after testbed.Table) {
 	parts := a.parts[p.Template]
 	excused, moving := 0, 0
@@ -103,7 +105,8 @@ func (a *scenarioRun) checkWrite(p *load.Answer, after testbed.Table) {
 	if p.Acked() || excused == len(parts) {
 		return
 	}
-	// Of a request with all series, those may lack their quorum that moved or could not reach it.
+	// In a request with all series, only series that moved or had no reachable quorum may miss
+	// their quorum.
 	if m := lacking.FindStringSubmatch(p.Says); m != nil && !single {
 		if n, _ := strconv.Atoi(m[1]); n <= excused {
 			a.partly++
@@ -111,7 +114,7 @@ func (a *scenarioRun) checkWrite(p *load.Answer, after testbed.Table) {
 		}
 	}
 	a.refused++
-	a.Found("%s refused %d series of slots that have not changed and whose quorum it could reach, such as %d: %s after %v: %d %s", p.Target, len(parts)-excused,
+	a.Found("%s refused %d series of unmoved slots with a reachable quorum, such as slot %d: sent at %s, response after %v: %d %s", p.Target, len(parts)-excused,
 		a.watched[parts[0]], clock(p.Began), p.Ended.Sub(p.Began).Round(time.Millisecond), p.Status, p.Says)
 }
 
@@ -119,8 +122,8 @@ var lacking = regexp.MustCompile(`^(\d+) of \d+ samples lack their quorum`)
 
 func clock(t time.Time) string { return t.Format("15:04:05.000") }
 
-// checkClosed checks writes through a node that could not know of a slot's move, after the
-// former epoch was closed: none may be acknowledged.
+// checkClosed checks that a node that could not know of a slot's move acknowledged no write after
+// the slot's previous epoch was closed.
 func (a *scenarioRun) checkClosed(p *load.Answer) {
 	unaware := a.unawareAt(p.Target, p.Began)
 	if !p.Ended.Before(unaware.end) {
@@ -135,17 +138,17 @@ func (a *scenarioRun) checkClosed(p *load.Answer) {
 			a.closed++
 			continue
 		}
-		a.Found("%s acknowledged a sample of slot %d at %s, though that had gone to %v at revision %d, of which it could not have heard, and its epoch was closed at %s",
+		a.Found("%s acknowledged a sample of slot %d at %s, although the slot had moved to %v at revision %d, which the node cannot have received, and the previous epoch was closed at %s",
 			p.Target, a.watched[i], clock(p.Began), t.replicas, t.changed, clock(t.settled))
 	}
 }
 
-// checkStore checks that an undisturbed node has no sample that was written after the
-// node knew that the slot had moved away and the former epoch was closed. It counts those
-// that came from a node that did not know of the move yet. Any node may have backfilled the
-// samples of a leaver.
+// checkStore checks that a node without faults stores no sample that was written after the node
+// learned that the slot had moved away and the previous epoch was closed. It counts such samples
+// that were sent by a node that did not know of the move yet. Slots of a leaving node are skipped,
+// because any node may have backfilled them.
 func (a *scenarioRun) checkStore(ctx context.Context, n *fleet.Node, answers load.Answers) error {
-	held := map[int]map[int64]bool{} // times by series
+	held := map[int]map[int64]bool{} // stored timestamps by series number
 	err := load.Chunks(ctx, n, answers[0].Tenant, "", func(series int, chunk []load.Sample) error {
 		if held[series] == nil {
 			held[series] = map[int64]bool{}
@@ -163,7 +166,7 @@ func (a *scenarioRun) checkStore(ctx context.Context, n *fleet.Node, answers loa
 		begin := p.Began
 		thaw := a.Thawed(p.Target, p.Began)
 		if thaw.After(begin) {
-			begin = thaw // it was frozen: whatever it did with the request, it did then
+			begin = thaw // The node was frozen, so it handled the request only after it resumed.
 		}
 		for _, i := range a.parts[p.Template] {
 			t := a.slotHistory.during(a.watched[i], begin, p.Ended)
@@ -177,7 +180,7 @@ func (a *scenarioRun) checkStore(ctx context.Context, n *fleet.Node, answers loa
 				a.late++
 			}
 			if held[a.series[i]][p.At] {
-				a.Found("%s has a sample of slot %d that %s sent out at %s or later, when the slot was of %v alone since %s",
+				a.Found("%s stores a sample of slot %d that %s forwarded at %s or later, although the slot has belonged only to %v since %s",
 					n.Name, a.watched[i], p.Target, clock(begin), t.replicas, clock(t.settled))
 			}
 		}

@@ -1,21 +1,24 @@
-// Package fencing tests writes and queries while slots move between nodes and nodes are
-// frozen, partitioned or killed. It checks every acknowledgement, refusal and answer.
+// Package fencing tests writes and queries while slots move between nodes and nodes are frozen,
+// partitioned or killed. It checks every write response and query result. A slot is a shard of the
+// series hash space, an epoch is a period in which a slot has the same replicas, and a node's fence
+// refuses writes that were routed by an outdated slot table.
 //
 //	scenarios.go    the scenarios: which nodes fail and which slots move
-//	run.go          the start, the load and the end of a scenario
-//	moves.go        gives slots to other nodes
-//	readers.go      queries every node all the time
-//	slothistory.go  which nodes held the slots when
-//	check.go        checks the writes, and what each store holds
+//	run.go          setup, load and teardown of a scenario
+//	moves.go        moves slots to other nodes
+//	readers.go      queries every node continuously
+//	slothistory.go  records the replicas of each slot over time
+//	check.go        checks the writes and the contents of each store
 //
-// A finding is any of these:
+// The following are reported as failures:
 //
-//   - an answer that is marked complete lacks a sample that was acknowledged before the query;
-//   - an incomplete answer does not say what is missing and on which nodes;
-//   - a series is refused although its slot has not moved and a quorum of the slot's replicas
-//     can be reached;
-//   - a node that cannot know that an epoch is closed gets a write acknowledged in it;
-//   - a store that gave a slot away has samples that were written to it after that.
+//   - a query result is marked complete but is missing a sample that was acknowledged before the
+//     query;
+//   - an incomplete result does not name the missing slots and nodes;
+//   - a series is refused although its slot has not moved and a quorum of the slot's replicas is
+//     reachable;
+//   - a node that cannot know that an epoch is closed acknowledges a write in that epoch;
+//   - a store has samples that were written after it gave their slot away.
 //
-// A scenario in which no fence refused a write has tested nothing, which is a finding, too.
+// A scenario in which no fence refused a write has tested nothing, and also fails.
 package fencing

@@ -18,11 +18,11 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
-		// fleet starts processes from one thread that lives as long as this process.
+		// The fleet package spawns all processes from one OS thread, which never exits.
 		goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn"))
 }
 
-// runScenarios runs scenarios on one cluster, one after the other.
+// runScenarios runs scenarios sequentially on one cluster.
 func runScenarios(t *testing.T, nodes, factor int, scenarios ...Scenario) {
 	t.Helper()
 	testkit.Long(t)
@@ -43,7 +43,8 @@ func runScenarios(t *testing.T, nodes, factor int, scenarios ...Scenario) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	// All slots are read several times a second, which is slow with the race detector.
+	// Use few slots, because the test reads the slot table several times per second, which is slow
+	// with the race detector.
 	c := Config{Factor: factor, Slots: 512}
 	if err := c.Start(ctx, r); err != nil {
 		t.Fatal(err)
@@ -68,7 +69,7 @@ func runScenarios(t *testing.T, nodes, factor int, scenarios ...Scenario) {
 	}
 }
 
-// These are some of the scenarios of `make robust ONLY=fencing`, with shorter faults.
+// The following tests run a subset of `make robust ONLY=fencing` with shorter faults.
 
 func TestFencesHoldOnFiveNodes(t *testing.T) {
 	runScenarios(t, 5, 3, Minority, Restart)
@@ -78,7 +79,8 @@ func TestFencesHoldWhileANodeJoins(t *testing.T) {
 	runScenarios(t, 3, 3, Frozen, TwoCoordinators)
 }
 
-// TestASilentNodeDelaysMovesButNoWrites has a write quorum of one.
+// TestASilentNodeDelaysMovesButNoWrites uses replication factor 2, for which the write quorum is
+// one.
 func TestASilentNodeDelaysMovesButNoWrites(t *testing.T) {
 	runScenarios(t, 3, 2, Silent)
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// raised and usual are weights.
+// raised is the node weight that attracts more slots, and usual is the default weight.
 const (
 	raised = 150
 	usual  = 100
 )
 
-// addWeight gives a node more slots. If n is nil, because every node holds every slot, a
-// node joins instead.
+// addWeight gives a node more slots. n is nil if every node holds every slot, and a new node joins
+// instead.
 func (a *scenarioRun) addWeight(ctx context.Context, n *fleet.Node) error {
 	if n == nil {
 		ctx, cancel := context.WithTimeout(ctx, patience)
@@ -29,7 +29,7 @@ func (a *scenarioRun) addWeight(ctx context.Context, n *fleet.Node) error {
 	return a.setWeight(ctx, n, raised, "--no-wait")
 }
 
-// setWeight changes a node's weight and moves slots. flags are for that.
+// setWeight changes a node's weight and runs `ring rebalance` with the given flags.
 func (a *scenarioRun) setWeight(ctx context.Context, n *fleet.Node, weight int, flags ...string) error {
 	a.weights[n.Name] = weight != usual
 	if err := a.cli(ctx, "cluster", "set", n.Name, "--weight", strconv.Itoa(weight)); err != nil {
@@ -38,7 +38,8 @@ func (a *scenarioRun) setWeight(ctx context.Context, n *fleet.Node, weight int, 
 	return a.cli(ctx, append([]string{"ring", "rebalance"}, flags...)...)
 }
 
-// setRingNodes restricts the ring to these nodes; none allows all. The others stay members.
+// setRingNodes restricts the ring to the given nodes and rebalances it. An empty list allows all
+// nodes. Excluded nodes remain cluster members.
 func (a *scenarioRun) setRingNodes(ctx context.Context, nodes []*fleet.Node, flags ...string) error {
 	var names []string
 	for _, n := range nodes {
@@ -51,7 +52,7 @@ func (a *scenarioRun) setRingNodes(ctx context.Context, nodes []*fleet.Node, fla
 	return a.cli(ctx, append([]string{"ring", "rebalance"}, flags...)...)
 }
 
-// moved are those of the chosen slots that have moved.
+// moved returns the watched slots that have moved since the scenario started.
 func (a *scenarioRun) moved(t testbed.Table) (all []int) {
 	for _, s := range a.watched {
 		if a.before.Slots[s].Changed != t.Slots[s].Changed {
@@ -61,12 +62,13 @@ func (a *scenarioRun) moved(t testbed.Table) (all []int) {
 	return all
 }
 
-// settled waits until all of the chosen slots have moved that can: others wait for a node that
-// does not answer. The former epochs must be closed of those that satisfied which before.
+// settled waits until the watched slots have stopped moving; some may be blocked by an unresponsive
+// node. It also waits until the previous epochs are closed for the moved slots whose original state
+// matches the filter.
 func (a *scenarioRun) settled(ctx context.Context, which func(testbed.Slot) bool) error {
-	const idleTime = 3 * time.Second // without a move: no more can
+	const idleTime = 3 * time.Second // time without a move after which no more moves are expected
 	last, since := 0, time.Now()
-	return a.await(ctx, "slots have moved and their former epochs are closed", func(t testbed.Table) bool {
+	return a.await(ctx, "slots to move and their previous epochs to close", func(t testbed.Table) bool {
 		moved := a.moved(t)
 		if len(moved) != last {
 			last, since = len(moved), time.Now()
@@ -76,8 +78,9 @@ func (a *scenarioRun) settled(ctx context.Context, which func(testbed.Slot) bool
 	})
 }
 
-// mayMoveTo says of slots whether they may move to a node that gets more weight: about half of
-// those do that it does not hold. If a node joins, most slots move, and any will do.
+// mayMoveTo returns a filter for the slots that may move to a node whose weight is raised. About
+// half of the slots that the node does not hold will move. It returns nil if a node joins instead,
+// because most slots move then.
 func mayMoveTo(gains *fleet.Node) func(testbed.Slot) bool {
 	if gains == nil {
 		return nil
@@ -85,10 +88,10 @@ func mayMoveTo(gains *fleet.Node) func(testbed.Slot) bool {
 	return func(s testbed.Slot) bool { return !has(s.Replicas, gains) }
 }
 
-// watchedSlots is how many slots a scenario writes to.
+// watchedSlots is the number of slots that a scenario writes to.
 const watchedSlots = 32
 
-// chooseSlots chooses slots by chance. If preferred is not nil, half of them satisfy it.
+// chooseSlots picks random slots. If preferred is not nil, half of the slots match it.
 func (a *scenarioRun) chooseSlots(preferred func(testbed.Slot) bool) (chosen []int) {
 	all := a.Rng.Perm(len(a.before.Slots))
 	if preferred == nil {

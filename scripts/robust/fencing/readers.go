@@ -16,19 +16,20 @@ import (
 
 const (
 	readPace = 700 * time.Millisecond
-	// readPatience is longer than a node waits for a leader and a silent member.
+	// readPatience is the query timeout. It is longer than a node waits for a leader plus an
+	// unresponsive member.
 	readPatience = 30 * time.Second
 )
 
-// reading is a node's answer to a query.
+// reading is a node's response to a query.
 type reading struct {
 	complete bool
-	says     string // why it is not
-	// found are the values by the number of the series and Unix milliseconds.
+	says     string // reason why the result is incomplete
+	// found holds the sample values by series number and timestamp in Unix milliseconds.
 	found map[int]map[int64]float64
 }
 
-var errNoAnswer = errors.New("no answer")
+var errNoAnswer = errors.New("no response")
 
 // read queries a node for all samples of a tenant.
 func read(ctx context.Context, n *fleet.Node, tenant string) (reading, error) {
@@ -50,7 +51,7 @@ func readingOf(status int, complete string, answer []byte) (reading, error) {
 		}
 		return reading{says: a.ErrorType + ": " + a.Error}, nil
 	}
-	r := reading{complete: complete == "true", says: "no word of it", found: map[int]map[int64]float64{}}
+	r := reading{complete: complete == "true", says: "no reason given", found: map[int]map[int64]float64{}}
 	all, err := fleet.Results(answer)
 	for _, s := range all {
 		number, bad := load.Number(s.Metric["__name__"], s.Metric["pod"])
@@ -60,19 +61,20 @@ func readingOf(status int, complete string, answer []byte) (reading, error) {
 	return r, err
 }
 
-// explains says whether an incomplete answer names the ring, the slots and the missing
-// nodes, or says why it cannot.
+// explains reports whether an incomplete result names the ring, the slots and the missing nodes, or
+// explains why they are unknown.
 func (r reading) explains() bool {
 	switch {
 	case strings.Contains(r.says, "incomplete answer"):
 		return strings.Contains(r.says, `ring "default" slots `) && strings.Contains(r.says, ", missing n") ||
-			strings.Contains(r.says, "it cannot tell who holds what") || strings.Contains(r.says, "no leader has confirmed revision")
-	default: // a node that has just started, or is busy, says other things
+			strings.Contains(r.says, "but other members are at") || strings.Contains(r.says, "no leader has confirmed revision")
+	default: // A node that is busy or has just started returns other errors.
 		return strings.HasPrefix(r.says, "timeout:") || strings.HasPrefix(r.says, "unavailable:")
 	}
 }
 
-// lost counts the acknowledged samples that an answer lacks, and describes the first.
+// lost counts the acknowledged samples that are missing from a query result, and describes the
+// first.
 func (a *scenarioRun) lost(r reading, before load.Answers) (n int, first string) {
 	for i := range before {
 		p := &before[i]
@@ -84,26 +86,27 @@ func (a *scenarioRun) lost(r reading, before load.Answers) (n int, first string)
 				continue
 			}
 			if n++; n == 1 {
-				first = fmt.Sprintf("%d of slot %d, acknowledged by %s at %s", p.At, a.watched[part], p.Target, clock(p.Ended))
+				first = fmt.Sprintf("timestamp %d in slot %d, acknowledged by %s at %s", p.At, a.watched[part], p.Target, clock(p.Ended))
 			}
 		}
 	}
 	return n, first
 }
 
-// readers query every node.
+// readers queries every node and checks the results.
 type readers struct {
 	*scenarioRun
 	tenant string
 
 	mu                   sync.Mutex
 	complete, incomplete int
-	asked                map[string]time.Time // when the last answer of a node was asked for
+	asked                map[string]time.Time // start time of the last completed query, by node
 }
 
-// once queries a node and checks the answer. complete says whether the answer is marked so.
+// once queries a node and checks the result. It reports whether the result is marked complete, and
+// the reason if not.
 func (r *readers) once(ctx context.Context, n *fleet.Node) (complete bool, says string) {
-	before := r.load.Answers() // all that was acknowledged before it is asked
+	before := r.load.Answers() // Every write acknowledged before the query must be in its result.
 	began := time.Now()
 	got, err := read(ctx, n, r.tenant)
 	if errors.Is(err, errNoAnswer) {
@@ -114,23 +117,23 @@ func (r *readers) once(ctx context.Context, n *fleet.Node) (complete bool, says 
 	r.asked[n.Name] = began
 	switch {
 	case err != nil:
-		r.Found("%s answers a query with %v", n.Name, err)
+		r.Found("query on %s failed: %v", n.Name, err)
 		return false, err.Error()
 	case !got.complete:
 		r.incomplete++
 		if !got.explains() {
-			r.Found("%s says of an incomplete answer only %q", n.Name, got.says)
+			r.Found("%s returned an incomplete result without naming what is missing: %q", n.Name, got.says)
 		}
 		return false, got.says
 	}
 	r.complete++
 	if lost, first := r.lost(got, before); lost > 0 {
-		r.Found("%s calls its answer of %s complete, which lacks %d acknowledged samples: %s", n.Name, clock(began), lost, first)
+		r.Found("%s marked its result at %s as complete, but %d acknowledged samples are missing: %s", n.Name, clock(began), lost, first)
 	}
 	return true, ""
 }
 
-// ask queries a node again and again until ctx ends.
+// ask queries a node repeatedly until ctx is done.
 func (r *readers) ask(ctx context.Context, n *fleet.Node) {
 	for ctx.Err() == nil {
 		r.once(ctx, n)
@@ -138,26 +141,26 @@ func (r *readers) ask(ctx context.Context, n *fleet.Node) {
 	}
 }
 
-// answered waits until each node has answered a query that was sent after since. If a
-// member is silent, the first answer takes ten seconds.
+// answered waits until each node has responded to a query that was sent after since. If a member is
+// unresponsive, the first response takes ten seconds.
 func (r *readers) answered(ctx context.Context, nodes []*fleet.Node, since time.Time) error {
 	return fleet.AwaitWithin(ctx, patience, 50*time.Millisecond, func(context.Context) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, n := range nodes {
 			if !r.asked[n.Name].After(since) {
-				return fmt.Errorf("%s answers no query", n.Name)
+				return fmt.Errorf("%s does not respond to queries", n.Name)
 			}
 		}
 		return nil
 	})
 }
 
-// lastAnswer waits until a node gives a complete answer after all faults have ended.
+// lastAnswer waits until a node returns a complete result after all faults have ended.
 func (r *readers) lastAnswer(ctx context.Context, n *fleet.Node) error {
 	return fleet.AwaitWithin(ctx, patience, 200*time.Millisecond, func(ctx context.Context) error {
 		if ok, says := r.once(ctx, n); !ok {
-			return fmt.Errorf("%s gives no complete answer after all faults have ended: %s", n.Name, says)
+			return fmt.Errorf("%s returns no complete result although all faults have ended: %s", n.Name, says)
 		}
 		return nil
 	})

@@ -14,19 +14,18 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// Scenario is a fault, or several, while slots move.
+// Scenario injects one or more faults while slots move.
 type Scenario struct {
 	Name string
-	// do picks the nodes, starts the load, and causes the faults.
+	// do picks the nodes, starts the load and injects the faults.
 	do func(context.Context, *scenarioRun) error
 }
 
-// Config of a cluster for scenarios, which run one after the other.
+// Config configures a cluster on which scenarios run sequentially.
 type Config struct {
-	Factor int // the replication factor
-	Slots  int // of the ring; 0: the usual number
-	// Hold is how much longer than it must be a fault lasts, so that all nodes are
-	// asked meanwhile.
+	Factor int // replication factor
+	Slots  int // number of slots in the ring; 0 means the default
+	// Hold prolongs each fault, so that every node is queried during the fault.
 	Hold time.Duration
 }
 
@@ -34,7 +33,7 @@ type Config struct {
 func (c Config) Start(ctx context.Context, r *testbed.Run) error {
 	return r.Start(ctx, fleet.Config{
 		Factor: c.Factor, Slots: c.Slots, Proxied: true,
-		Args: []string{"--grpc.tls", "off"}, // each store is asked by itself
+		Args: []string{"--grpc.tls", "off"}, // Plaintext gRPC lets the test read each store directly.
 	})
 }
 
@@ -45,19 +44,20 @@ type scenarioRun struct {
 	counts
 	meter  *testbed.Meter
 	before testbed.Table
-	// leader, voters and others are the nodes by their part in Raft when the scenario
-	// begins; the leader is not among the voters.
+	// leader, voters and others group the nodes by their Raft role at the start of the scenario.
+	// voters does not include the leader.
 	leader         *fleet.Node
 	voters, others []*fleet.Node
-	weights        map[string]bool // that are not the usual ones
-	excluded       bool            // the ring may not use every node
-	// leaver, where it is not nil, is neither written to nor asked.
+	weights        map[string]bool // whether a node's weight differs from the default, by node name
+	excluded       bool            // whether some nodes are excluded from the ring
+	// leaver is the node being removed, or nil. It receives no writes or queries.
 	leaver *fleet.Node
-	first  []*fleet.Node // those of the beginning
+	first  []*fleet.Node // nodes at the start of the scenario
 
 	load *load.Load
-	// watched are the slots that are written to, series the numbers of a series in each. parts
-	// are the positions in both of what a request has: one series, or all of them.
+	// watched lists the slots that are written to, and series holds the number of one series in
+	// each slot. parts maps a request template to the indexes of its series in both slices. A
+	// request has either one series or all of them.
 	watched, series []int
 	parts           map[*load.Template][]int
 	all             *load.Template
@@ -66,13 +66,13 @@ type scenarioRun struct {
 	stopLoad        context.CancelFunc
 
 	mu          sync.Mutex
-	observer    *fleet.Node // who is asked for the table
+	observer    *fleet.Node // node from which the slot table is read
 	slotHistory slotHistory
 	unaware     []*unaware
 }
 
-// Run runs a scenario on a cluster and checks everything. An error means that it could not be
-// checked.
+// Run runs the scenario on a cluster and checks the outcome. Failed checks are recorded in r; an
+// error means that the scenario could not be completed.
 func (s Scenario) Run(ctx context.Context, c Config, r *testbed.Run) error {
 	a := &scenarioRun{Run: r, Config: c, first: slices.Clone(r.Fleet.Nodes), slotHistory: slotHistory{}, weights: map[string]bool{}}
 	if err := a.begin(ctx); err != nil {
@@ -83,7 +83,7 @@ func (s Scenario) Run(ctx context.Context, c Config, r *testbed.Run) error {
 			a.stopLoad()
 		}
 		for _, n := range r.Fleet.Nodes {
-			n.Thaw() // a scenario that broke off
+			n.Thaw() // An aborted scenario may have left the node frozen.
 		}
 		r.Fleet.Links.Heal(false)
 		a.running.Wait()
@@ -101,7 +101,7 @@ func (s Scenario) Run(ctx context.Context, c Config, r *testbed.Run) error {
 	return a.check(ctx, counted)
 }
 
-// begin waits until nothing moves, and notes the nodes' roles.
+// begin waits until no slots are moving, and records the nodes' Raft roles.
 func (a *scenarioRun) begin(ctx context.Context) error {
 	if err := a.Fleet.Settle(ctx); err != nil {
 		return err
@@ -113,7 +113,7 @@ func (a *scenarioRun) begin(ctx context.Context) error {
 	for _, m := range st.Nodes {
 		switch n := a.Fleet.Node(m.Name); {
 		case n == nil:
-			return fmt.Errorf("%s is no process of this fleet", m.Name)
+			return fmt.Errorf("member %s is not a process of this test cluster", m.Name)
 		case m.Role == "leader":
 			a.leader = n
 		case m.Role == "voter":
@@ -123,7 +123,7 @@ func (a *scenarioRun) begin(ctx context.Context) error {
 		}
 	}
 	if a.leader == nil {
-		return errors.New("a settled cluster has no leader")
+		return errors.New("the cluster has settled but has no leader")
 	}
 	a.Rng.Shuffle(len(a.voters), func(i, j int) { a.voters[i], a.voters[j] = a.voters[j], a.voters[i] })
 	a.Rng.Shuffle(len(a.others), func(i, j int) { a.others[i], a.others[j] = a.others[j], a.others[i] })
@@ -131,40 +131,41 @@ func (a *scenarioRun) begin(ctx context.Context) error {
 	return a.awaitClosed(ctx, &a.before)
 }
 
-// patience bounds every wait of a scenario.
+// patience is the timeout for every wait in a scenario.
 const patience = 90 * time.Second
 
-// await polls the slots until ok returns true.
+// await polls the slot table until ok returns true.
 func (a *scenarioRun) await(ctx context.Context, what string, ok func(testbed.Table) bool) error {
 	return fleet.AwaitWithin(ctx, patience, lookPace, func(ctx context.Context) error {
 		t, err := a.look(ctx)
 		if err == nil && !ok(t) {
-			err = fmt.Errorf("waited for: %s; %d slots are moving, %d epochs open, waiting for %v", what, t.Moving, t.OpenEpochs, t.WaitingFor)
+			err = fmt.Errorf("waiting for %s: %d slots are moving, %d epochs are open, blocked by %v", what, t.Moving, t.OpenEpochs, t.WaitingFor)
 		}
 		return err
 	})
 }
 
-// awaitClosed waits until nothing moves, and sets t to the slots then.
+// awaitClosed waits until no slots are moving and all epochs are closed, and stores the slot table
+// in t.
 func (a *scenarioRun) awaitClosed(ctx context.Context, t *testbed.Table) error {
-	return a.await(ctx, "all epochs are closed", func(now testbed.Table) bool {
+	return a.await(ctx, "all epochs to close", func(now testbed.Table) bool {
 		*t = now
 		return now.OpenEpochs == 0 && now.Moving == 0
 	})
 }
 
 const (
-	// writePace is between two requests of a node's writer, and mixedEvery how
-	// often one has all series and not those of one slot.
+	// writePace is the interval between requests to a node. One in mixedEvery requests contains all
+	// series instead of the series of one slot.
 	writePace  = 25 * time.Millisecond
 	mixedEvery = 8
-	// underWay bounds the unanswered requests of a node's writer, inFlight is their number in
-	// a burst.
+	// underWay limits the in-flight requests to each node. inFlight is the number of requests in a
+	// burst.
 	underWay = 32
 	inFlight = 64
 )
 
-// prepare creates a series in each of these slots, of a new tenant, and the requests for them.
+// prepare builds write requests for a new tenant with one series in each of the given slots.
 func (a *scenarioRun) prepare(watched []int) (err error) {
 	const labels, perSlot = 10, 20
 	tenant := fmt.Sprintf("fence-%d", time.Now().UnixMilli())
@@ -184,7 +185,7 @@ func (a *scenarioRun) prepare(watched []int) (err error) {
 	for i, slot := range watched {
 		number := slices.Index(slots, slot)
 		if number < 0 {
-			return fmt.Errorf("no series lies in slot %d of %d", slot, len(a.before.Slots))
+			return fmt.Errorf("no series hashes to slot %d of %d", slot, len(a.before.Slots))
 		}
 		t, err := load.NewTemplate(tenant, load.From(number, 1), labels)
 		if err != nil {
@@ -198,24 +199,24 @@ func (a *scenarioRun) prepare(watched []int) (err error) {
 	return err
 }
 
-// start writes to every node, queries every node and follows the slots. It returns when
-// that has run for a moment.
+// start starts writing to and querying every node, and polling the slot table. It returns after the
+// load has run briefly.
 //
-// It writes to some slots, half of which satisfy preferred unless that is nil.
+// The writes go to random slots, half of which match preferred unless it is nil.
 func (a *scenarioRun) start(ctx context.Context, preferred func(testbed.Slot) bool) error {
 	if err := a.prepare(a.chooseSlots(preferred)); err != nil {
 		return err
 	}
 	a.readers = &readers{scenarioRun: a, tenant: a.all.Tenant, asked: map[string]time.Time{}}
-	if err := fleet.Await(ctx, 100*time.Millisecond, func() error { // it creates the tenant, and may lose a race for that
+	if err := fleet.Await(ctx, 100*time.Millisecond, func() error { // The first write creates the tenant and may lose a race to do so.
 		if p := a.once(ctx, a.leader, a.all); !p.Acked() {
-			return fmt.Errorf("the first write is refused: %d %s", p.Status, p.Says)
+			return fmt.Errorf("the first write was refused: %d %s", p.Status, p.Says)
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
-	a.load.Take() // these were no part of the scenario
+	a.load.Take() // Discard the responses to the setup writes.
 	loading, stop := context.WithCancel(ctx)
 	a.stopLoad = stop
 	for i, n := range a.Fleet.Nodes {
@@ -226,18 +227,18 @@ func (a *scenarioRun) start(ctx context.Context, preferred func(testbed.Slot) bo
 	}
 	a.running.Go(func() {
 		for fleet.Rest(loading, lookPace) == nil {
-			_, _ = a.look(loading) // an observer that does not answer has nothing to tell
+			_, _ = a.look(loading) // A failed poll only leaves a gap in the slot history.
 		}
 	})
 	return fleet.Rest(ctx, 500*time.Millisecond)
 }
 
-// once sends a request to a node, once.
+// once sends a request to a node without retrying.
 func (a *scenarioRun) once(ctx context.Context, n *fleet.Node, t *load.Template) load.Answer {
 	return a.load.Once(ctx, load.TargetsOf([]*fleet.Node{n})[0], t)
 }
 
-// request is the i-th request of a writer.
+// request returns the template for a writer's i-th request.
 func (a *scenarioRun) request(i int) *load.Template {
 	if i%mixedEvery == 0 {
 		return a.all
@@ -245,8 +246,8 @@ func (a *scenarioRun) request(i int) *load.Template {
 	return a.load.Templates[i%len(a.load.Templates)]
 }
 
-// through writes to a node until ctx ends. It does not wait for answers, because a node
-// that is cut off takes seconds for each. At the end it waits for all of them.
+// through writes to a node until ctx is done. Requests are concurrent, because a partitioned node
+// takes seconds to respond to each. It waits for all responses before returning.
 func (a *scenarioRun) through(ctx context.Context, n *fleet.Node, first int) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -267,8 +268,8 @@ func (a *scenarioRun) through(ctx context.Context, n *fleet.Node, first int) {
 	}
 }
 
-// burst sends many requests to a node at once; the function that it returns waits for the
-// answers.
+// burst sends many concurrent requests to a node, and returns a function that waits for the
+// responses.
 func (a *scenarioRun) burst(ctx context.Context, n *fleet.Node) (wait func()) {
 	var wg sync.WaitGroup
 	for i := range inFlight {
@@ -277,10 +278,10 @@ func (a *scenarioRun) burst(ctx context.Context, n *fleet.Node) (wait func()) {
 	return wg.Wait
 }
 
-// wait lets the load run for a while.
+// wait sleeps for d while the load keeps running.
 func (a *scenarioRun) wait(ctx context.Context, d time.Duration) { _ = fleet.Rest(ctx, d) }
 
-// cli runs a command on the node that led at the beginning, again while there is no leader.
+// cli runs a command on the scenario's initial leader, and retries while the cluster has no leader.
 func (a *scenarioRun) cli(ctx context.Context, args ...string) error {
 	for {
 		_, err := a.leader.CLI(ctx, args...)
@@ -290,7 +291,7 @@ func (a *scenarioRun) cli(ctx context.Context, args ...string) error {
 	}
 }
 
-// end restores the nodes' weights and the ring, waits until nothing moves, and stops the
+// end restores the nodes' weights and the ring, waits until no slots are moving, and stops the
 // load.
 func (a *scenarioRun) end(ctx context.Context) error {
 	restoring, cancel := context.WithTimeout(ctx, 2*patience)

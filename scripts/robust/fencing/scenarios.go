@@ -15,8 +15,8 @@ func anySlot(testbed.Slot) bool { return true }
 
 func has(replicas []string, n *fleet.Node) bool { return slices.Contains(replicas, n.Name) }
 
-// Frozen freezes a node that has requests in flight, while slots move and their former
-// epochs are closed. When it resumes, it still uses the former slots.
+// Frozen freezes a node that has requests in flight, while slots move and their previous epochs are
+// closed. When the node resumes, it still uses the old slot table.
 var Frozen = Scenario{"node frozen", func(ctx context.Context, a *scenarioRun) error {
 	victim, gains := a.pickNodes()
 	if err := a.start(ctx, mayMoveTo(gains)); err != nil {
@@ -27,14 +27,14 @@ var Frozen = Scenario{"node frozen", func(ctx context.Context, a *scenarioRun) e
 	if err := errors.Join(a.addWeight(ctx, gains), a.settled(ctx, anySlot)); err != nil {
 		return err
 	}
-	a.wait(ctx, a.Hold+3*lookPace) // so that the slotHistory is sure of it
+	a.wait(ctx, a.Hold+3*lookPace) // Wait until the slot history has recorded the move.
 	err := a.thaw(ctx, frozen, victim)
 	wait()
 	return err
 }}
 
-// thaw lets a frozen node go on. The leader's messages reach it last: else it might hear of the move
-// before it reaches a fence.
+// thaw resumes a frozen node. Its link from the leader is restored last, because the node might
+// otherwise learn of the move before its writes hit a fence.
 func (a *scenarioRun) thaw(ctx context.Context, frozen *testbed.Outage, n *fleet.Node) error {
 	a.Fleet.Links.Cut(a.leader.Name, n.Name)
 	defer a.Fleet.Links.Heal(false)
@@ -43,12 +43,12 @@ func (a *scenarioRun) thaw(ctx context.Context, frozen *testbed.Outage, n *fleet
 	return err
 }
 
-// Removed is Frozen while another node is removed. Some of its slots can only go to the
-// frozen node, and wait for it.
+// Removed is like Frozen, but another node is removed from the cluster meanwhile. Some of the
+// removed node's slots can only move to the frozen node, and must wait for it.
 var Removed = Scenario{"node frozen while another is removed", func(ctx context.Context, a *scenarioRun) error {
 	var victim *fleet.Node
 	if victim, a.leaver = a.pickNodes(); a.leaver == nil {
-		return fmt.Errorf("with %d nodes none may leave", len(a.Fleet.Nodes))
+		return fmt.Errorf("cannot remove a node from a cluster of %d nodes", len(a.Fleet.Nodes))
 	}
 	if err := a.start(ctx, func(s testbed.Slot) bool { return has(s.Replicas, a.leaver) }); err != nil {
 		return err
@@ -69,11 +69,11 @@ var Removed = Scenario{"node frozen while another is removed", func(ctx context.
 	return a.Fleet.Remove(a.leaver)
 }}
 
-// CutOff, Muted and Deafened partition a node that receives writes while slots move: in
-// both directions, or so that only its own messages, or only those of others, are lost.
-// TwoCoordinators cuts it off from the leader but not from the others. It and they write the
-// same series at the same time, by different revisions; a write waits five seconds for the
-// leader's vote.
+// CutOff, Muted and Deafened partition a node that receives writes while slots move. CutOff drops
+// messages in both directions, Muted drops outgoing messages, and Deafened drops incoming messages.
+// TwoCoordinators cuts the node off from the leader only, so that it and the other nodes write the
+// same series concurrently using different revisions of the slot table. Such a write waits five
+// seconds for the leader's replica to respond.
 var (
 	CutOff = Scenario{"node cut off", func(ctx context.Context, a *scenarioRun) error {
 		return a.receiver(ctx, a.Fleet.Nodes, true, true, 3*lookPace)
@@ -109,7 +109,8 @@ func (a *scenarioRun) receiver(ctx context.Context, from []*fleet.Node, out, in 
 	a.wait(ctx, a.Hold+hold)
 	wait := a.burst(ctx, victim)
 	a.wait(ctx, time.Second)
-	// The leader's links return last. Else the node might hear of the move before it reaches a fence.
+	// Restore the leader's links last, or the node might learn of the move before its writes hit a
+	// fence.
 	a.Fleet.Links.Heal(cut.Broken, a.leader.Name)
 	a.wait(ctx, testbed.Reconnected)
 	waitAgain := a.burst(ctx, victim)
@@ -122,13 +123,13 @@ func (a *scenarioRun) receiver(ctx context.Context, from []*fleet.Node, out, in 
 	return err
 }
 
-// Minority cuts off two of five nodes and removes one of them from the ring. The two
-// still acknowledge writes of slots of which they hold two of three replicas. So the
-// former epochs of these slots must stay open, and no answer without the two nodes may be
-// marked complete.
+// Minority cuts off two of five nodes and removes one of them from the ring. The two nodes still
+// acknowledge writes to slots for which they hold two of the three replicas. The previous epochs of
+// these slots must therefore stay open, and no query result without the two nodes may be marked
+// complete.
 var Minority = Scenario{"two of five nodes cut off", func(ctx context.Context, a *scenarioRun) error {
 	if len(a.others) < 2 {
-		return fmt.Errorf("a minority of two needs two nodes that do not vote, there are %d", len(a.others))
+		return fmt.Errorf("the scenario needs two non-voters, but the cluster has %d", len(a.others))
 	}
 	away := a.others[:2]
 	theirs := func(s testbed.Slot) bool { return has(s.Replicas, away[0]) && has(s.Replicas, away[1]) }
@@ -146,7 +147,7 @@ var Minority = Scenario{"two of five nodes cut off", func(ctx context.Context, a
 	}
 	begun := time.Now()
 	a.writeSlots(ctx, away, theirs, 3*time.Second)
-	// Now there is something that an answer without them would lack.
+	// The minority now holds samples that a query on the majority side would miss.
 	if err := a.readers.answered(ctx, append([]*fleet.Node{a.leader}, a.voters...), time.Now()); err != nil {
 		return err
 	}
@@ -160,7 +161,8 @@ var Minority = Scenario{"two of five nodes cut off", func(ctx context.Context, a
 	return err
 }}
 
-// writeSlots writes the series of some slots to these nodes, one request after the other.
+// writeSlots sequentially writes the series of the matching slots to the given nodes for the
+// duration d.
 func (a *scenarioRun) writeSlots(ctx context.Context, to []*fleet.Node, which func(testbed.Slot) bool, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end) && ctx.Err() == nil; {
 		for i, slot := range a.watched {
@@ -175,8 +177,8 @@ func (a *scenarioRun) writeSlots(ctx context.Context, to []*fleet.Node, which fu
 	}
 }
 
-// checkOpenEpochs checks that the former epochs of those slots are open that moved away from
-// nodes that do not know and still acknowledge writes, and that the status names these nodes.
+// checkOpenEpochs checks the slots that moved away from partitioned nodes that still acknowledge
+// writes. Their previous epochs must be open, and the ring status must name these nodes.
 func (a *scenarioRun) checkOpenEpochs(ctx context.Context, which func(testbed.Slot) bool, away []*fleet.Node, since time.Time) error {
 	t, err := a.look(ctx)
 	if err != nil {
@@ -190,7 +192,7 @@ func (a *scenarioRun) checkOpenEpochs(ctx context.Context, which func(testbed.Sl
 			if t.Slots[slot].OpenEpochs > 0 {
 				open++
 			} else {
-				a.Found("the epoch of slot %d, of %v, is closed while a quorum of them cannot have announced its end", slot, was.Replicas)
+				a.Found("the epoch of slot %d with replicas %v is closed, although a quorum of the replicas cannot have announced its end", slot, was.Replicas)
 			}
 		}
 	}
@@ -202,21 +204,21 @@ func (a *scenarioRun) checkOpenEpochs(ctx context.Context, which func(testbed.Sl
 	}
 	for _, n := range away {
 		if !slices.Contains(t.WaitingFor, n.Name) {
-			a.Found("%s keeps epochs open, but the status names %v", n.Name, t.WaitingFor)
+			a.Found("%s keeps epochs open, but the status lists only %v", n.Name, t.WaitingFor)
 		}
 	}
 	if open == 0 || acked == 0 {
-		a.Found("%d epochs of the minority's slots are open, %d writes were acknowledged there: nothing was tested", open, acked)
+		a.Found("the minority's slots have %d open epochs and %d acknowledged writes: nothing was tested", open, acked)
 	}
 	return nil
 }
 
-// Restart kills all voters in the middle of a move and restarts one, so that there is no
-// leader. The other nodes continue by the last state that each knows; one of them does
-// not know of the move.
+// Restart kills all voters during a slot move and restarts only one, so that there is no leader.
+// The other nodes continue with their last known control state, and one of them does not know of
+// the move.
 var Restart = Scenario{"voters killed during a move", func(ctx context.Context, a *scenarioRun) error {
 	if len(a.others) < 2 || len(a.voters) < 2 {
-		return fmt.Errorf("there are %d voters besides the leader and %d others, two of each are needed", len(a.voters), len(a.others))
+		return fmt.Errorf("the cluster has %d voting followers and %d non-voters, but the scenario needs two of each", len(a.voters), len(a.others))
 	}
 	deaf, hears, back := a.others[0], a.others[1], a.voters[0]
 	if err := a.start(ctx, func(s testbed.Slot) bool {
@@ -234,8 +236,8 @@ var Restart = Scenario{"voters killed during a move", func(ctx context.Context, 
 	if err := a.addWeight(ctx, hears); err != nil {
 		return err
 	}
-	err = a.await(ctx, "some slots have moved", func(t testbed.Table) bool { return len(a.moved(t)) > 0 })
-	a.meter.Look(ctx) // the counters go with the processes
+	err = a.await(ctx, "some slots to move", func(t testbed.Table) bool { return len(a.moved(t)) > 0 })
+	a.meter.Look(ctx) // Read the counters now, because killing the processes resets them.
 	var dead []*testbed.Outage
 	for _, n := range append([]*fleet.Node{a.leader}, a.voters...) {
 		dead = append(dead, a.Kill(n))
@@ -244,7 +246,7 @@ var Restart = Scenario{"voters killed during a move", func(ctx context.Context, 
 		return err
 	}
 	a.wait(ctx, a.Hold+6*time.Second)
-	told() // whoever comes back may lead
+	told() // Any restarted voter may become leader and update the partitioned node.
 	for _, outage := range slices.Delete(dead, 1, 2) {
 		if err := a.Return(ctx, outage); err != nil {
 			return err
@@ -253,8 +255,8 @@ var Restart = Scenario{"voters killed during a move", func(ctx context.Context, 
 	return nil
 }}
 
-// Silent freezes a node while the write quorum is one. Its slots must not move, writes to
-// them must succeed, and the node must be named as the reason.
+// Silent freezes a node while the write quorum is one. The node's slots must not move, writes to
+// them must succeed, and the ring status must name the node as the cause.
 var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context, a *scenarioRun) error {
 	victim, gains := a.pickNodes()
 	of := func(s testbed.Slot) bool { return has(s.Replicas, victim) }
@@ -266,19 +268,20 @@ var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context,
 	if err := errors.Join(a.addWeight(ctx, gains), a.settled(ctx, func(s testbed.Slot) bool { return !of(s) })); err != nil {
 		return err
 	}
-	var held testbed.Table // once the others have announced the last step
-	if err := a.await(ctx, "the status names nobody but "+victim.Name, func(t testbed.Table) bool {
+	var held testbed.Table // slot table after all other nodes have announced the last step of the move
+	if err := a.await(ctx, "the status to list only "+victim.Name, func(t testbed.Table) bool {
 		held = t
 		return slices.Equal(t.WaitingFor, []string{victim.Name})
 	}); err != nil {
 		return err
 	}
-	// Back again: the slots of open epochs must stay, however long that is asked for.
+	// Undo the weight change. Slots with open epochs must not move, however long the rebalance
+	// waits.
 	short, cancel := context.WithTimeout(ctx, 3*time.Second)
 	err := a.setWeight(short, gains, usual)
 	cancel()
 	if err == nil {
-		a.Found("a rebalance returned while %s had not announced the step before", victim.Name)
+		a.Found("a rebalance finished although %s had not announced the previous step", victim.Name)
 	}
 	now, err := a.look(ctx)
 	if err != nil {
@@ -291,7 +294,7 @@ var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context,
 		}
 		open++
 		if now.Slots[n].Changed != held.Slots[n].Changed || now.Slots[n].OpenEpochs == 0 {
-			a.Found("slot %d has gone on from revision %d to %d, %d epochs open, while %s was silent", n,
+			a.Found("slot %d advanced from revision %d to %d with %d open epochs while %s was unresponsive", n,
 				held.Slots[n].Changed, now.Slots[n].Changed, now.Slots[n].OpenEpochs, victim.Name)
 		}
 	}
@@ -303,8 +306,8 @@ var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context,
 	return err
 }}
 
-// pickNodes picks a node to fail and one to gain slots, neither of them the leader. gains
-// is nil if every node holds every slot; then a node joins.
+// pickNodes picks a node to fail and a node to gain slots, neither of which is the leader. gains is
+// nil if every node holds every slot, in which case a new node joins.
 func (a *scenarioRun) pickNodes() (suffers, gains *fleet.Node) {
 	all := slices.Concat(a.voters, a.others)
 	a.Rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -314,14 +317,15 @@ func (a *scenarioRun) pickNodes() (suffers, gains *fleet.Node) {
 	return all[0], all[1]
 }
 
-// unaware is a time in which a node received no changes.
+// unaware is a period in which a node received no control state changes.
 type unaware struct {
 	node       string
-	revision   uint64 // what it knows, at least
+	revision   uint64 // highest revision that any member had applied when the period started
 	begin, end time.Time
 }
 
-// deafen notes that a node receives no changes from now on.
+// deafen records that a node receives no control state changes from now until the returned function
+// is called.
 func (a *scenarioRun) deafen(ctx context.Context, n *fleet.Node) (mended func(), err error) {
 	st, err := a.leader.LocalStatus(ctx)
 	if err != nil {
@@ -335,8 +339,8 @@ func (a *scenarioRun) deafen(ctx context.Context, n *fleet.Node) (mended func(),
 	return func() { u.end = time.Now() }, nil
 }
 
-// unawareAt is the time in which a node received no changes and which includes this moment;
-// the zero value: there is none.
+// unawareAt returns the period without control state changes that a node was in at the given time,
+// or the zero value if there is none.
 func (a *scenarioRun) unawareAt(node string, at time.Time) unaware {
 	for _, u := range a.unaware {
 		if u.node == node && !at.Before(u.begin) && at.Before(u.end) {

@@ -10,8 +10,8 @@ import (
 
 const lookPace = 150 * time.Millisecond
 
-// look reads the slots from the observer and adds them to the history, together with the
-// revision that each undisturbed node knows.
+// look reads the slot table from the observer node and adds it to the history, together with the
+// applied revision of each node without faults.
 func (a *scenarioRun) look(ctx context.Context) (testbed.Table, error) {
 	a.mu.Lock()
 	n := a.observer
@@ -50,37 +50,38 @@ func (a *scenarioRun) observeFrom(n *fleet.Node) {
 	a.observer = n
 }
 
-// revisionOf is the revision that a node has applied.
+// revisionOf returns the revision that a node has applied.
 func revisionOf(ctx context.Context, n *fleet.Node) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second) // it may be frozen meanwhile
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // The node may be frozen during the request.
 	defer cancel()
 	var settings struct{}
 	return n.AdminGet(ctx, "/api/v1/settings?consistency=local", &settings)
 }
 
-// slotPeriod is a time in which a slot had the same replicas.
+// slotPeriod is a period in which a slot's replicas did not change.
 type slotPeriod struct {
 	changed  uint64
 	replicas []string
-	// settled is when no epoch before it was open any more; zero: never seen so.
+	// settled is when all earlier epochs were first seen closed, or zero if that was never
+	// observed.
 	settled time.Time
-	// last is when it was seen last.
+	// last is when the period was last observed.
 	last time.Time
-	// heard is when a node was first seen to know of it, by name: some learn of a
-	// change a little later than those who close the epoch before.
+	// heard maps a node name to the time at which the node was first seen to know of the period.
+	// Some nodes learn of a change slightly later than the nodes that close the previous epoch.
 	heard map[string]time.Time
 }
 
-// slotHistory has the periods of the chosen slots.
+// slotHistory holds the periods of each watched slot.
 type slotHistory map[int][]slotPeriod
 
-// note adds a look at the slots that began and ended at these times.
+// note records a slot table that was read between began and ended.
 func (c slotHistory) note(watched []int, t testbed.Table, began, ended time.Time) {
 	for _, n := range watched {
 		s := t.Slots[n]
 		all := c[n]
 		if len(all) > 0 && all[len(all)-1].changed > s.Changed {
-			continue // a node that was asked lagged
+			continue // The table came from a lagging node.
 		}
 		if len(all) == 0 || all[len(all)-1].changed < s.Changed {
 			all = append(all, slotPeriod{changed: s.Changed, replicas: s.Replicas, heard: map[string]time.Time{}})
@@ -94,7 +95,7 @@ func (c slotHistory) note(watched []int, t testbed.Table, began, ended time.Time
 	}
 }
 
-// heard notes that a node knows a revision.
+// heard records that a node has applied a revision.
 func (c slotHistory) heard(node string, revision uint64, now time.Time) {
 	for _, all := range c {
 		if t := all[len(all)-1]; revision >= t.changed && t.heard[node].IsZero() {
@@ -103,7 +104,7 @@ func (c slotHistory) heard(node string, revision uint64, now time.Time) {
 	}
 }
 
-// during is the period that certainly includes the time from begin to end; nil: none.
+// during returns the slot's period that is known to include the interval from begin to end, or nil.
 func (c slotHistory) during(slot int, begin, end time.Time) *slotPeriod {
 	for i := range c[slot] {
 		t := &c[slot][i]

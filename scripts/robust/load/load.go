@@ -1,9 +1,9 @@
-// Package load sends remote write requests as many senders do, and records the answers:
+// Package load simulates many remote write senders and records the responses:
 //
-//	template.go  requests with placeholders for values and times
-//	load.go      one request, repeated until it is acknowledged
-//	loops.go     many requests: as fast as they are answered, or at a fixed rate
-//	stored.go    compares what nodes have with what was acknowledged
+//	template.go  requests with placeholders for values and timestamps
+//	load.go      sends one request, retrying until it is acknowledged
+//	loops.go     sends many requests, in a closed loop or at a fixed rate
+//	stored.go    compares the stored samples with the acknowledged samples
 package load
 
 import (
@@ -23,21 +23,22 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// Config of a load.
+// Config configures a load generator.
 type Config struct {
-	// Tenants share the series evenly.
+	// Tenants lists the tenant IDs. The series are divided evenly among them.
 	Tenants []string
 	Series  int
-	// Labels of each series.
+	// Labels is the number of labels per series.
 	Labels int
-	// Replica, if it is not "", is the value of a further label, __replica__.
+	// Replica, if not empty, is the value of an additional __replica__ label.
 	Replica string
-	// PerRequest samples, each of another series of one tenant.
+	// PerRequest is the number of samples per request. Each belongs to a different series of the
+	// same tenant.
 	PerRequest int
-	// InFlight requests of the closed loop. Default 8.
+	// InFlight is the number of concurrent requests in the closed loop. The default is 8.
 	InFlight int
-	// Late makes one in LateEvery requests of the open loop carry samples that are so much older,
-	// by one of these in turn; at most seven.
+	// Late lists up to seven delays. In the open loop, one in LateEvery requests carries samples
+	// that are backdated by each of these delays in turn.
 	Late      []time.Duration
 	LateEvery int
 }
@@ -49,13 +50,13 @@ func (c Config) replicaLabel() []prompb.Label {
 	return []prompb.Label{{Name: "__replica__", Value: c.Replica}}
 }
 
-// Target is a receiver.
+// Target is a remote write receiver.
 type Target struct {
 	Name string
-	URL  string // of its write door
+	URL  string // remote write endpoint
 }
 
-// TargetsOf are the write doors of these nodes.
+// TargetsOf returns the remote write endpoints of the given nodes.
 func TargetsOf(nodes []*fleet.Node) []Target {
 	var all []Target
 	for _, n := range nodes {
@@ -64,7 +65,7 @@ func TargetsOf(nodes []*fleet.Node) []Target {
 	return all
 }
 
-// Load sends the samples of all series.
+// Load generates remote write requests for a set of series and records the responses.
 type Load struct {
 	Templates []*Template
 	config    Config
@@ -74,40 +75,40 @@ type Load struct {
 	began     time.Time
 
 	mu      sync.Mutex
-	newest  int64 // time that Now returned last
+	newest  int64 // last timestamp returned by Now
 	answers Answers
-	taken   int // number of answers that Take has returned
-	// abandoned are samples by tenant whose requests had no final answer when the load
-	// ended. They may have been stored.
+	taken   int // number of responses that Take has returned
+	// abandoned counts, by tenant, the samples whose requests had no final response when the load
+	// stopped. They may or may not have been stored.
 	abandoned map[string]int64
 }
 
-// Answer is what came of one try to send a request.
+// Answer is the result of one attempt to send a request.
 type Answer struct {
 	Tenant, Target string
-	// Due is when the request was to be sent, in the closed loop when it was tried first.
-	// Began is when this try was sent, Ended when it was answered.
+	// Due is when the request was scheduled or, in the closed loop, first attempted. Began is when
+	// this attempt was sent, and Ended is when its response arrived.
 	Due, Began, Ended time.Time
-	Attempt           int    // number of tries before this one
-	Status            int    // 0: there was no answer
-	Says              string // the lines of the answer, or the error
-	Samples           int    // in the request
-	// At is the time of the samples in Unix milliseconds. Round says which values they have.
+	Attempt           int    // number of earlier attempts
+	Status            int    // HTTP status, or 0 if there was no response
+	Says              string // response body or transport error
+	Samples           int    // number of samples in the request
+	// At is the timestamp of the samples in Unix milliseconds. Round determines their values.
 	At       int64
 	Round    int
 	Template *Template
 }
 
-// Acked says whether the samples were acknowledged.
+// Acked reports whether the samples were acknowledged.
 func (a *Answer) Acked() bool { return a.Status/100 == 2 }
 
-// Final says whether the sender does not try again.
+// Final reports whether the status is 2xx or 4xx, which the sender does not retry.
 func (a *Answer) Final() bool { return a.Acked() || a.Status/100 == 4 }
 
-// Answers are answers in the order in which they came.
+// Answers is a list of responses in order of arrival.
 type Answers []Answer
 
-// Which returns those for which is returns true.
+// Which returns the responses that match the predicate.
 func (all Answers) Which(is func(*Answer) bool) (out Answers) {
 	for i := range all {
 		if is(&all[i]) {
@@ -117,10 +118,10 @@ func (all Answers) Which(is func(*Answer) bool) (out Answers) {
 	return out
 }
 
-// Refused are the answers other than 2xx.
+// Refused returns the responses whose status is not 2xx.
 func (all Answers) Refused() Answers { return all.Which(func(a *Answer) bool { return !a.Acked() }) }
 
-// Samples is the number of acknowledged samples.
+// Samples returns the number of acknowledged samples.
 func (all Answers) Samples() (n int64) {
 	for i := range all {
 		if all[i].Acked() {
@@ -130,7 +131,7 @@ func (all Answers) Samples() (n int64) {
 	return n
 }
 
-// Quantile is the time in which the part q of the requests got a final answer.
+// Quantile returns the q-quantile of the time from when a request was due until its final response.
 func (all Answers) Quantile(q float64) time.Duration {
 	var took []time.Duration
 	for i := range all {
@@ -141,7 +142,7 @@ func (all Answers) Quantile(q float64) time.Duration {
 	return Quantile(took, q)
 }
 
-// Quantile is the time that the part q of these does not exceed; 0 if there are none.
+// Quantile returns the q-quantile of the durations, or 0 if there are none.
 func Quantile(took []time.Duration, q float64) time.Duration {
 	if len(took) == 0 {
 		return 0
@@ -150,7 +151,7 @@ func Quantile(took []time.Duration, q float64) time.Duration {
 	return sorted[max(int(math.Ceil(q*float64(len(sorted))))-1, 0)]
 }
 
-// New prepares the requests.
+// New returns a Load with prebuilt request templates.
 func New(c Config, targets []Target) (*Load, error) {
 	c.InFlight = cmp.Or(c.InFlight, 8)
 	l := &Load{config: c, began: time.Now(), abandoned: map[string]int64{}, client: &http.Client{
@@ -171,8 +172,7 @@ func New(c Config, targets []Target) (*Load, error) {
 	return l, nil
 }
 
-// SetTargets replaces the receivers, which get requests in turn. There must be at least
-// one.
+// SetTargets replaces the receivers, which are used round-robin. There must be at least one.
 func (l *Load) SetTargets(targets []Target) {
 	t := slices.Clone(targets)
 	l.targets.Store(&t)
@@ -181,14 +181,14 @@ func (l *Load) SetTargets(targets []Target) {
 // Close closes idle connections.
 func (l *Load) Close() { l.client.CloseIdleConnections() }
 
-// Answers returns all answers so far.
+// Answers returns all responses received so far.
 func (l *Load) Answers() Answers {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.answers)
 }
 
-// Take returns the answers since the last call.
+// Take returns the responses received since the previous call.
 func (l *Load) Take() Answers {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -197,8 +197,8 @@ func (l *Load) Take() Answers {
 	return slices.Clone(l.answers[first:])
 }
 
-// Now is a time near now for the samples of a round, later than all before, in Unix
-// milliseconds.
+// Now returns a timestamp for a round's samples in Unix milliseconds. It is close to the current
+// time and strictly increasing.
 func (l *Load) Now(int) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -206,7 +206,7 @@ func (l *Load) Now(int) int64 {
 	return l.newest
 }
 
-// Once sends one sample of each series of a template to a receiver, and does not repeat that.
+// Once sends one sample for each series of a template to a receiver, without retrying.
 func (l *Load) Once(ctx context.Context, to Target, t *Template) Answer {
 	at := l.Now(0)
 	a := Answer{Tenant: t.Tenant, Due: time.Now(), Samples: t.Samples(), At: at, Round: int(at % 1_000_000), Template: t}
@@ -214,7 +214,7 @@ func (l *Load) Once(ctx context.Context, to Target, t *Template) Answer {
 	return a
 }
 
-// try sends a request and records the answer. One that was cut short is not recorded.
+// try sends a request and records the response. Canceled requests are not recorded.
 func (l *Load) try(ctx context.Context, to Target, a *Answer, body []byte) {
 	a.Target, a.Began = to.Name, time.Now()
 	a.Status, a.Says = fleet.Post(ctx, l.client, to.URL, a.Tenant, body, a.Attempt)
@@ -228,11 +228,11 @@ func (l *Load) try(ctx context.Context, to Target, a *Answer, body []byte) {
 	l.answers = append(l.answers, *a)
 }
 
-// scratch is a sender's memory, reused for each request.
+// scratch holds the buffers that a sender reuses for each request.
 type scratch struct{ raw, body []byte }
 
-// send sends a request to one target after the other until the answer is 2xx or 4xx, as
-// Prometheus does behind a load balancer.
+// send retries a request on successive targets until the status is 2xx or 4xx, like Prometheus
+// behind a load balancer.
 func (l *Load) send(ctx context.Context, r Request, due time.Time, s *scratch) {
 	s.raw = r.Template.fill(s.raw, r.Round, r.At)
 	s.body = snappy.Encode(s.body[:cap(s.body)], s.raw)

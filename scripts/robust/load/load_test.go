@@ -13,7 +13,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestSamplesArriveInOrder checks that those of each series do, and that the load has the answers.
+// TestSamplesArriveInOrder checks that the samples of each series arrive in order, and that the
+// load records the responses.
 func TestSamplesArriveInOrder(t *testing.T) {
 	var mu sync.Mutex
 	var got int64
@@ -32,7 +33,7 @@ func TestSamplesArriveInOrder(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		if got == 0 { // the first is turned away, and comes again
+		if got == 0 { // Refuse the first request to force a retry.
 			got = 1
 			http.Error(w, "not now", http.StatusServiceUnavailable)
 			return

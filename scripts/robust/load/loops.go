@@ -9,17 +9,16 @@ import (
 	"time"
 )
 
-// Request is one request to send.
+// Request describes a write request to build from a template.
 type Request struct {
 	Template *Template
-	// Round says which values it carries, At the time of its samples in Unix
-	// milliseconds.
+	// Round determines the sample values. At is their timestamp in Unix milliseconds.
 	Round int
 	At    int64
 }
 
-// Rounds yields all requests of the rounds from..to. A round has one sample of each
-// series, at the time that at returns.
+// Rounds yields the requests of the rounds in [from, to). A round has one sample per series, with
+// the timestamp returned by at.
 func (l *Load) Rounds(from, to int, at func(round int) int64) iter.Seq[Request] {
 	return func(yield func(Request) bool) {
 		for r := from; r < to; r++ {
@@ -51,8 +50,8 @@ func (l *Load) Mixed(at int64) (iter.Seq[Request], error) {
 	return slices.Values(all), nil
 }
 
-// Staggered is Rounds with templates that start one after the other, so that the receiver
-// does not finish the chunks of all series at once.
+// Staggered is like Rounds, but the templates start in different rounds, so that the receiver does
+// not cut the chunks of all series at once.
 func (l *Load) Staggered(from, to int, at func(round int) int64) iter.Seq[Request] {
 	return func(yield func(Request) bool) {
 		for r := from; r < to; r++ {
@@ -66,7 +65,8 @@ func (l *Load) Staggered(from, to int, at func(round int) int64) iter.Seq[Reques
 	}
 }
 
-// Closed sends the requests as fast as they are answered.
+// Closed sends the requests in a closed loop: each worker sends its next request as soon as the
+// previous one completes.
 func (l *Load) Closed(ctx context.Context, requests iter.Seq[Request]) {
 	jobs := make(chan Request)
 	var wg sync.WaitGroup
@@ -88,18 +88,18 @@ func (l *Load) Closed(ctx context.Context, requests iter.Seq[Request]) {
 	wg.Wait()
 }
 
-// Open sends rate samples a second until stop is called; 0: as many as are answered. A sample
-// has the time at which its request is due, or one before it (Config.Late). round is the first
-// round. The time that a write takes counts from then, too, so that a stall counts for all
-// requests that it delays.
+// Open sends rate samples per second, starting with the given round, until stop is called. A rate
+// of 0 sends as fast as the receivers respond. A sample's timestamp is the time at which its
+// request is due, or earlier (see Config.Late). Latency is also measured from the due time, so that
+// a stall counts against every request that it delays.
 //
-// Each template has its own sender, which waits for the answer before it sends the next
-// request. So the samples of a series stay in order, as in a shard of Prometheus' queue.
+// Each template has its own sender, which waits for the response before it sends the next request.
+// The samples of a series therefore stay in order, as in a shard of Prometheus' queue.
 //
-// stop waits for all requests that are due by now, and returns the round after the last. It may
-// be called again.
+// stop waits for all requests that are already due, and returns the next unused round. It may be
+// called more than once.
 func (l *Load) Open(ctx context.Context, rate float64, round int) (stop func() (next int)) {
-	var every time.Duration // a round sends every template once
+	var every time.Duration // duration of a round, which sends every template once
 	if rate > 0 {
 		samples := 0
 		for _, t := range l.Templates {
@@ -107,7 +107,7 @@ func (l *Load) Open(ctx context.Context, rate float64, round int) (stop func() (
 		}
 		every = time.Duration(float64(samples) / rate * float64(time.Second))
 	}
-	var end time.Time // is set when ended is closed
+	var end time.Time // stop time; valid after the ended channel is closed
 	ended := make(chan struct{})
 	next := make([]int, len(l.Templates))
 	start := time.Now().Add(50 * time.Millisecond)
@@ -135,7 +135,8 @@ func (l *Load) Open(ctx context.Context, rate float64, round int) (stop func() (
 					}
 				default:
 				}
-				// Late requests are spread evenly over time, and are those of other templates in each round.
+				// Spread late requests evenly over time, and use different templates for them in
+				// each round.
 				at := l.config.timeOf(due, n*(len(l.Templates)+1)+i)
 				if every == 0 {
 					at = l.Now(0)
@@ -153,11 +154,11 @@ func (l *Load) Open(ctx context.Context, rate float64, round int) (stop func() (
 	})
 }
 
-// LateBits of a time tell by which delay of Config.Late samples are late, so that no series gets
-// two samples for one time. They are 0 if the samples are not late.
+// LateBits masks the timestamp bits that encode which delay of Config.Late was applied, so that no
+// series gets two samples with the same timestamp. The bits are 0 for samples that are not late.
 const LateBits = 7
 
-// timeOf is the time of the samples in the n-th request, which is due then.
+// timeOf returns the sample timestamp for the n-th request, given its due time.
 func (c *Config) timeOf(due time.Time, n int) int64 {
 	if len(c.Late) == 0 || c.LateEvery == 0 || n%c.LateEvery != 0 {
 		return due.UnixMilli() &^ LateBits

@@ -18,18 +18,18 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// Sent is an acknowledged request: all series of its template have the sample of this round
-// at this time.
+// Sent records an acknowledged request: every series of the request's template has a sample with
+// this round's value at this timestamp.
 type Sent struct {
 	At    int64 // Unix milliseconds
 	Round int
 }
 
-// Ledger is what was acknowledged, by template and in the order of the times. It takes 16
-// bytes a request, not a sample.
+// Ledger holds the acknowledged requests by template, sorted by timestamp. It uses 16 bytes per
+// request, regardless of the number of samples.
 type Ledger map[*Template][]Sent
 
-// Ledger returns what has been acknowledged so far.
+// Ledger returns the requests acknowledged so far.
 func (l *Load) Ledger() Ledger {
 	out := Ledger{}
 	l.mu.Lock()
@@ -45,7 +45,7 @@ func (l *Load) Ledger() Ledger {
 	return out
 }
 
-// Acknowledged is the number of acknowledged samples so far, by tenant.
+// Acknowledged returns the number of samples acknowledged so far, by tenant.
 func (l *Load) Acknowledged() map[string]int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,29 +58,29 @@ func (l *Load) Acknowledged() map[string]int64 {
 	return out
 }
 
-// Check counts the samples of this load on every node. It returns a line for each difference
-// from what was acknowledged, and for writes that were refused for good.
+// Check counts the load's samples on every node. It returns one finding for each count that differs
+// from the acknowledged count, and one if any write was refused permanently.
 func (l *Load) Check(ctx context.Context, nodes []*fleet.Node) (findings []string, err error) {
 	if all := l.Answers().Refused().Which((*Answer).Final); len(all) > 0 {
-		findings = append(findings, fmt.Sprintf("%d requests were refused for good, such as: %s", len(all), all[0].Says))
+		findings = append(findings, fmt.Sprintf("%d requests were refused permanently, for example: %s", len(all), all[0].Says))
 	}
 	acked := l.Acknowledged()
 	for _, n := range nodes {
 		for _, tenant := range slices.Sorted(maps.Keys(acked)) {
 			found, err := CountOn(ctx, n, tenant, l.began)
 			if err != nil {
-				return findings, fmt.Errorf("count back: %w", err)
+				return findings, fmt.Errorf("count stored samples: %w", err)
 			}
 			if want := acked[tenant]; found < want || found > want+l.abandoned[tenant] {
-				findings = append(findings, fmt.Sprintf("%s finds %d samples of %s, %d were acknowledged", n.Name, found, tenant, want))
+				findings = append(findings, fmt.Sprintf("%s returns %d samples for tenant %s, but %d were acknowledged", n.Name, found, tenant, want))
 			}
 		}
 	}
 	return findings, nil
 }
 
-// CountOn is how many samples of a tenant a node finds since then. It asks for one metric
-// name at a time, to keep the queries small.
+// CountOn queries a node for the number of a tenant's samples since the given time. It queries one
+// metric name at a time to keep the queries small.
 func CountOn(ctx context.Context, n *fleet.Node, tenant string, since time.Time) (int64, error) {
 	now := time.Now()
 	span := int(now.Sub(since).Seconds()) + 2
@@ -95,28 +95,28 @@ func CountOn(ctx context.Context, n *fleet.Node, tenant string, since time.Time)
 	return all, nil
 }
 
-// Number is that of the series with these values of the labels `__name__` and `pod`. Series need
-// nine labels for it.
+// Number returns the number of the series with the given `__name__` and `pod` label values. Only
+// series with at least nine labels have a pod label.
 func Number(name, pod string) (int, error) {
 	i, err1 := strconv.Atoi(name[strings.LastIndexByte(name, '_')+1:])
 	p, err2 := strconv.Atoi(pod[strings.LastIndexByte(pod, '-')+1:])
 	if err1 != nil || err2 != nil {
-		return 0, fmt.Errorf("no series of a load: %s of %s", name, pod)
+		return 0, fmt.Errorf("not a generated series: metric %s, pod %s", name, pod)
 	}
 	return p*Names + i, nil
 }
 
-// Find returns the template that has a series, and the position of the series in it.
+// Find returns the template that contains a series, and the index of the series in that template.
 func (l *Load) Find(tenant string, number int) (t *Template, at int, err error) {
 	k := slices.Index(l.config.Tenants, tenant)
 	if k < 0 || number >= l.config.Series/len(l.config.Tenants) {
-		return nil, 0, fmt.Errorf("series %d of tenant %s is not one of this load", number, tenant)
+		return nil, 0, fmt.Errorf("series %d of tenant %s does not belong to this load", number, tenant)
 	}
 	perTenant := len(l.Templates) / len(l.config.Tenants)
 	return l.Templates[k*perTenant+number/l.config.PerRequest], number % l.config.PerRequest, nil
 }
 
-// Hashes are the hashes of the series' labels, which choose their slots.
+// Hashes returns the label hash of each series, which determines its slot.
 func (t *Template) Hashes() ([]uint64, error) {
 	var b wire.Batch
 	if err := wire.WalkV1(t.body, wire.Limits{MaxTime: 1 << 60}, &b); err != nil {
@@ -127,20 +127,20 @@ func (t *Template) Hashes() ([]uint64, error) {
 		out = append(out, s.Hash)
 	}
 	if len(out) != t.Samples() {
-		return nil, fmt.Errorf("a request with %d series is read as one with %d", t.Samples(), len(out))
+		return nil, fmt.Errorf("a request with %d series was decoded as %d series", t.Samples(), len(out))
 	}
 	return out, nil
 }
 
-// Sample is one of a store.
+// Sample is a float sample read from a store.
 type Sample struct {
 	At    int64 // Unix milliseconds
 	Value float64
 }
 
-// Chunks asks a node's own store, over its StoreAPI, for a tenant's series, and calls each for
-// every chunk of them. If name is not empty, it asks for series with this metric name only.
-// Chunks of one series follow each other.
+// Chunks reads a tenant's series from a node's local store over the StoreAPI, and calls each for
+// every chunk. If name is not empty, only series with that metric name are read. The chunks of a
+// series are passed consecutively.
 func Chunks(ctx context.Context, n *fleet.Node, tenant, name string, each func(series int, chunk []Sample) error) error {
 	metric := &storepb.LabelMatcher{Type: storepb.LabelMatcher_EQ, Name: "__name__", Value: name}
 	if name == "" {
@@ -169,7 +169,7 @@ func Chunks(ctx context.Context, n *fleet.Node, tenant, name string, each func(s
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("ask the store of %s for %s: %w", n.Name, tenant, err)
+		return fmt.Errorf("read the store of %s for tenant %s: %w", n.Name, tenant, err)
 	}
 	return nil
 }

@@ -11,20 +11,21 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 )
 
-// Template is a request with placeholders for values and times, so that sending costs
-// little: the nodes run on the same machine.
+// Template is an encoded write request with placeholders for values and timestamps. It makes
+// sending cheap, which matters because the nodes run on the same machine.
 type Template struct {
-	// Tenant whose samples these are.
+	// Tenant is the ID of the tenant that the samples belong to.
 	Tenant string
 	body   []byte
-	values []int // offsets of 8-byte doubles
-	times  []int // offsets of 6-byte varints
+	values []int // offsets of the sample values, encoded as 8-byte doubles
+	times  []int // offsets of the timestamps, encoded as 6-byte varints
 }
 
-// placeholderTime takes six bytes as a varint, as all times from 2004 to 2109 do.
+// placeholderTime takes six bytes as a varint, like every timestamp from 2004 to 2109.
 const placeholderTime = 1 << 41
 
-// NewTemplate creates a request with one sample of each series. Further labels follow the metric's name.
+// NewTemplate builds a request with one sample per series. Any additional labels are inserted after
+// the metric name.
 func NewTemplate(tenant string, series iter.Seq[int], labelCount int, further ...prompb.Label) (*Template, error) {
 	t := &Template{Tenant: tenant}
 	for i := range series {
@@ -39,7 +40,7 @@ func NewTemplate(tenant string, series iter.Seq[int], labelCount int, further ..
 		hole := append([]byte{0x09}, binary.LittleEndian.AppendUint64(nil, math.Float64bits(math.Pi))...)
 		at := bytes.LastIndex(raw, hole)
 		if at < 0 || raw[at+9] != 0x10 {
-			return nil, fmt.Errorf("series %d: no sample in its encoding", i)
+			return nil, fmt.Errorf("series %d: sample not found in the encoded request", i)
 		}
 		t.values = append(t.values, len(t.body)+at+1)
 		t.times = append(t.times, len(t.body)+at+10)
@@ -48,7 +49,7 @@ func NewTemplate(tenant string, series iter.Seq[int], labelCount int, further ..
 	return t, nil
 }
 
-// From yields n series numbers, beginning with first.
+// From yields n consecutive series numbers, starting at first.
 func From(first, n int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i := first; i < first+n && yield(i); i++ {
@@ -59,10 +60,11 @@ func From(first, n int) iter.Seq[int] {
 // Names is the number of metric names. Series i has the name i mod Names.
 const Names = 50
 
-// Name is the i-th metric name.
+// Name returns the i-th metric name.
 func Name(i int) string { return fmt.Sprintf("http_request_duration_seconds_bucket_%02d", i%Names) }
 
-// SeriesLabels are like those of a container's metric: about 240 bytes in ten labels.
+// SeriesLabels returns count labels for series i that resemble a container metric. Ten labels take
+// about 240 bytes.
 func SeriesLabels(i, count int) []prompb.Label {
 	pod := i / Names
 	all := []prompb.Label{
@@ -83,11 +85,11 @@ func SeriesLabels(i, count int) []prompb.Label {
 	return all[:min(count, len(all))]
 }
 
-// Samples is the number of samples in each request.
+// Samples returns the number of samples in each request built from the template.
 func (t *Template) Samples() int { return len(t.values) }
 
-// Value is that of a template's i-th series in a round. A third of the series have constant
-// values, the others grow.
+// Value returns the sample value of a template's i-th series in a round. A third of the series are
+// constant, and the rest increase.
 func Value(i, round int) float64 {
 	if i%3 == 2 {
 		return float64(i)
@@ -95,7 +97,7 @@ func Value(i, round int) float64 {
 	return float64(i + round*7)
 }
 
-// fill creates the request of a round.
+// fill writes the encoded request for a round to dst and returns it.
 func (t *Template) fill(dst []byte, round int, at int64) []byte {
 	dst = append(dst[:0], t.body...)
 	for i := range t.values {

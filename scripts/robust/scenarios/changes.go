@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// TimeChanges measures how long each change of a tenant takes on an idle cluster, until
-// every node has applied it. It makes one change after the other, through each node in turn.
+// TimeChanges measures how long a tenant update takes on an idle cluster until every node has
+// applied it. The updates are sequential, and are sent to each node in turn.
 func TimeChanges(ctx context.Context, r *testbed.Run, times int) error {
 	if err := r.Start(ctx, proxied); err != nil {
 		return err
@@ -26,7 +26,7 @@ func TimeChanges(ctx context.Context, r *testbed.Run, times int) error {
 		}
 		took = append(took, time.Since(began))
 	}
-	r.Summary = fmt.Sprintf("a tenant's change takes %v in the median, %v in the 99th percentile (%d changes through three nodes in turn)",
+	r.Summary = fmt.Sprintf("tenant update latency: median %v, 99th percentile %v (%d updates through three nodes in turn)",
 		load.Quantile(took, 0.5).Round(100*time.Microsecond), load.Quantile(took, 0.99).Round(100*time.Microsecond), len(took))
 	return nil
 }

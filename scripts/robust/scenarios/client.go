@@ -12,7 +12,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// isNotDone says whether the answer guarantees that nothing was changed: there is no leader.
+// isNotDone reports whether the response is a no-leader error, which guarantees that nothing was
+// changed.
 func isNotDone(a fleet.Answer) bool {
 	var p struct {
 		Voters json.RawMessage `json:"voters"`
@@ -20,12 +21,13 @@ func isNotDone(a fleet.Answer) bool {
 	return a.Status == http.StatusServiceUnavailable && json.Unmarshal(a.Body, &p) == nil && p.Voters != nil
 }
 
-// isRemoved says whether the node answers that it was removed from the cluster.
+// isRemoved reports whether the response indicates that the node was removed from the cluster.
 func isRemoved(a fleet.Answer) bool {
 	return a.Status == http.StatusForbidden && bytes.Contains(a.Body, []byte("was removed from cluster"))
 }
 
-// tenantBody is a tenant as the calls write and read it. The value is stored in a limit.
+// tenantBody is the JSON body of the tenant API calls. The test stores its register value in the
+// burst limit.
 type tenantBody struct {
 	Limits struct {
 		Burst int64 `json:"burst_samples"`
@@ -55,7 +57,7 @@ func readTenant(ctx context.Context, n *fleet.Node, h *history, id, consistency 
 		}
 		op.Outcome, op.Value, op.Version, op.Revision = OK, t.Limits.Burst, t.Version, a.Revision()
 	case a.Status == http.StatusNotFound:
-		// The revision of an answer that there is nothing is not told.
+		// A 404 response may have no revision header, in which case the revision is 0.
 		op.Outcome, op.Revision = OK, a.Revision()
 	default:
 		h.found("%v: %d %s", op, a.Status, a.Body)
@@ -63,9 +65,8 @@ func readTenant(ctx context.Context, n *fleet.Node, h *history, id, consistency 
 	return op
 }
 
-// changeTenant puts or deletes a tenant through a node. It returns false if certainly
-// nothing was changed. It never repeats a request, because the check is about requests
-// whose answer was lost.
+// changeTenant puts or deletes a tenant through a node. It returns false if the request certainly
+// changed nothing. It never retries, because the check must cover requests whose response was lost.
 func changeTenant(ctx context.Context, n *fleet.Node, h *history, op Op) (Op, bool) {
 	op.Node, op.Outcome = n.Name, Unknown
 	header := map[string]string{}
@@ -87,7 +88,7 @@ func changeTenant(ctx context.Context, n *fleet.Node, h *history, op Op) (Op, bo
 	op.Return = h.now()
 	var dial *net.OpError
 	switch {
-	case err != nil: // unless there was no connection, the request may have arrived
+	case err != nil: // Unless dialing failed, the request may have reached the node.
 		return op, !errors.As(err, &dial) || dial.Op != "dial"
 	case isNotDone(a):
 		return op, false

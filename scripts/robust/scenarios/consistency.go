@@ -13,12 +13,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// minCalls are so many that a history shows something.
+// minCalls is the minimum number of calls for a history to be meaningful.
 const minCalls = 100
 
-// Consistency lets clients change and read tenants while nodes fail for this time, and then
-// checks the answers, the nodes' states and their logs. reads is the consistency of the reads:
-// "", or "local", which is not linearizable and must be found out.
+// Consistency makes clients change and read tenants while nodes fail for the given duration. It
+// then checks the responses and the nodes' states and logs. reads is the read consistency: "", or
+// "local", which is not linearizable and must fail the check.
 func Consistency(ctx context.Context, r *testbed.Run, last time.Duration, reads string) error {
 	if err := r.Start(ctx, proxied); err != nil {
 		return err
@@ -54,20 +54,20 @@ func Consistency(ctx context.Context, r *testbed.Run, last time.Duration, reads 
 		}
 	}
 	if len(h.ops) < minCalls || bad.done == 0 || held == 0 {
-		r.Found("%d calls, %d faults and %d messages held up are too few to show anything", len(h.ops), bad.done, held)
+		r.Found("%d calls, %d faults and %d delayed messages are too few for a meaningful test", len(h.ops), bad.done, held)
 	}
-	r.Summary = fmt.Sprintf("%v: %d faults, %d elections, %d messages held up; %d calls, %d of unknown outcome, %d not done",
+	r.Summary = fmt.Sprintf("%v: %d faults, %d elections, %d delayed messages; %d calls, %d with unknown outcome, %d not applied",
 		last, bad.done, elections, held, len(h.ops), unknown, h.notDone)
 	return nil
 }
 
-// readAll reads every tenant through every node, which shows lost changes.
+// readAll reads every tenant through every node, to detect lost changes.
 func readAll(ctx context.Context, r *testbed.Run, h *history) error {
 	for _, id := range h.tenants() {
 		for _, n := range r.Fleet.Nodes {
 			op := readTenant(ctx, n, h, id, "")
 			if op.Outcome != OK {
-				return fmt.Errorf("%v: the cluster is healthy again and does not answer", op)
+				return fmt.Errorf("%v: read failed although the cluster is healthy again", op)
 			}
 			h.add(op)
 		}
@@ -89,12 +89,12 @@ func judge(ctx context.Context, r *testbed.Run, h *history) (elections int, err 
 		n.Kill()
 	}
 	if err := h.save(filepath.Join(r.Dir, "history.txt")); err != nil {
-		return 0, fmt.Errorf("keep the history: %w", err)
+		return 0, fmt.Errorf("save the history: %w", err)
 	}
 	for _, f := range append(checkLinearizable(h.ops, time.Minute, r.Dir), checkRevisions(h.ops)...) {
 		r.Found("%s", f)
 	}
-	if err := compareDataDirs(r); err != nil { // what cannot be read back is found as well
+	if err := compareDataDirs(r); err != nil { // An unreadable data directory is also a test failure.
 		r.Found("%v", err)
 	}
 	return checkLogs(r)

@@ -11,15 +11,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// faults causes faults in a cluster, one after the other.
+// faults injects random faults into a cluster, one at a time.
 type faults struct {
 	*testbed.Run
-	// setNodes is called when nodes have come or gone.
+	// setNodes is called after a node is added or removed.
 	setNodes func([]*fleet.Node)
 	done     int // number of faults so far
 }
 
-// allFaults are the kinds of faults. Kinds with a higher weight are more frequent.
+// allFaults lists the kinds of faults. Kinds with a higher weight are chosen more often.
 var allFaults = []struct {
 	name   string
 	weight int
@@ -38,7 +38,7 @@ var allFaults = []struct {
 	{"kill a majority", 1, (*faults).killMajority},
 }
 
-// run causes faults until ctx ends, and heals the last one.
+// run injects faults until ctx is done, and heals the last fault before returning.
 func (f *faults) run(ctx context.Context) {
 	total := 0
 	for _, k := range allFaults {
@@ -51,8 +51,8 @@ func (f *faults) run(ctx context.Context) {
 			if dice -= k.weight; dice >= 0 {
 				continue
 			}
-			// What has begun is brought to its end: half a change of members is
-			// another fault than the one that was meant.
+			// A fault always runs to completion, because an interrupted membership change would be
+			// a different fault than intended.
 			f.done++
 			if err := k.do(f, ctx); err != nil && ctx.Err() == nil {
 				f.Say("%s: %v", k.name, err)
@@ -69,7 +69,8 @@ func (f *faults) rest(ctx context.Context, least, most time.Duration) time.Durat
 	return d
 }
 
-// victim is the leader half of the time, because its failure has the greatest effect.
+// victim picks the node to fail. Half of the time it picks the leader, whose failure has the
+// greatest effect.
 func (f *faults) victim(ctx context.Context) *fleet.Node {
 	if f.Rng.IntN(2) == 0 {
 		if l := f.Fleet.Leader(ctx); l != nil {
@@ -79,7 +80,8 @@ func (f *faults) victim(ctx context.Context) *fleet.Node {
 	return f.SomeNode()
 }
 
-// lasting is a fault of a node for a random time.
+// lasting returns a function that applies a fault to one node for a random duration between least
+// and most.
 func lasting(fault testbed.Fault, least, most time.Duration) func(*faults, context.Context) error {
 	return func(f *faults, ctx context.Context) error {
 		n := f.victim(ctx)
@@ -90,7 +92,7 @@ func lasting(fault testbed.Fault, least, most time.Duration) func(*faults, conte
 	}
 }
 
-// killMajority kills up to all nodes and restarts them.
+// killMajority kills a random number of nodes, possibly all, and restarts them.
 func (f *faults) killMajority(ctx context.Context) error {
 	count := 1 + f.Rng.IntN(len(f.Fleet.Nodes))
 	f.Say("kill %d nodes", count)
@@ -100,15 +102,15 @@ func (f *faults) killMajority(ctx context.Context) error {
 	})
 }
 
-// transfer moves the leadership. It may fail because no node can take it.
+// transfer transfers Raft leadership. It may fail if no other node is eligible.
 func (f *faults) transfer(ctx context.Context) error {
 	n := f.SomeNode()
-	f.Say("transfer leadership, asked of %s", n.Name)
+	f.Say("transfer leadership through %s", n.Name)
 	_, err := n.CLI(ctx, "cluster", "transfer-leader")
 	return err
 }
 
-// drain drains a node and ends the drain.
+// drain drains a node and then undrains it.
 func (f *faults) drain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
@@ -122,7 +124,7 @@ func (f *faults) drain(ctx context.Context) error {
 	return err
 }
 
-// members adds a node, or removes one: in order, or by force after it was killed.
+// members adds a node or removes one, either gracefully or by force after killing it.
 func (f *faults) members(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
@@ -148,7 +150,7 @@ func (f *faults) add(ctx context.Context) error {
 	}
 	f.Say("add %s", n.Name)
 	if err != nil {
-		// It may have become a member or not: it goes as one that was.
+		// The failed join may still have added the member, so remove it by force.
 		return errors.Join(err, f.removeByForce(ctx, n))
 	}
 	f.setNodes(f.Fleet.Nodes)
@@ -164,8 +166,7 @@ func (f *faults) removeByForce(ctx context.Context, n *fleet.Node) error {
 	return fleet.Await(ctx, time.Second, func() error { return removeMember(ctx, f.SomeNode(), n, "--force") })
 }
 
-// end ends drains that another fault has interrupted, and starts nodes that another fault could
-// not start.
+// end cleans up after interrupted faults: it starts stopped nodes and undrains draining nodes.
 func (f *faults) end(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

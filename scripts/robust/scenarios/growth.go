@@ -15,39 +15,42 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// Bounds while a node joins or leaves.
+// Limits that must hold while a node joins or leaves.
 const (
-	// maxChangeP99 is for the 99th percentile of a write, on nodes with a third of a core
-	// each, 70 % of which is in use.
+	// maxChangeP99 limits the 99th percentile of write latency, on nodes with a third of a core
+	// each at 70% utilization.
 	maxChangeP99 = 150 * time.Millisecond
-	// maxHeadGrowth is how many times as many series as before may be in memory afterwards.
+	// maxHeadGrowth limits the ratio of in-memory series after the change to in-memory series
+	// before it.
 	maxHeadGrowth = 1.15
 )
 
-// Growth is a cluster that a node joins and another leaves while samples are written at a
-// fixed rate.
+// Growth configures a scenario in which one node joins and another leaves while samples are written
+// at a fixed rate.
 type Growth struct {
-	// Series are shared by the Tenants evenly, PerRequest of one of them a request.
+	// Series is the total number of series, divided evenly among Tenants. Each request has
+	// PerRequest series of one tenant.
 	Series, Tenants, PerRequest int
-	// Rate is how many samples a second are written; 0: so many that the part Share of the
-	// processors is busy.
+	// Rate is the number of samples written per second. If it is 0, the rate is calibrated so that
+	// CPU utilization equals Share.
 	Rate, Share float64
-	// Pace is the cluster's move_series_per_second; 0: its default.
+	// Pace is the cluster's move_series_per_second setting. 0 means the default.
 	Pace int
-	// Baseline is how long the cluster is watched before, Pause after each change.
+	// Baseline is how long the cluster is measured before the first change, and Pause is how long
+	// after each change.
 	Baseline, Pause time.Duration
-	// Watch is how long the series in the heads may take to come back to
-	// maxHeadGrowth of before. The load is a tenth then.
+	// Watch is how long the number of head series may take to drop to maxHeadGrowth times the
+	// baseline. The load is reduced to a tenth meanwhile.
 	Watch time.Duration
-	// Until ends the watch early; the zero time: nothing does.
+	// Until, if not zero, is a deadline that ends the Watch phase early.
 	Until time.Time
-	// Cores that each node has for itself; 0: all share the machine's.
+	// Cores is the CPU quota of each node. If it is 0, the nodes share the machine's cores.
 	Cores float64
-	// Profile keeps CPU profiles of all nodes below Dir, of each phase.
+	// Profile saves CPU profiles of every node and phase under Dir.
 	Profile bool
 }
 
-// growthRun is a growth in progress.
+// growthRun is a growth scenario in progress.
 type growthRun struct {
 	Growth
 	*testbed.Run
@@ -57,10 +60,10 @@ type growthRun struct {
 	round int
 }
 
-// RunGrowth runs a growth on a cluster with a bucket.
+// RunGrowth runs the growth scenario on a cluster with a bucket.
 func RunGrowth(ctx context.Context, r *testbed.Run, c Growth) error {
 	g := &growthRun{Growth: c, Run: r, began: time.Now()}
-	r.Summary = fmt.Sprintf("one joins, one leaves; %.0f samples/s were written", c.Rate)
+	r.Summary = fmt.Sprintf("one node joins, one leaves; %.0f samples/s were written", c.Rate)
 	bucket := filepath.Join(r.Dir, "bucket")
 	if err := os.MkdirAll(bucket, 0o700); err != nil {
 		return err
@@ -72,7 +75,7 @@ func RunGrowth(ctx context.Context, r *testbed.Run, c Growth) error {
 	defer r.Stop()
 	if c.Pace > 0 {
 		if _, err := r.Fleet.Nodes[0].CLI(ctx, "settings", "set", fmt.Sprintf("move_series_per_second=%d", c.Pace)); err != nil {
-			return fmt.Errorf("set the pace: %w", err)
+			return fmt.Errorf("set move_series_per_second: %w", err)
 		}
 	}
 	var tenants []string
@@ -93,7 +96,7 @@ func RunGrowth(ctx context.Context, r *testbed.Run, c Growth) error {
 	if err := g.change(ctx, rate); err != nil {
 		return err
 	}
-	if err := r.Fleet.LiftCPULimit(); err != nil { // what follows is not measured
+	if err := r.Fleet.LiftCPULimit(); err != nil { // The final count is not timed, so it may use all CPUs.
 		return err
 	}
 	return r.CountBack(ctx, g.load)
@@ -104,7 +107,7 @@ func RunGrowth(ctx context.Context, r *testbed.Run, c Growth) error {
 // writes by a second.
 const chunkSamples = 120
 
-// calibrate creates the series and finds the rate to write at.
+// calibrate creates the series and determines the write rate.
 func (g *growthRun) calibrate(ctx context.Context) (rate float64, err error) {
 	births, err := g.load.Mixed(g.load.Now(0))
 	if err != nil {
@@ -121,19 +124,19 @@ func (g *growthRun) calibrate(ctx context.Context) (rate float64, err error) {
 	}
 	const firstTry = 50_000.0
 	rate = firstTry
-	for range 3 { // the cost of a sample depends on the rate
+	for range 3 { // Iterate, because the CPU cost of a sample depends on the rate.
 		used, err := g.busyAt(ctx, rate)
 		if err != nil {
 			return 0, err
 		}
-		g.Say("at %.0f samples a second %.0f%% of the processors is busy", rate, 100*used)
+		g.Say("at %.0f samples per second, CPU utilization is %.0f%%", rate, 100*used)
 		rate *= g.Share / used
 	}
-	g.Summary = fmt.Sprintf("one joins, one leaves; the cluster accepts at most %.0f samples/s, %.0f were written", rate/g.Share, rate)
+	g.Summary = fmt.Sprintf("one node joins, one leaves; the cluster accepts at most %.0f samples/s, %.0f were written", rate/g.Share, rate)
 	return rate, nil
 }
 
-// busyAt writes at this rate and returns which part of the processors is busy then.
+// busyAt writes at the given rate and returns the CPU utilization as a fraction.
 func (g *growthRun) busyAt(ctx context.Context, rate float64) (float64, error) {
 	const settle, watch = 5 * time.Second, 10 * time.Second
 	stop := g.load.Open(ctx, rate, g.round)
@@ -147,7 +150,7 @@ func (g *growthRun) busyAt(ctx context.Context, rate float64) (float64, error) {
 	return float64(nowBusy-busy) / float64(nowAll-all), errors.Join(err1, rested, err2)
 }
 
-// busy is the processor time used and the processor time available, since the beginning.
+// busy returns the cumulative CPU time used and CPU time available.
 func (g *growthRun) busy(ctx context.Context) (busy, all time.Duration, err error) {
 	if g.Cores == 0 {
 		return fleet.Machine()
@@ -158,22 +161,23 @@ func (g *growthRun) busy(ctx context.Context) (busy, all time.Duration, err erro
 	return busy, time.Duration(float64(time.Since(g.began)) * g.Cores * float64(g.Nodes)), nil
 }
 
-// change runs all phases: before, a node joins, another leaves, and after.
+// change runs all phases: the baseline, a node joining, another node leaving, and the recovery.
 func (g *growthRun) change(ctx context.Context, rate float64) error {
 	pause := func(ctx context.Context) error { return fleet.Rest(ctx, g.Pause) }
 	stop := g.load.Open(ctx, rate, g.round)
 	defer func() { stop() }()
-	if err := pause(ctx); err != nil { // what the calibration left is stored
+	if err := pause(ctx); err != nil { // Let the backlog from the calibration drain.
 		return err
 	}
 	if err := g.phase(ctx, "before", func(ctx context.Context) error { return fleet.Rest(ctx, g.Baseline) }); err != nil {
 		return err
 	}
 	before := g.meter.Phases[0]
-	// minAcknowledged is the part of the baseline's samples that must be acknowledged in it.
+	// minAcknowledged is the fraction of the baseline's samples that must be acknowledged during
+	// the baseline.
 	const minAcknowledged = 0.98
 	if due := rate * before.Took().Seconds(); !g.Untimed && float64(before.Acked) < minAcknowledged*due-float64(2*g.PerRequest) {
-		return fmt.Errorf("the machine is too slow for this load: %.0f samples a second were due, %.0f acknowledged: something else runs here, or the rate is too high", rate, float64(before.Acked)/before.Took().Seconds())
+		return fmt.Errorf("the machine is too slow for this load: %.0f samples per second were due, but %.0f were acknowledged; stop other processes or lower the rate", rate, float64(before.Acked)/before.Took().Seconds())
 	}
 	leaver := g.Fleet.Nodes[0]
 	for _, p := range []struct {
@@ -207,7 +211,7 @@ func (g *growthRun) change(ctx context.Context, rate float64) error {
 	return g.judge(leaver.Name, within)
 }
 
-// judge prints what was measured and compares it with the bounds.
+// judge prints the measurements and checks them against the limits.
 func (g *growthRun) judge(leaver string, within time.Duration) error {
 	all := g.meter.Phases
 	before, joined, after := all[0], all[2], all[len(all)-1]
@@ -219,20 +223,20 @@ func (g *growthRun) judge(leaver string, within time.Duration) error {
 	for _, p := range all {
 		refused += len(p.Refused.Which(func(a *load.Answer) bool { return p.Name != "remove" || a.Target != leaver }))
 	}
-	g.Require(refused == 0, "writes refused by nodes that stay: %d, at most 0", refused)
+	g.Require(refused == 0, "writes refused by the remaining nodes: %d, at most 0", refused)
 	g.Require(joined.Acked > 0, "samples acknowledged after a node had joined: %d", joined.Acked)
-	g.Require(joined.Series > before.Series, "series in memory after a node had joined: %d, more than the %d of before", joined.Series, before.Series)
+	g.Require(joined.Series > before.Series, "series in memory after a node had joined: %d, must exceed the baseline of %d", joined.Series, before.Series)
 	g.RequireInTime(during.P99() <= maxChangeP99, "p99 of writes during the change: %v, at most %v (%v before)", during.P99(), maxChangeP99, before.P99())
 	reached := "not reached"
 	if within >= 0 {
 		reached = fmt.Sprintf("reached after %v", within.Round(time.Second))
 	}
-	g.RequireInTime(within >= 0, "series in memory afterwards: %d, at most %.3f times the %d of before: %s", after.Series, maxHeadGrowth, before.Series, reached)
+	g.RequireInTime(within >= 0, "series in memory afterwards: %d, at most %.3f times the baseline of %d: %s", after.Series, maxHeadGrowth, before.Series, reached)
 	return nil
 }
 
-// phase measures a phase. Meanwhile it keeps CPU profiles of all nodes, if they are wanted, of
-// five seconds each, for two minutes at most.
+// phase runs and measures one phase. If profiling is enabled, it saves five-second CPU profiles of
+// all nodes for up to two minutes.
 func (g *growthRun) phase(ctx context.Context, name string, do func(context.Context) error) error {
 	profiling, stop := context.WithCancel(ctx)
 	var work sync.WaitGroup
@@ -265,9 +269,9 @@ func (g *growthRun) join(ctx context.Context) error {
 	return settled(ctx, n)
 }
 
-// settled waits until no slot moves.
+// settled waits until no slots are moving.
 func settled(ctx context.Context, n *fleet.Node) error {
-	return fleet.Await(ctx, time.Second, func() error { // asking costs the node, too
+	return fleet.Await(ctx, time.Second, func() error { // Poll slowly, because status requests use the node's CPU too.
 		st, err := n.Status(ctx)
 		if err == nil && st.Moving() > 0 {
 			err = fmt.Errorf("%d slots are moving", st.Moving())
@@ -276,7 +280,7 @@ func settled(ctx context.Context, n *fleet.Node) error {
 	})
 }
 
-// remove removes a node.
+// remove removes a node from the cluster and waits until its slots have moved.
 func (g *growthRun) remove(ctx context.Context, leaver *fleet.Node) error {
 	through := g.SomeNode(leaver)
 	if _, err := through.CLI(ctx, "cluster", "remove", leaver.Name, "--timeout", "15m"); err != nil {

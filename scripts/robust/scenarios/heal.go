@@ -12,53 +12,56 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// Healing is a cluster with replication factor 3 in which stores miss samples, which they must
-// get from the other replicas.
+// Healing configures a scenario with replication factor 3 in which stores miss samples and must be
+// repaired from the other replicas.
 type Healing struct {
 	Scenario HealScenario
-	// Series are shared by the Tenants evenly. Rate is how many samples a second are written;
-	// one in LateEvery requests has samples that are minutes to an hour old.
+	// Series is the total number of series, divided evenly among Tenants. Rate is the number of
+	// samples written per second. One in LateEvery requests has samples that are between minutes
+	// and an hour old.
 	Series, Tenants, LateEvery int
 	Rate                       float64
 	// PerRequest is the number of samples in a request, a multiple of load.Names.
 	PerRequest int
 	// Budget is each node's --memory-budget, in bytes.
 	Budget int64
-	// Before is how long the cluster is watched in calm, Away how long a fault lasts.
+	// Before is how long the cluster is measured without faults. Away is how long a fault lasts.
 	Before, Away time.Duration
 }
 
-// lateBy are the ages of late samples. A tenant accepts up to two hours by default.
+// lateBy lists the ages of late samples. By default, a tenant accepts samples up to two hours late.
 var lateBy = []time.Duration{2 * time.Minute, 17 * time.Minute, 59 * time.Minute}
 
-// healRun is a healing in progress.
+// healRun is a healing scenario in progress.
 type healRun struct {
 	Healing
 	*testbed.Run
 	load  *load.Load
 	meter *testbed.Meter
 	check *storeCheck
-	block time.Duration // 0: the default
-	// excused are the outages in which a node may refuse writes.
+	block time.Duration // block duration; 0 means the default
+	// excused lists the outages during which a node may refuse writes.
 	excused []*testbed.Outage
-	// looks are the times in which the stores were read.
+	// looks lists the intervals during which the test was reading the stores.
 	looks [][2]time.Time
-	// lacked is about how many samples each store lacked when the faults had ended.
+	// lacked estimates how many samples each store was missing when the faults ended.
 	lacked map[string]int64
-	// within is how long it took then until all stores had them; negative: they did not get on.
+	// within is the time from the end of the faults until all stores were complete. It is negative
+	// if repair stalled.
 	within time.Duration
 }
 
-// formed is how long before a fault slots must have moved last. The first three nodes had all of them, and a
-// store also fetches those that it had shortly before it missed samples.
+// formed is the minimum time between the last slot move and a fault. The first three nodes
+// initially hold all slots, and repair also fetches slots that a store held shortly before it
+// missed samples.
 const formed = 2 * time.Minute
 
 // RunHealing runs a scenario on a new cluster.
 func RunHealing(ctx context.Context, r *testbed.Run, c Healing) error {
 	h := &healRun{Healing: c, Run: r, within: -1}
-	r.Summary = fmt.Sprintf("%.0f samples/s, away for %v", c.Rate, c.Away)
+	r.Summary = fmt.Sprintf("%.0f samples/s, down for %v", c.Rate, c.Away)
 	args := []string{
-		"--grpc.tls", "off", // each store is asked by itself
+		"--grpc.tls", "off", // Plaintext gRPC lets the test read each store directly.
 		"--memory-budget", fmt.Sprintf("%dB", c.Budget),
 	}
 	if c.Scenario.blocks > 0 {
@@ -91,7 +94,7 @@ func RunHealing(ctx context.Context, r *testbed.Run, c Healing) error {
 	return h.finish(ctx)
 }
 
-// startLoad creates all series and begins to write.
+// startLoad creates all series and starts writing.
 func (h *healRun) startLoad(ctx context.Context) (stop func() int, err error) {
 	var tenants []string
 	for i := range h.Tenants {
@@ -115,7 +118,7 @@ func (h *healRun) startLoad(ctx context.Context) (stop func() int, err error) {
 // settleTime is how long the load runs before anything is measured.
 const settleTime = 5 * time.Second
 
-// watch runs the phases: before, while a store misses samples, until it has them, and after.
+// watch runs and measures the four phases: baseline, fault, repair, and the time after repair.
 func (h *healRun) watch(ctx context.Context) error {
 	if err := fleet.Rest(ctx, settleTime); err != nil {
 		return err
@@ -144,17 +147,18 @@ func (h *healRun) watch(ctx context.Context) error {
 }
 
 const (
-	// stalledTime without progress ends the wait, and so many blocks' time more. A store collects
-	// what it misses for half a minute before it fetches.
+	// The wait for repair fails after stalledTime plus stalledBlocks block durations without
+	// progress. A store batches its gaps for half a minute before it fetches the samples.
 	stalledTime   = 90 * time.Second
 	stalledBlocks = 3
 	lookEvery     = 5 * time.Second
 )
 
-// moves says whether slots change their nodes. Of three nodes each holds all of them.
+// moves reports whether slots move in this run. In a three-node cluster they cannot, because every
+// node holds every slot.
 func (h *healRun) moves() bool { return h.Scenario.moves && h.Nodes > 3 }
 
-// count compares the stores with the ledger, as storeCheck.count does.
+// count compares the stores with the ledger. See storeCheck.count for the arguments.
 func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part int) (all []StoreCount, err error) {
 	if h.moves() {
 		r, err := h.check.copies(ctx, h.Fleet.Nodes, want, name, part)
@@ -170,8 +174,9 @@ func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part
 	return all, nil
 }
 
-// look looks at one in fifty series of every store, at others for each i, so that the nodes are
-// disturbed little. It returns about how many samples each lacks that lacks any, and their sum.
+// look checks one in fifty series of every store, to keep the load on the nodes low. i selects the
+// series. It returns the estimated number of missing samples for each incomplete store, and the
+// total number found missing in the checked series.
 func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing map[string]int64, sum int64, err error) {
 	missing = map[string]int64{}
 	began := time.Now()
@@ -189,11 +194,11 @@ func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing ma
 	return missing, sum, fleet.Rest(ctx, lookEvery)
 }
 
-// rest watches the cluster in calm, and looks at the stores as awaitWhole does, so that both
-// cost the same.
+// rest measures the cluster without faults. It reads the stores like awaitWhole, so that the reads
+// cost the same in every phase.
 func (h *healRun) rest(ctx context.Context) error {
 	want := h.load.Ledger()
-	d := max(h.Before, 2*h.block) // the block in which a node got its slots is not compared
+	d := max(h.Before, 2*h.block) // Wait two blocks, because the block in which a node received its slots is not compared.
 	for i, end := 0, time.Now().Add(d); time.Now().Before(end); i++ {
 		if _, _, err := h.look(ctx, want, i); err != nil {
 			return err
@@ -202,10 +207,10 @@ func (h *healRun) rest(ctx context.Context) error {
 	return nil
 }
 
-// awaitWhole waits until every store has all samples of the ledger, and returns since when; the
-// zero time if that does not get on.
+// awaitWhole waits until every store has all samples in the ledger, and returns when that was first
+// observed. It returns the zero time if repair stalls.
 func (h *healRun) awaitWhole(ctx context.Context, want load.Ledger) (whole time.Time, err error) {
-	const looks = 3 // in a row, without a missing sample
+	const looks = 3 // consecutive checks that must find no missing sample
 	least, progress, limit := int64(-1), time.Now(), stalledTime+stalledBlocks*h.block
 	for i, good := 0, 0; good < looks; i++ {
 		began := time.Now()
@@ -228,27 +233,28 @@ func (h *healRun) awaitWhole(ctx context.Context, want load.Ledger) (whole time.
 			least, progress = sum, time.Now()
 		}
 		if sum > 0 && time.Since(progress) > limit {
-			h.Say("for %v nothing has got less: %v", limit, missing)
+			h.Say("repair made no progress for %v; missing: %v", limit, missing)
 			return time.Time{}, nil
 		}
 	}
 	return whole, nil
 }
 
-// Bounds while replicas heal, on a machine that does nothing else.
+// Limits that must hold during repair, on an otherwise idle machine.
 const (
 	maxHealTime = 2 * time.Minute
-	// maxHealP99 is how many times as long as before a write may take.
+	// maxHealP99 limits the ratio of p99 write latency to its baseline.
 	maxHealP99 = 1.5
-	// maxHealCPU is the processor time that a returned node spends on a missing sample.
+	// maxHealCPU limits the CPU time that a recovered node spends per missing sample.
 	maxHealCPU = time.Microsecond
-	// minHealed is how many samples a store must have lacked for a judgement of that time: a
-	// fill costs by the series, too, and the rest of the node's work varies.
+	// minHealed is the number of missing samples from which maxHealCPU is enforced. With fewer
+	// samples, per-series costs and noise from the node's other work dominate.
 	minHealed = 5_000_000
 )
 
-// p99 leaves out the writes during a look at the stores. A look costs the more the longer the run has
-// lasted, and would be taken for the cost of healing.
+// p99 returns a phase's p99 write latency, excluding writes that overlapped the test's reads of the
+// stores. These reads get more expensive as the run goes on, and would be mistaken for the cost of
+// repair.
 func (h *healRun) p99(p testbed.Phase) time.Duration {
 	p.Writes = p.Writes.Which(func(a *load.Answer) bool {
 		return !slices.ContainsFunc(h.looks, func(l [2]time.Time) bool { return a.Began.Before(l[1]) && a.Ended.After(l[0]) })
@@ -256,10 +262,10 @@ func (h *healRun) p99(p testbed.Phase) time.Duration {
 	return p.P99()
 }
 
-// judge prints what was measured and compares it with the bounds.
+// judge prints the measurements and checks them against the limits.
 func (h *healRun) judge() error {
-	// A write counts from the try that was acknowledged: until a load balancer notices that a
-	// node is frozen, its requests wait for it.
+	// Measure latency from the acknowledged attempt, because requests to a frozen node hang until a
+	// load balancer notices the failure.
 	answers := h.load.Answers()
 	for i := range answers {
 		answers[i].Due = answers[i].Began
@@ -275,19 +281,19 @@ func (h *healRun) judge() error {
 	if h.within >= 0 {
 		within = fmt.Sprintf("reached after %v", h.within.Round(time.Second))
 	}
-	limit := maxHealTime + 2*h.block // some samples are found when their block is cut
+	limit := maxHealTime + 2*h.block // Some missing samples are only detected when their block is written.
 	h.Require(h.within >= 0 && h.within <= limit, "all stores have all samples within %v: %s", limit, within)
 	refused, memory, before := 0, int64(0), h.p99(phases[0])
 	for _, p := range phases[1:] {
 		memory = max(memory, p.Memory)
 		refused += len(p.Refused)
 		took := h.p99(p)
-		h.Require(took.Seconds() <= maxHealP99*before.Seconds(), "p99 of writes between looks, phase %s: %v, at most %.1f times the %v of before", p.Name, took, maxHealP99, before)
+		h.Require(took.Seconds() <= maxHealP99*before.Seconds(), "p99 of writes between store checks in phase %s: %v, at most %.1f times the baseline of %v", p.Name, took, maxHealP99, before)
 	}
 	h.Require(refused == 0, "writes refused by nodes without a fault: %d, at most 0", refused)
 	h.Require(memory <= h.Budget, "memory of a node: %d MiB, at most %d", memory>>20, h.Budget>>20)
 	healing, after := phases[2], phases[3]
-	late := int64(0) // samples that each store should have
+	late := int64(0) // late samples that each store should have received
 	for _, a := range healing.Writes {
 		if a.Acked() && a.At&load.LateBits != 0 {
 			late += int64(a.Samples) * min(3, int64(h.Nodes)) / int64(h.Nodes)
@@ -297,21 +303,21 @@ func (h *healRun) judge() error {
 		if h.moves() {
 			continue
 		}
-		// Above what the node spends afterwards: then a look at the stores costs the same.
+		// Subtract the node's CPU usage after the repair, when the test's reads cost the same.
 		calm := after.Used[node][testbed.CPU] / after.Took().Seconds() * healing.Took().Seconds()
 		cpu := time.Duration((healing.Used[node][testbed.CPU] - calm) / float64(samples) * float64(time.Second))
 		h.Require(cpu <= maxHealCPU || samples < minHealed,
-			"%s spent %v of processor time on each of about %d missing samples, at most %v if there are %d", node, cpu, samples, maxHealCPU, minHealed)
+			"%s spent %v of CPU time on each of about %d missing samples, at most %v if at least %d were missing", node, cpu, samples, maxHealCPU, minHealed)
 		ooo, most := int64(healing.Used[node]["out of order"]), late+late/10+samples/100
-		h.Require(ooo <= most, "%s appended %d samples out of order meanwhile, at most %d: it was sent about %d late ones", node, ooo, most, late)
+		h.Require(ooo <= most, "%s appended %d out-of-order samples during repair, at most %d: it was sent about %d late samples", node, ooo, most, late)
 	}
 	return nil
 }
 
-// finish counts every sample on every store, now that none is under way.
+// finish counts every sample on every store after the load has stopped.
 func (h *healRun) finish(ctx context.Context) error {
 	want := h.load.Ledger()
-	if h.within >= 0 { // else it is known to lack some
+	if h.within >= 0 { // If repair has already stalled, waiting again is pointless.
 		if _, err := h.awaitWhole(ctx, want); err != nil {
 			return err
 		}
@@ -325,7 +331,7 @@ func (h *healRun) finish(ctx context.Context) error {
 	}
 	after, err := testbed.TableOf(ctx, h.Fleet.Nodes[0])
 	if err == nil && !h.moves() && !slices.EqualFunc(after.Slots, h.check.table.Slots, sameNodes) {
-		err = errors.New("slots have moved: the stores cannot be judged")
+		err = errors.New("cannot check the stores, because slots have moved")
 	}
 	if err == nil {
 		err = h.compare(ctx)
@@ -339,12 +345,14 @@ func (h *healRun) finish(ctx context.Context) error {
 	return err
 }
 
-// sameNodes leaves out the order of the replicas, which changes when a node gets a new disk.
+// sameNodes reports whether two slots have the same replicas. It ignores their order, which changes
+// when a node gets a new disk.
 func sameNodes(a, b testbed.Slot) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a.Replicas)), slices.Sorted(slices.Values(b.Replicas)))
 }
 
-// compare asks the cluster whether all replicas are equal. It leaves out the last two minutes.
+// compare runs `cluster verify` to check that all replicas are equal. The command skips the last
+// two minutes.
 func (h *healRun) compare(ctx context.Context) error {
 	var v fleet.Verification
 	if err := h.Fleet.Nodes[0].CLIJSON(ctx, &v, "cluster", "verify", "--compare", "3h"); err != nil {
@@ -356,5 +364,5 @@ func (h *healRun) compare(ctx context.Context) error {
 			return nil
 		}
 	}
-	return errors.New("cluster verify has not compared the samples")
+	return errors.New("cluster verify did not compare the samples")
 }

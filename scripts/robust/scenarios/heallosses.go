@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// powerCut kills a node and takes from its logs what it wrote in its last seconds. It finds that it ran on
-// another boot of the machine.
+// powerCut simulates a power failure. It kills a node, truncates the last seconds from its WALs,
+// and changes the recorded boot ID so that the node detects a reboot.
 func powerCut(ctx context.Context, h *healRun) error {
 	n := h.SomeNode()
 	file, record := filepath.Join(n.Dir, "tenants", "run.json"), map[string]any{}
@@ -25,7 +25,7 @@ func powerCut(ctx context.Context, h *healRun) error {
 	}
 	logs, err := filepath.Glob(filepath.Join(n.Dir, "tenants", "*", "w[ab]l", "0*"))
 	if len(logs) == 0 {
-		return errors.Join(err, fmt.Errorf("%s has no logs to cut short", n.Name))
+		return errors.Join(err, fmt.Errorf("%s has no WAL segments to truncate", n.Name))
 	}
 	synced := map[string]int64{}
 	for _, log := range logs {
@@ -60,12 +60,13 @@ func toleratesAFailure(ctx context.Context, h *healRun, _ load.Ledger) error {
 	})
 }
 
-// await waits for something that follows from healing.
+// await polls f for up to five minutes, until a condition that depends on repair holds.
 func (h *healRun) await(ctx context.Context, f func(context.Context) error) error {
 	return fleet.AwaitWithin(ctx, 5*time.Minute, time.Second, f)
 }
 
-// emptyDisk lets the cluster collect samples, and then gives a node an empty disk.
+// emptyDisk waits for the cluster to accumulate samples, and then replaces a node's disk with an
+// empty one.
 func emptyDisk(ctx context.Context, h *healRun) error {
 	if err := fleet.Rest(ctx, h.Away); err != nil {
 		return err
@@ -86,7 +87,8 @@ func emptyDisk(ctx context.Context, h *healRun) error {
 	return h.Await(ctx, outage)
 }
 
-// loseAnother removes a node by force that has kept its disk. All others must answer completely.
+// loseAnother forcibly removes one of the nodes that kept their disk. All remaining nodes must
+// still return complete query results.
 func loseAnother(ctx context.Context, h *healRun, want load.Ledger) error {
 	if err := toleratesAFailure(ctx, h, want); err != nil {
 		return err
@@ -106,8 +108,8 @@ func loseAnother(ctx context.Context, h *healRun, want load.Ledger) error {
 	return errors.Join(errs...)
 }
 
-// standIns kills a node for longer than dead_after, and a second one when others have the slots of the
-// first. That must get slots again when both are back.
+// standIns kills a node for longer than dead_after, and kills a second node once the first node's
+// slots have moved to stand-ins. The first node must get slots again when both are back.
 func standIns(ctx context.Context, h *healRun) error {
 	first := h.SomeNode()
 	second := h.SomeNode(first)
@@ -131,7 +133,7 @@ func standIns(ctx context.Context, h *healRun) error {
 	if err := errors.Join(fleet.Rest(ctx, h.Away/2), h.await(ctx, holds(false))); err != nil {
 		return err
 	}
-	// A write that went out by the former slots has its answer by then.
+	// Wait for the writes that were routed by the old slot table to finish.
 	if err := errors.Join(fleet.Rest(ctx, settleTime), h.fail(ctx, testbed.Kill, second, h.Away/4), h.Return(ctx, outage)); err != nil {
 		return err
 	}

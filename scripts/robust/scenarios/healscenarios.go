@@ -11,27 +11,27 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// HealScenario is a way in which stores miss samples.
+// HealScenario is a fault that makes stores miss samples.
 type HealScenario struct {
 	Name string
-	// nodes is the only size of cluster that it runs on; 0: any.
+	// nodes is the only cluster size that the scenario runs on, or 0 for any size.
 	nodes int
-	cuts  bool // it disconnects nodes
-	moves bool // slots move, so the copies of a sample are counted wherever they are
-	// blocks is how many blocks the nodes cut while one is away, of a minute at least; 0: they have the
-	// default width.
+	cuts  bool // whether the scenario partitions the network
+	moves bool // whether slots move, in which case a sample's replicas are counted across all nodes
+	// blocks is the number of blocks that the nodes write during the fault, each at least a minute
+	// long. 0 keeps the default block duration.
 	blocks int
-	// prompt leaves out late samples.
+	// prompt disables late samples.
 	prompt bool
 	do     func(context.Context, *healRun) error
-	// after is done when the load has ended and the stores are counted; nil: nothing.
+	// after, if not nil, runs after the load has stopped and the stores have been checked.
 	after func(context.Context, *healRun, load.Ledger) error
 }
 
-// On says whether the scenario runs on a cluster of this size.
+// On reports whether the scenario runs on a cluster of the given size.
 func (s HealScenario) On(nodes int) bool { return s.nodes == 0 || s.nodes == nodes }
 
-// HealScenarios are all but the random ones. RandomFaults repeats for each seed.
+// HealScenarios lists all scenarios except RandomFaults, which runs once per seed.
 var HealScenarios = []HealScenario{
 	{Name: "calm", blocks: 2, do: func(ctx context.Context, h *healRun) error { return fleet.Rest(ctx, h.Away) }},
 	{Name: "killed", do: one(testbed.Kill)},
@@ -48,11 +48,11 @@ var HealScenarios = []HealScenario{
 	{Name: "away", nodes: 5, moves: true, blocks: 5, prompt: true, do: standIns},
 }
 
-// RandomFaults are some of the faults above, one after the other.
+// RandomFaults injects a random sequence of kills, freezes and partitions.
 var RandomFaults = HealScenario{Name: "random", cuts: true, do: func(ctx context.Context, h *healRun) error {
 	kinds := []testbed.Fault{testbed.Kill, testbed.Kill, testbed.Freeze, testbed.Mute, testbed.Deafen, testbed.Pair}
 	for i := range 2 + h.Rng.IntN(2) {
-		// The next fault may come while stores still fetch.
+		// The next fault may start while repair is still running.
 		err := fleet.Rest(ctx, time.Duration(h.Rng.Int64N(int64(min(i, 1))*int64(h.Away)+1)))
 		if err == nil {
 			err = h.fail(ctx, kinds[h.Rng.IntN(len(kinds))], h.SomeNode(), h.Away)
@@ -64,16 +64,16 @@ var RandomFaults = HealScenario{Name: "random", cuts: true, do: func(ctx context
 	return nil
 }}
 
-// one lets one node fail.
+// one returns a scenario function that applies the fault to one random node.
 func one(fault testbed.Fault) func(context.Context, *healRun) error {
 	return func(ctx context.Context, h *healRun) error { return h.fail(ctx, fault, h.SomeNode(), h.Away) }
 }
 
-// fail lets a node fail for a while, and waits until it is ready again.
+// fail applies a fault to a node for the duration d, and waits until the node is ready again.
 func (h *healRun) fail(ctx context.Context, fault testbed.Fault, n *fleet.Node, d time.Duration) error {
 	h.Say("%s %s for %v", fault.Name, n.Name, d)
 	outage := fault.Do(h.Run, n)
-	if fault.Name != testbed.Pair.Name { // both still reach a quorum
+	if fault.Name != testbed.Pair.Name { // If only one link is cut, both nodes still reach a quorum.
 		h.excused = append(h.excused, outage)
 	}
 	if err := fleet.Rest(ctx, d); err != nil {
@@ -85,8 +85,8 @@ func (h *healRun) fail(ctx context.Context, fault testbed.Fault, n *fleet.Node, 
 	return err
 }
 
-// killedWhileFilling kills a node three times while it fetches what it missed, and then another
-// one while the first fetches again.
+// killedWhileFilling kills a node three times while it fetches missed samples, and then kills
+// another node during the first node's next attempt.
 func killedWhileFilling(ctx context.Context, h *healRun) error {
 	first := h.SomeNode()
 	second := h.SomeNode(first)
@@ -104,9 +104,10 @@ func killedWhileFilling(ctx context.Context, h *healRun) error {
 	return nil
 }
 
-// forgotten kills a node and then all others, one after the other, before the first can have
-// fetched what it missed. They knew that only in memory, so it has to be found when blocks are
-// compared. Each block is compared once: late samples for older ones are not found.
+// forgotten kills a node and then restarts all other nodes in turn, before the first node can fetch
+// the samples it missed. The other nodes tracked the missed samples only in memory, so block
+// comparison must find them. Each block is compared once, so late samples for older blocks are not
+// found.
 func forgotten(ctx context.Context, h *healRun) error {
 	first := h.SomeNode()
 	if err := h.fail(ctx, testbed.Kill, first, h.Away); err != nil {
@@ -120,8 +121,8 @@ func forgotten(ctx context.Context, h *healRun) error {
 	return nil
 }
 
-// awaitFilling waits until a store has got some of what it lacks, but not all. If it gets
-// nothing for a while, or all at once, that is noted.
+// awaitFilling waits until a store has fetched some, but not all, of its missing samples. If the
+// store makes no progress or finishes at once, awaitFilling logs that and returns.
 func (h *healRun) awaitFilling(ctx context.Context, n *fleet.Node) error {
 	want, began := h.load.Ledger(), time.Now()
 	for first := int64(-1); ; {
@@ -134,10 +135,10 @@ func (h *healRun) awaitFilling(ctx context.Context, n *fleet.Node) error {
 		}
 		switch {
 		case r.Missing > 0 && r.Missing < first:
-			h.Say("%s has got some of what it missed: it lacks about %d of %d", n.Name, r.Missing*load.Names, first*load.Names)
+			h.Say("%s is partly repaired: about %d of %d samples are still missing", n.Name, r.Missing*load.Names, first*load.Names)
 			return nil
 		case r.Missing == 0, time.Since(began) > stalledTime:
-			h.Say("%s was not seen while it fetched: it lacked about %d and lacks %d", n.Name, first*load.Names, r.Missing*load.Names)
+			h.Say("%s was not observed during repair: about %d samples were missing, now %d", n.Name, first*load.Names, r.Missing*load.Names)
 			return nil
 		}
 		if err := fleet.Rest(ctx, 100*time.Millisecond); err != nil {
@@ -146,12 +147,12 @@ func (h *healRun) awaitFilling(ctx context.Context, n *fleet.Node) error {
 	}
 }
 
-// rollingRestart drains, stops and starts one node after the other.
+// rollingRestart drains, stops and starts each node in turn.
 func rollingRestart(ctx context.Context, h *healRun) error {
 	for _, n := range h.Fleet.Nodes {
 		began, outage := time.Now(), h.Outage(n)
 		h.excused = append(h.excused, outage)
-		err := h.await(ctx, func(ctx context.Context) error { // the one before may not count yet
+		err := h.await(ctx, func(ctx context.Context) error { // The previous node may not count as healthy yet.
 			_, err := h.SomeNode(n).CLI(ctx, "cluster", "drain", n.Name)
 			return err
 		})
@@ -170,8 +171,8 @@ func rollingRestart(ctx context.Context, h *healRun) error {
 	return nil
 }
 
-// askAlone stops all nodes but the one that was away, and queries that for the time in which it
-// was.
+// askAlone stops all nodes except the node that was down, and queries that node for the period of
+// its outage.
 func askAlone(ctx context.Context, h *healRun, want load.Ledger) error {
 	begin, end := h.excused[0].Times()
 	from, to := begin.Truncate(time.Second), end.Truncate(time.Second)
@@ -183,12 +184,12 @@ func askAlone(ctx context.Context, h *healRun, want load.Ledger) error {
 			n.Stop()
 		}
 	}
-	h.Say("%s is asked alone for %v", alone.Name, to.Sub(from))
+	h.Say("querying only %s for its outage of %v", alone.Name, to.Sub(from))
 	return h.query(ctx, alone, want, from, to, "--partial")
 }
 
-// query counts the samples of a time by queries. The stores are counted already, so one metric of each
-// tenant will do.
+// query checks the number of samples in a time range with PromQL. The stores have already been
+// checked, so one metric per tenant is enough.
 func (h *healRun) query(ctx context.Context, n *fleet.Node, want load.Ledger, from, to time.Time, flags ...string) error {
 	for i, tenant := range h.check.tenants {
 		expr := fmt.Sprintf(`sum(count_over_time(%s[%ds]))`, load.Name(i), int(to.Sub(from).Seconds()))
@@ -205,13 +206,14 @@ func (h *healRun) query(ctx context.Context, n *fleet.Node, want load.Ledger, fr
 			}
 		}
 		if got != sent {
-			h.Found("%s finds %d of %d samples of a metric of %s", n.Name, got, sent, tenant)
+			h.Found("%s returns %d of %d samples for a metric of tenant %s", n.Name, got, sent, tenant)
 		}
 	}
 	return nil
 }
 
-// sumOn queries a node, which may need a moment to notice that others are gone.
+// sumOn queries a node with retries, because the node may need a moment to notice that other nodes
+// are down.
 func sumOn(ctx context.Context, n *fleet.Node, args []string) (sum int64, err error) {
 	err = fleet.AwaitWithin(ctx, time.Minute, time.Second, func(ctx context.Context) error {
 		out, err := n.CLI(ctx, append([]string{"query", "-o", "json"}, args...)...)

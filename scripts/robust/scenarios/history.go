@@ -10,47 +10,48 @@ import (
 	"time"
 )
 
-// Kind of an operation on a tenant.
+// Kind is the type of an operation on a tenant.
 type Kind int
 
-// What clients do.
+// The operations that clients perform.
 const (
 	Read Kind = iota
 	Put
 	Delete
 )
 
-// Outcome of an operation, as far as its client knows.
+// Outcome is the result of an operation as observed by its client.
 type Outcome int
 
-// What can have come of an operation. What was certainly not done is not in a
-// history, but is promised not to show.
+// The possible outcomes. Operations that were definitely not applied are left out of the history,
+// so the check fails if they have any effect.
 const (
 	OK       Outcome = iota
-	Conflict         // 412: the tenant was not what was expected
-	Missing          // 404: there was no such tenant
-	Unknown          // it may have been done, be done later, or never
+	Conflict         // status 412: the precondition failed
+	Missing          // status 404: the tenant did not exist
+	Unknown          // the operation may have been applied, may be applied later, or may never be
 )
 
 // Expectation is the precondition of a change.
 type Expectation struct {
-	// Any expects nothing.
+	// Any means that there is no precondition.
 	Any bool
-	// Value and Version of the tenant; both 0: none.
+	// Value and Version are the tenant's expected value and version. If both are 0, the tenant must
+	// not exist.
 	Value   int64
 	Version uint64
 }
 
-// Op is a call of the admin API with its answer. Times count from the beginning of the
-// history.
+// Op is an admin API call and its response. Times are relative to the start of the history.
 type Op struct {
 	Node, Tenant string
 	Kind         Kind
 	Expect       Expectation
-	// Value is what a Put writes, never the same twice, or a Read found; 0: none.
+	// Value is the unique value that a Put wrote, or the value that a Read returned. It is 0 if
+	// there is no value.
 	Value int64
-	// Version of what was read or written, and the Revision of the answer; 0: it
-	// named none.
+	// Version is the tenant version that was read or written, and Revision is the control state
+	// revision in the response. Each is 0 if the response did not include it.
 	Version, Revision uint64
 	Outcome           Outcome
 	Call, Return      time.Duration
@@ -69,21 +70,21 @@ func (o Op) String() string {
 // history records the calls of all clients.
 type history struct {
 	start time.Time
-	found func(format string, args ...any) // hears of answers that should not exist
+	found func(format string, args ...any) // called for invalid responses
 
 	mu      sync.Mutex
 	ops     []Op
-	notDone int // calls that certainly changed nothing
+	notDone int // number of calls that certainly changed nothing
 }
 
 func newHistory(found func(format string, args ...any)) *history {
 	return &history{start: time.Now(), found: found}
 }
 
-// now is the time since the beginning.
+// now returns the time since the start of the history.
 func (h *history) now() time.Duration { return time.Since(h.start) }
 
-// add adds a call that has ended.
+// add records a finished call.
 func (h *history) add(op Op) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -97,7 +98,7 @@ func (h *history) skip() {
 	h.notDone++
 }
 
-// tenants are the tenants of all calls, in the order of their first call.
+// tenants returns the tenants in the history, in the order of their first call.
 func (h *history) tenants() (all []string) {
 	seen := map[string]bool{}
 	for _, op := range h.ops {
@@ -109,7 +110,7 @@ func (h *history) tenants() (all []string) {
 	return all
 }
 
-// save writes the calls to a file, one per line, in the order in which they began.
+// save writes the calls to a file, one per line, sorted by start time.
 func (h *history) save(file string) error {
 	slices.SortFunc(h.ops, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
 	var text bytes.Buffer
@@ -119,11 +120,11 @@ func (h *history) save(file string) error {
 	return os.WriteFile(file, text.Bytes(), 0o600)
 }
 
-// maxFindings bounds the findings of a check.
+// maxFindings limits the number of failures that a check reports.
 const maxFindings = 20
 
-// checkRevisions finds calls with a smaller revision than one that was answered before they
-// began. The model of single tenants cannot see that.
+// checkRevisions finds calls that returned an older revision than a call that finished before they
+// started. The per-tenant model cannot detect this.
 func checkRevisions(ops []Op) []string {
 	var named []Op
 	for _, op := range ops {

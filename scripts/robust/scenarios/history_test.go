@@ -8,7 +8,7 @@ import (
 
 func sec(n int) time.Duration { return time.Duration(n) * time.Second }
 
-// TestBadHistoriesAreFound gives both judges histories made by hand.
+// TestBadHistoriesAreFound runs the linearizability and revision checks on hand-written histories.
 func TestBadHistoriesAreFound(t *testing.T) {
 	put := func(value int64, version uint64, call, end int) Op {
 		return Op{Tenant: "t", Kind: Put, Expect: Expectation{Any: true}, Value: value, Version: version, Revision: version, Call: sec(call), Return: sec(end)}
@@ -66,7 +66,8 @@ func TestBadHistoriesAreFound(t *testing.T) {
 	}
 }
 
-// TestOrderIsKeptBetweenTenants: what a model of single tenants cannot see.
+// TestOrderIsKeptBetweenTenants covers a revision order violation that the per-tenant model cannot
+// detect.
 func TestOrderIsKeptBetweenTenants(t *testing.T) {
 	ops := []Op{
 		{Tenant: "a", Kind: Put, Expect: Expectation{Any: true}, Value: 1, Version: 10, Revision: 10, Call: sec(0), Return: sec(1)},

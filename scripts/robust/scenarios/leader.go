@@ -12,34 +12,35 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// proxied is a cluster whose nodes can be disconnected from each other.
+// proxied configures a cluster whose nodes can be disconnected from each other.
 var proxied = fleet.Config{Proxied: true}
 
 const writtenTenant = "load"
 
-// write writes 10,000 samples a second to all nodes in turn. Every sample is repeated until a
-// node acknowledges it.
+// write sends 10,000 samples per second to all nodes in turn. Every request is retried until a node
+// acknowledges it.
 func write(ctx context.Context, r *testbed.Run) (l *load.Load, stop func() int, err error) {
 	l, err = load.New(load.Config{Tenants: []string{writtenTenant}, Series: 4000, Labels: 5, PerRequest: 200}, load.TargetsOf(r.Fleet.Nodes))
 	if err != nil {
 		return nil, nil, err
 	}
-	l.Closed(ctx, l.Rounds(0, 1, l.Now)) // creates the tenant and the series
+	l.Closed(ctx, l.Rounds(0, 1, l.Now)) // Create the tenant and its series.
 	l.Take()
 	return l, l.Open(ctx, 10_000, 1), nil
 }
 
-// refusedByRunning are the refusals since the load began. A dead node gives no answer.
+// refusedByRunning returns the error responses since the load started. It skips requests that got
+// no response because the node was dead.
 func refusedByRunning(l *load.Load) load.Answers {
 	return l.Take().Refused().Which(func(a *load.Answer) bool { return a.Status != 0 })
 }
 
-// reconnected is how long the others need to reach a restarted node again. Killing
-// another node before that would take two of three away.
+// reconnected is how long the other nodes need to reconnect to a restarted node. Killing another
+// node sooner would leave two of three nodes unreachable.
 const reconnected = time.Second
 
-// KillLeaders kills the leader several times while each node is written to, and measures
-// how long changes wait for a new one. Nodes that run must refuse no write.
+// KillLeaders kills the leader repeatedly while all nodes receive writes, and measures how long
+// changes wait for a new leader. Running nodes must not refuse any write.
 func KillLeaders(ctx context.Context, r *testbed.Run, times int) error {
 	if err := r.Start(ctx, proxied); err != nil {
 		return err
@@ -68,16 +69,16 @@ func KillLeaders(ctx context.Context, r *testbed.Run, times int) error {
 	for _, a := range refused {
 		r.Found("%s refused a write: %d %s", a.Target, a.Status, a.Says)
 	}
-	r.Summary = fmt.Sprintf("killed %d times; next change accepted after %v in the median, %v at most; %d samples acknowledged meanwhile, %d requests refused by running nodes",
+	r.Summary = fmt.Sprintf("killed %d times; time until the next accepted change: median %v, maximum %v; %d samples acknowledged meanwhile, %d requests refused by running nodes",
 		len(waits), load.Quantile(waits, 0.5).Round(time.Millisecond), load.Quantile(waits, 1).Round(time.Millisecond), l.Acknowledged()[writtenTenant], len(refused))
 	return r.CountBack(ctx, l)
 }
 
-// killLeader kills the leader, waits for a change to be accepted, and restarts it.
+// killLeader kills the leader, waits until a change is accepted, and restarts the killed node.
 func killLeader(ctx context.Context, r *testbed.Run, l *load.Load, round int) (time.Duration, error) {
 	leader := r.Fleet.Leader(ctx)
 	if leader == nil {
-		return 0, errors.New("a settled cluster has no leader")
+		return 0, errors.New("the cluster has settled but has no leader")
 	}
 	l.SetTargets(load.TargetsOf(r.Fleet.Others(leader)))
 	killed := time.Now()
@@ -93,7 +94,8 @@ func killLeader(ctx context.Context, r *testbed.Run, l *load.Load, round int) (t
 	return wait, nil
 }
 
-// firstChange tries to make a change through every other node until one is accepted.
+// firstChange retries a change through all surviving nodes until one succeeds, and returns the
+// elapsed time.
 func firstChange(ctx context.Context, f *fleet.Fleet, dead *fleet.Node, id string, since time.Time) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

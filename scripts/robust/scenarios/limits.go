@@ -15,37 +15,35 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// SeriesBand is how many active series a cluster with three replicas accepts, at least
-// and at most, from a tenant that sends more than its limit (docs/limits.md).
+// SeriesBand returns the minimum and maximum number of active series that a cluster with
+// replication factor 3 accepts from a tenant that exceeds its limit (see docs/limits.md).
 //
-// At most: a store accepts new series up to its part of the limit, and half of that more
-// if another replica has accepted them. All stores together accept 3 × 1.5 times the
-// limit, and an accepted series is on at least two of them: 4.5 / 2 = 2.25 times the
-// limit.
+// Maximum: a store accepts new series up to its share of the limit, plus half of that share if
+// another replica has accepted them. All stores together accept 3 × 1.5 times the limit, and an
+// accepted series is on at least two stores: 4.5 / 2 = 2.25 times the limit.
 //
-// At least: a series is refused only if two of its replicas are full. They are full of
-// accepted series and of series in requests under way, which are less than half of the
-// limit.
+// Minimum: a series is refused only if two of its replicas are full. A full store holds accepted
+// series and series from in-flight requests, and the latter are less than half of the limit.
 func SeriesBand(limit int) (least, most int) { return limit / 2, limit * 9 / 4 }
 
-// OverLimit are tenants that send more series than their limit.
+// OverLimit configures tenants that send more series than their limit.
 type OverLimit struct {
-	// Tenants each may have Series active series. Every other one sends a fifth
-	// more, the rest three times as many.
+	// Tenants is the number of tenants, and Series is each tenant's active series limit. Half of
+	// the tenants send 1.2 times the limit, and the rest send three times the limit.
 	Tenants, Series int
-	// PerRequest series are sent in a request, two requests of a tenant at a time.
+	// PerRequest is the number of series per request. Each tenant has two requests in flight.
 	PerRequest int
-	// Rounds of one sample of each series, before, while and after a node is
-	// killed and started again.
+	// Rounds is the number of samples sent for each series before, during and after a node's
+	// outage.
 	Rounds int
 }
 
-// limitFactors are how many times its limit a tenant sends: slightly more shows whether
-// it gets the series it may have, much more whether it gets too many.
+// limitFactors lists the multiples of their limit that tenants send. A small excess tests that
+// enough series are accepted, and a large excess tests that not too many are.
 var limitFactors = []float64{1.2, 3}
 
-// Limits lets tenants send more series than their limit, through all nodes in turn, while
-// a node is killed and restarted, and counts what is accepted.
+// Limits makes tenants exceed their series limit through all nodes in turn, while a node is killed
+// and restarted, and counts the accepted series.
 func Limits(ctx context.Context, r *testbed.Run, c OverLimit) error {
 	if err := r.Start(ctx, proxied); err != nil {
 		return err
@@ -55,7 +53,7 @@ func Limits(ctx context.Context, r *testbed.Run, c OverLimit) error {
 	if err != nil {
 		return err
 	}
-	r.Say("%d tenants that send %v times the %d series that each may have, %d nodes", c.Tenants, limitFactors, c.Series, r.Nodes)
+	r.Say("%d tenants send %v times their limit of %d series to %d nodes", c.Tenants, limitFactors, c.Series, r.Nodes)
 	if err := c.sendRounds(ctx, senders, r.Fleet.Nodes); err != nil {
 		return err
 	}
@@ -77,10 +75,10 @@ func Limits(ctx context.Context, r *testbed.Run, c OverLimit) error {
 			worst = off
 		}
 		if s.accepted < least || s.accepted > most {
-			r.Found("%s: %d of %d series were accepted; with a limit of %d it must be %d to %d", s.tenant, s.accepted, s.series, c.Series, least, most)
+			r.Found("%s: %d of %d series were accepted; with a limit of %d, want %d to %d", s.tenant, s.accepted, s.series, c.Series, least, most)
 		}
 	}
-	r.Summary = fmt.Sprintf("%d tenants send more than their limit of %d series while a node is killed: accepted at worst %+.2f %% of the limit, allowed are %d to %d series; %d requests repeated",
+	r.Summary = fmt.Sprintf("%d tenants exceed their limit of %d series while a node is killed: worst deviation from the limit %+.2f %%, allowed range %d to %d series; %d requests retried",
 		len(senders), c.Series, 100*worst, least, most, repeated)
 	return nil
 }
@@ -92,8 +90,8 @@ type overLimitSender struct {
 	series   int
 	load     *load.Load
 	round    int
-	accepted int // in the last round
-	repeated int // answers that asked for a repetition, or that did not come
+	accepted int // series accepted in the last round
+	repeated int // requests that got a retryable error or no response
 }
 
 func (c *OverLimit) senders(ctx context.Context, r *testbed.Run) ([]*overLimitSender, error) {
@@ -113,7 +111,7 @@ func (c *OverLimit) senders(ctx context.Context, r *testbed.Run) ([]*overLimitSe
 	return all, nil
 }
 
-// sendRounds lets all senders send to these nodes.
+// sendRounds makes all senders send their rounds to the given nodes.
 func (c *OverLimit) sendRounds(ctx context.Context, senders []*overLimitSender, nodes []*fleet.Node) error {
 	var wg sync.WaitGroup
 	for _, s := range senders {
@@ -131,7 +129,7 @@ func (c *OverLimit) sendRounds(ctx context.Context, senders []*overLimitSender, 
 	return ctx.Err()
 }
 
-// count counts the series of a round that the answers report as stored.
+// count counts the series of a round that the responses report as stored.
 func (s *overLimitSender) count(answers load.Answers) {
 	s.accepted = int(answers.Samples())
 	answered := s.accepted
@@ -142,12 +140,12 @@ func (s *overLimitSender) count(answers load.Answers) {
 		}
 		var refused, of, stored int
 		if _, err := fmt.Sscanf(a.Says, "%d of %d samples refused for good, %d stored", &refused, &of, &stored); err != nil || !strings.Contains(a.Says, "active_series") {
-			s.run.Found("%s: an answer that does not tell: %q", s.tenant, a.Says)
+			s.run.Found("%s: the response does not report series refused by active_series: %q", s.tenant, a.Says)
 		}
 		s.accepted += stored
 		answered += refused + stored
 	}
 	if answered != s.series {
-		s.run.Found("%s: %d series were sent, the answers tell of %d", s.tenant, s.series, answered)
+		s.run.Found("%s: %d series were sent, but the responses account for %d", s.tenant, s.series, answered)
 	}
 }

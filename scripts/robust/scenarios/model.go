@@ -9,29 +9,29 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// tenant is the state of a tenant between two operations. Value 0 means that it does not
-// exist, version 0 with a value that no answer has told its version.
+// tenant is the model state of a tenant between two operations. A value of 0 means that the tenant
+// does not exist. A version of 0 with a non-zero value means that no response has revealed the
+// version.
 type tenant struct {
 	value   int64
 	version uint64
-	seen    uint64 // newest revision of an answer about it
+	seen    uint64 // newest revision in any response about this tenant
 }
 
 func (t tenant) meets(e Expectation) bool {
 	return e.Any || t.value == e.Value && (t.version == e.Version || t.version == 0)
 }
 
-// step says whether the operation can have had its outcome in state t, and returns the
-// next state.
+// step reports whether the operation's outcome is possible in state t, and returns the next state.
 func (t tenant) step(op Op) (bool, tenant) {
 	if op.Kind == Read {
-		if op.Revision != 0 && op.Revision < t.seen { // a newer state was answered before
+		if op.Revision != 0 && op.Revision < t.seen { // An earlier response already showed a newer state.
 			return false, t
 		}
 		isVersion := t.version == op.Version || t.version == 0 && op.Version > t.seen
 		return t.value == op.Value && isVersion, tenant{op.Value, op.Version, max(t.seen, op.Revision)}
 	}
-	changed, next := op.Revision, tenant{} // after a Delete
+	changed, next := op.Revision, tenant{} // These initial values describe a Delete.
 	if op.Kind == Put {
 		changed, next = op.Version, tenant{value: op.Value, version: op.Version}
 	}
@@ -44,7 +44,7 @@ func (t tenant) step(op Op) (bool, tenant) {
 		return !t.meets(op.Expect), t
 	case Missing:
 		return t.value == 0, t
-	default: // it stands where it took effect, or after everything
+	default: // An unknown outcome is linearized where it took effect, or after all other operations.
 		if t.meets(op.Expect) {
 			return true, next
 		}
@@ -65,9 +65,8 @@ var model = porcupine.Model{
 	},
 }
 
-// checkLinearizable finds the tenants whose calls cannot have taken effect one after the
-// other, each at a moment between its beginning and its answer. If dir is not empty, it
-// gets a picture of each.
+// checkLinearizable returns a finding for each tenant whose calls are not linearizable. If dir is
+// not empty, it writes a visualization of each such history there.
 func checkLinearizable(ops []Op, limit time.Duration, dir string) []string {
 	byTenant := map[string][]porcupine.Operation{}
 	for i, op := range ops {
@@ -89,7 +88,7 @@ func checkLinearizable(ops []Op, limit time.Duration, dir string) []string {
 		case porcupine.Ok:
 			continue
 		case porcupine.Unknown:
-			found = append(found, fmt.Sprintf("tenant %s: %d calls could not be judged in %v", name, len(history), limit))
+			found = append(found, fmt.Sprintf("tenant %s: checking %d calls timed out after %v", name, len(history), limit))
 			continue
 		}
 		line := fmt.Sprintf("tenant %s: its %d calls are not linearizable", name, len(history))

@@ -14,8 +14,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// compareDataDirs compares what stopped nodes have on disk: their logs and, at the same
-// revision, their states must be equal, and Raft's servers must be the members.
+// compareDataDirs compares the data directories of stopped nodes. Their Raft logs must match, their
+// control states must be equal at the same revision, and the Raft configuration must list exactly
+// the members.
 func compareDataDirs(r *testbed.Run) error {
 	nodes := r.Fleet.Nodes
 	var all []*raftdir.StoppedNode
@@ -45,7 +46,7 @@ func compareDataDirs(r *testbed.Run) error {
 		if i == 0 {
 			hash = st.Hash()
 		} else if st.Hash() != hash {
-			r.Found("at revision %d %s has the state %x, %s has %x", least, nodes[0].Name, hash, nodes[i].Name, st.Hash())
+			r.Found("at revision %d, %s has state hash %x but %s has %x", least, nodes[0].Name, hash, nodes[i].Name, st.Hash())
 		}
 		var members []string
 		for _, m := range st.Members() {
@@ -53,13 +54,13 @@ func compareDataDirs(r *testbed.Run) error {
 		}
 		slices.Sort(members)
 		if s := slices.Sorted(maps.Keys(servers)); !slices.Equal(s, members) {
-			r.Found("%s: Raft's servers are %v, the members %v", nodes[i].Name, s, members)
+			r.Found("%s: the Raft configuration lists %v, but the members are %v", nodes[i].Name, s, members)
 		}
 	}
 	return compareLogs(r, all, least)
 }
 
-// compareLogs compares the log entries up to a revision that every node has applied.
+// compareLogs compares the Raft log entries up to a revision that every node has applied.
 func compareLogs(r *testbed.Run, all []*raftdir.StoppedNode, upTo uint64) error {
 	nodes := r.Fleet.Nodes
 	type entry struct{ term, sum uint64 }
@@ -79,7 +80,7 @@ func compareLogs(r *testbed.Run, all []*raftdir.StoppedNode, upTo uint64) error 
 			case !ok:
 				seen[index], by[index] = e, nodes[i].Name
 			case other != e:
-				r.Found("log entry %d of %s (term %d) is not that of %s (term %d)", index, nodes[i].Name, e.term, by[index], other.term)
+				r.Found("Raft log entry %d on %s (term %d) differs from the entry on %s (term %d)", index, nodes[i].Name, e.term, by[index], other.term)
 			}
 		}
 	}
@@ -88,14 +89,14 @@ func compareLogs(r *testbed.Run, all []*raftdir.StoppedNode, upTo uint64) error 
 
 var electionWon = regexp.MustCompile(`raft: election won".* term=(\d+)`)
 
-// troubles are lines that no node may log.
+// troubles lists strings that must not appear in any node's log output.
 var troubles = []string{
 	"panic:", "fatal error:", "DATA RACE",
-	"gives another state than the one rebuilt", "control state differs", "control states differ",
+	"differs from the state rebuilt at startup", "control state differs", "control states differ",
 }
 
-// checkLogs reads the logs of all nodes, also of removed ones. No two nodes may have won
-// the same term. It returns the number of elections.
+// checkLogs scans the log output of all nodes, including removed nodes, for troubles and for terms
+// with two election winners. It returns the number of elections.
 func checkLogs(r *testbed.Run) (terms int, err error) {
 	files, err := filepath.Glob(filepath.Join(r.Dir, "*.log"))
 	if err != nil {
@@ -123,7 +124,7 @@ func checkLogs(r *testbed.Run) (terms int, err error) {
 		}
 	}
 	if len(winner) == 0 {
-		return 0, fmt.Errorf("no election was won in the logs of %s: what is looked for is not what Raft logs", r.Dir)
+		return 0, fmt.Errorf("no election found in the logs in %s: check that the pattern still matches Raft's log message", r.Dir)
 	}
 	return len(winner), nil
 }

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
-		// fleet starts processes from one thread that lives as long as this process.
+		// The fleet package spawns all processes from one OS thread, which never exits.
 		goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn"))
 }
 
@@ -28,7 +28,7 @@ func short(t *testing.T, seed uint64, scenario func(context.Context, *testbed.Ru
 	t.Helper()
 	testkit.Long(t)
 	t.Parallel()
-	dir, err := os.MkdirTemp("", "robust") // a socket's path must be short
+	dir, err := os.MkdirTemp("", "robust") // Avoid t.TempDir, because Unix socket paths must be short.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,10 +53,10 @@ func short(t *testing.T, seed uint64, scenario func(context.Context, *testbed.Ru
 	}
 }
 
-// TestChangesAreLinearizableUnderFaults is one short seed of `make robust`.
-// MUSTER_ROBUST_SEED and MUSTER_ROBUST_DURATION change it.
+// TestChangesAreLinearizableUnderFaults runs one short seed of the consistency check.
+// MUSTER_ROBUST_SEED and MUSTER_ROBUST_DURATION override the seed and duration.
 func TestChangesAreLinearizableUnderFaults(t *testing.T) {
-	seed, last := uint64(97), 20*time.Second // this seed begins by cutting off the leader
+	seed, last := uint64(97), 20*time.Second // This seed's first fault partitions the leader.
 	var err error
 	if v := os.Getenv("MUSTER_ROBUST_SEED"); v != "" {
 		if seed, err = strconv.ParseUint(v, 10, 64); err != nil {
@@ -77,17 +77,16 @@ func TestTenantsGetTheSeriesOfTheirLimit(t *testing.T) {
 	})
 }
 
-// TestAClusterGrowsAndShrinksUnderLoad is a small growth whose result does not depend on
-// the speed of the machine. `make robust ONLY=growth` measures.
+// TestAClusterGrowsAndShrinksUnderLoad runs a small growth scenario whose result does not depend on
+// the speed of the machine. `make robust ONLY=growth` also measures performance.
 func TestAClusterGrowsAndShrinksUnderLoad(t *testing.T) {
 	short(t, 1, func(ctx context.Context, r *testbed.Run) error {
 		return RunGrowth(ctx, r, Growth{Series: 2000, Tenants: 2, PerRequest: 200, Rate: 2000, Baseline: time.Second, Pause: time.Second})
 	})
 }
 
-// TestAStormHarmsNoOtherTenant is a small storm: no other tenant is refused, and all
-// acknowledged samples are found. `make robust ONLY=storm` also measures how long writes
-// take.
+// TestAStormHarmsNoOtherTenant runs a small storm and checks that no other tenant is refused and
+// that all acknowledged samples are stored. `make robust ONLY=storm` also measures write latency.
 func TestAStormHarmsNoOtherTenant(t *testing.T) {
 	short(t, 1, func(ctx context.Context, r *testbed.Run) error {
 		return RunStorm(ctx, r, Storm{

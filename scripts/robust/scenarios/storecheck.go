@@ -13,17 +13,17 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// storeCheck compares what each store has with what was acknowledged. It asks a store alone,
-// over its StoreAPI, and keeps one chunk at a time in memory. Requests must have a multiple of
-// load.Names series.
+// storeCheck compares each store's samples with the acknowledged samples. It reads each store
+// directly over the StoreAPI, and keeps one chunk in memory at a time. The number of series per
+// request must be a multiple of load.Names.
 type storeCheck struct {
 	load    *load.Load
 	tenants []string
 	table   testbed.Table
-	slots   map[*load.Template][]int // of a template's series
+	slots   map[*load.Template][]int // slot of each series in a template
 }
 
-// newStoreCheck reads the slot table from a node.
+// newStoreCheck returns a storeCheck that uses the given node's slot table.
 func newStoreCheck(ctx context.Context, n *fleet.Node, l *load.Load, tenants []string) (*storeCheck, error) {
 	table, err := testbed.TableOf(ctx, n)
 	if err != nil {
@@ -38,32 +38,35 @@ func newStoreCheck(ctx context.Context, n *fleet.Node, l *load.Load, tenants []s
 	return c, nil
 }
 
-// StoreCount is what one store has of the acknowledged samples that it should have.
+// StoreCount is the result of comparing one store with the acknowledged samples that it should
+// hold.
 type StoreCount struct {
 	Store string
-	// Wanted samples are those of the slots that the store holds; Missing of them are not
-	// there, with times from First to Last, of so many Tenants.
+	// Wanted counts the samples in the store's slots. Missing counts how many of them are absent.
+	// The missing samples have timestamps from First to Last, and Tenants is the number of tenants
+	// affected.
 	Wanted, Missing int64
 	First, Last     int64
 	Tenants         int
-	// Repeated samples are in more than one chunk, which readers merge. Twice are samples that
-	// one chunk has twice, Wrong those with another value, Unknown those that were not
-	// acknowledged, and Foreign those that belong to a slot of other nodes.
+	// Repeated counts samples that are in more than one chunk, which is harmless because readers
+	// merge them. Twice counts duplicates within a chunk, Wrong counts samples with a wrong value,
+	// Unknown counts samples that were never acknowledged, and Foreign counts samples in slots of
+	// other nodes.
 	Repeated, Twice, Wrong, Unknown, Foreign int64
-	// Example is the first series with something that must not be.
+	// Example describes the first invalid sample.
 	Example string
 }
 
 func (r StoreCount) String() string {
 	s := fmt.Sprintf("%s has %d of %d samples", r.Store, r.Wanted-r.Missing, r.Wanted)
 	if r.Missing > 0 {
-		s += fmt.Sprintf(", %d are missing, of %d tenants, from %s to %s", r.Missing, r.Tenants,
+		s += fmt.Sprintf(", %d are missing in %d tenants, from %s to %s", r.Missing, r.Tenants,
 			time.UnixMilli(r.First).Format(time.TimeOnly), time.UnixMilli(r.Last).Format(time.TimeOnly))
 	}
 	for _, x := range []struct {
 		n    int64
 		what string
-	}{{r.Repeated, "in several chunks"}, {r.Twice, "TWICE in a chunk"}, {r.Wrong, "with a WRONG value"}, {r.Unknown, "that NOBODY sent"}, {r.Foreign, "of slots of OTHER nodes"}} {
+	}{{r.Repeated, "in several chunks"}, {r.Twice, "TWICE in a chunk"}, {r.Wrong, "with a WRONG value"}, {r.Unknown, "that NOBODY sent"}, {r.Foreign, "in slots of OTHER nodes"}} {
 		if x.n > 0 {
 			s += fmt.Sprintf(", %d %s", x.n, x.what)
 		}
@@ -74,11 +77,11 @@ func (r StoreCount) String() string {
 	return s
 }
 
-// whole says whether the store has each sample once, and nothing else.
+// whole reports whether the store has every expected sample and no invalid samples.
 func (r StoreCount) whole() bool { return r.Missing+r.Twice+r.Wrong+r.Unknown+r.Foreign == 0 }
 
-// count compares a node's store with the ledger; no slot may have moved. If name is not empty, it looks at the series
-// with this metric name only, which load.Name returned for part.
+// count compares a node's store with the ledger, assuming that no slot has moved. If name is not
+// empty, it must equal load.Name(part), and only series with that metric name are checked.
 func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
 	r := StoreCount{Store: n.Name}
 	for _, tenant := range c.tenants {
@@ -96,12 +99,12 @@ func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger,
 	return r, nil
 }
 
-// copies counts how often the stores together have each sample of the ledger, wherever slots are. Three
-// copies are wanted. name and part are those of count.
+// copies checks that each sample in the ledger has three replicas across all stores, regardless of
+// slot assignment. See count for name and part.
 func (c *storeCheck) copies(ctx context.Context, nodes []*fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
 	r := StoreCount{Store: "the cluster"}
 	for _, tenant := range c.tenants {
-		holders := map[*load.Template][]uint8{} // for each series and sample, a bit for each node
+		holders := map[*load.Template][]uint8{} // bitmask of nodes for each series and sample
 		for t, sent := range want {
 			if t.Tenant == tenant {
 				holders[t] = make([]uint8, t.Samples()*len(sent))
@@ -139,13 +142,14 @@ func (c *storeCheck) copies(ctx context.Context, nodes []*fleet.Node, want load.
 	return r, nil
 }
 
-// find is the position of a sample's time in what was sent.
+// find returns the index of the request with the sample's timestamp, and whether there is such a
+// request.
 func find(sent []load.Sent, s load.Sample) (int, bool) {
 	return slices.BinarySearchFunc(sent, s.At, func(s load.Sent, at int64) int { return int(s.At - at) })
 }
 
-// tenantCheck compares the series of one tenant as they arrive. Those of one series follow each
-// other.
+// tenantCheck checks one tenant's chunks as they are streamed. The chunks of a series arrive
+// consecutively.
 type tenantCheck struct {
 	*storeCheck
 	tenant string
@@ -153,7 +157,8 @@ type tenantCheck struct {
 	report *StoreCount
 	seen   map[*load.Template][]bool
 
-	// of and at are the series that arrives, marks how often each of its samples was there.
+	// of and at identify the current series by template and index. marks counts how often each of
+	// its samples has been seen.
 	of    *load.Template
 	at    int
 	marks []uint8
@@ -163,7 +168,7 @@ func (c *tenantCheck) holds(t *load.Template, i int) bool {
 	return slices.Contains(c.table.Slots[c.slots[t][i]].Replicas, c.report.Store)
 }
 
-// add compares a chunk of a series.
+// add checks one chunk of a series against the ledger.
 func (c *tenantCheck) add(series int, chunk []load.Sample) error {
 	t, i, err := c.load.Find(c.tenant, series)
 	if err != nil {
@@ -200,11 +205,11 @@ func (c *tenantCheck) add(series int, chunk []load.Sample) error {
 func (c *tenantCheck) found(count *int64, at int64) {
 	*count++
 	if c.report.Example == "" {
-		c.report.Example = fmt.Sprintf("series %d of a request of %s at %s", c.at, c.tenant, time.UnixMilli(at).Format("15:04:05.000"))
+		c.report.Example = fmt.Sprintf("series %d in a request of tenant %s at %s", c.at, c.tenant, time.UnixMilli(at).Format("15:04:05.000"))
 	}
 }
 
-// finish counts the series whose chunks have all arrived.
+// finish adds the current series to the report after its last chunk has arrived.
 func (c *tenantCheck) finish() {
 	if c.of == nil || !c.holds(c.of, c.at) {
 		return
@@ -219,7 +224,7 @@ func (c *tenantCheck) finish() {
 	}
 }
 
-// absent counts the series of which the store had nothing.
+// absent counts the samples of series that are entirely missing from the store.
 func (c *tenantCheck) absent(asked func(i int) bool) {
 	for t, sent := range c.want {
 		for i := range t.Samples() {

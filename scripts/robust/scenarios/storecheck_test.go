@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// TestAStoreIsComparedSampleBySample gives the check what stores must not have.
+// TestAStoreIsComparedSampleBySample checks that missing and invalid samples are detected.
 func TestAStoreIsComparedSampleBySample(t *testing.T) {
 	l, err := load.New(load.Config{Tenants: []string{"a"}, Series: 2 * load.Names, Labels: 10, PerRequest: load.Names}, []load.Target{{}})
 	if err != nil {
@@ -17,12 +17,12 @@ func TestAStoreIsComparedSampleBySample(t *testing.T) {
 	want := load.Ledger{first: {{At: 10, Round: 1}, {At: 20, Round: 2}, {At: 30, Round: 3}}, second: {{At: 10, Round: 1}}}
 	all := len(want[first])*first.Samples() + len(want[second])*second.Samples()
 	slots := map[*load.Template][]int{first: make([]int, first.Samples()), second: make([]int, second.Samples())}
-	slots[first][49] = 1 // of the other node
+	slots[first][49] = 1 // This series belongs to the other node.
 
 	v := func(round int) float64 { return load.Value(1, round) }
 	for _, c := range []struct {
 		name   string
-		series int // of the first template
+		series int // series index in the first template
 		chunks [][]point
 		want   StoreCount
 	}{
@@ -40,7 +40,8 @@ func TestAStoreIsComparedSampleBySample(t *testing.T) {
 				storeCheck: &storeCheck{load: l, table: testbed.Table{Slots: []testbed.Slot{{Replicas: []string{"n1"}}, {Replicas: []string{"n2"}}}}, slots: slots},
 				tenant:     "a", want: want, report: &r, seen: map[*load.Template][]bool{},
 			}
-			// Two series of the first request are left to the case, all others are whole.
+			// Series 1 and 2 of the first request depend on the test case. All other series are
+			// complete.
 			for i := range first.Samples() - 1 {
 				if i == 1 || i == 2 {
 					continue
@@ -68,7 +69,7 @@ type point struct {
 	Value float64
 }
 
-// add gives the check a series with these chunks.
+// add feeds the chunks of one series to the check.
 func add(t *testing.T, of *tenantCheck, series int, chunks ...[]point) {
 	t.Helper()
 	for _, points := range chunks {

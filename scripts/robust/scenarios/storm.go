@@ -14,40 +14,40 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// maxSteadyP99 bounds the 99th percentile of the steady tenants' writes in boundPhases,
-// while nodes and senders share two processors.
+// maxSteadyP99 limits the p99 write latency of the steady tenants in boundPhases, when nodes and
+// senders share two CPUs.
 const maxSteadyP99 = 150 * time.Millisecond
 
 var boundPhases = []string{"storm", "node frozen", "storm, node frozen"}
 
-// Storm is a cluster on which some tenants write at a steady rate while another one, the
-// storm, sends as much as it can.
+// Storm configures a scenario in which some tenants write at a steady rate while another tenant,
+// the storm, sends as fast as it can.
 type Storm struct {
 	// Budget is each node's --memory-budget, in bytes.
 	Budget int64
-	// Steady tenants share Series evenly and write Rate samples a second together, in
-	// requests of SteadyPerRequest samples.
+	// Steady is the number of steady tenants. They divide Series evenly and together write Rate
+	// samples per second, in requests of SteadyPerRequest samples.
 	Steady, Series, SteadyPerRequest int
 	Rate                             float64
-	// Senders send the storm without a pause, each its own PerRequest series.
+	// Senders is the number of storm senders. Each sends its own PerRequest series without pausing.
 	Senders, PerRequest int
-	// Each is the duration of a phase.
+	// Each is the duration of each phase.
 	Each time.Duration
-	// Flood is another kind of storm: it sends new series until every node has refused some
-	// for lack of memory; after that the nodes must accept writes again. It needs a short
-	// Block, because memory is freed when blocks are written.
+	// Flood makes the storm send new series until every node has refused some for lack of memory.
+	// Afterwards, the nodes must accept writes again. It needs a short Block, because memory is
+	// freed when blocks are written.
 	Flood bool
-	// Block is the nodes' --tsdb.block-duration; 0: the default.
+	// Block is the nodes' --tsdb.block-duration. 0 means the default.
 	Block time.Duration
-	// Cores of each node; 0: all nodes share the machine's.
+	// Cores is the CPU quota of each node. If it is 0, the nodes share the machine's cores.
 	Cores float64
 }
 
-// stormRun is a storm in progress.
+// stormRun is a storm scenario in progress.
 type stormRun struct {
 	Storm
 	*testbed.Run
-	meter  *testbed.Meter // of the steady tenants
+	meter  *testbed.Meter // measures the steady tenants
 	steady *load.Load
 	storm  *load.Load
 	round  int
@@ -55,7 +55,7 @@ type stormRun struct {
 
 const stormTenant = "storm"
 
-// RunStorm runs a storm. No steady tenant may be refused, or wait long.
+// RunStorm runs the storm scenario. Writes of the steady tenants must not be refused or slow.
 func RunStorm(ctx context.Context, r *testbed.Run, c Storm) error {
 	args := []string{"--memory-budget", fmt.Sprintf("%dB", c.Budget)}
 	if c.Block > 0 {
@@ -69,7 +69,7 @@ func RunStorm(ctx context.Context, r *testbed.Run, c Storm) error {
 	for i := range c.Steady {
 		tenants = append(tenants, fmt.Sprintf("steady-%d", i+1))
 	}
-	r.Summary = fmt.Sprintf("%d tenants write %.0f samples/s, another one sends all it can", c.Steady, c.Rate)
+	r.Summary = fmt.Sprintf("%d tenants write %.0f samples/s while another tenant sends as fast as it can", c.Steady, c.Rate)
 	s, to := &stormRun{Storm: c, Run: r, round: 2}, load.TargetsOf(r.Fleet.Nodes)
 	var err1, err2 error
 	s.steady, err1 = load.New(load.Config{Tenants: tenants, Series: c.Series, Labels: 10, PerRequest: c.SteadyPerRequest}, to)
@@ -94,7 +94,7 @@ func RunStorm(ctx context.Context, r *testbed.Run, c Storm) error {
 	return r.CountBack(ctx, s.steady, s.storm)
 }
 
-// stormPhase is a phase to run. prepare, if there is one, is not measured.
+// stormPhase is one phase of the scenario. The optional prepare step is not measured.
 type stormPhase struct {
 	name         string
 	prepare, run func(context.Context) error
@@ -120,7 +120,7 @@ func (s *stormRun) runPhases(ctx context.Context) error {
 	stop := s.steady.Open(ctx, s.Rate, s.round)
 	defer stop()
 	for _, p := range s.phases() {
-		// A node that was frozen first catches up; that belongs to no phase.
+		// Let a previously frozen node catch up outside of any measured phase.
 		if !s.Flood {
 			if err := s.Fleet.Settle(ctx); err != nil {
 				return fmt.Errorf("before phase %q: %w", p.name, err)
@@ -136,9 +136,9 @@ func (s *stormRun) runPhases(ctx context.Context) error {
 			return err
 		}
 		sent := s.storm.Acknowledged()[stormTenant] - before
-		s.Say("%s: the storm had %d samples acknowledged", p.name, sent)
+		s.Say("%s: %d samples of the storm tenant were acknowledged", p.name, sent)
 		if strings.HasPrefix(p.name, "storm") && sent == 0 {
-			s.Found("phase %q: there was no storm", p.name)
+			s.Found("phase %q: no samples of the storm tenant were acknowledged", p.name)
 		}
 	}
 	stop()
@@ -146,7 +146,7 @@ func (s *stormRun) runPhases(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// judge prints what was measured and compares it with the bounds.
+// judge prints the measurements and checks them against the limits.
 func (s *stormRun) judge() error {
 	if err := s.Print(s.meter.Phases...); err != nil {
 		return err
@@ -166,8 +166,8 @@ func (s *stormRun) judge() error {
 	return nil
 }
 
-// warmUp sends a first storm that is not measured. After it all series exist and memory
-// is in use, so that phases with and without a storm can be compared.
+// warmUp sends an initial, unmeasured storm. It creates all series and allocates memory, so that
+// phases with and without a storm are comparable.
 func (s *stormRun) warmUp(ctx context.Context) error {
 	if s.Flood {
 		s.storm.Closed(ctx, s.storm.Rounds(0, 1, s.storm.Now))
@@ -180,7 +180,7 @@ func (s *stormRun) warmUp(ctx context.Context) error {
 	return fleet.Rest(ctx, s.Each/4)
 }
 
-// sendStorm sends for the duration of a phase, and returns when all requests are
+// sendStorm sends the storm tenant's load for one phase, and returns when all requests are
 // acknowledged.
 func (s *stormRun) sendStorm(ctx context.Context) error {
 	stop := s.storm.Open(ctx, 0, s.round)
@@ -189,8 +189,8 @@ func (s *stormRun) sendStorm(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// avoidLastNode sends no more requests to the last node. Those in progress get a second to
-// be answered.
+// avoidLastNode stops sending requests to the last node, and waits a second for in-flight requests
+// to finish.
 func (s *stormRun) avoidLastNode(ctx context.Context) error {
 	others := load.TargetsOf(s.Fleet.Others(s.lastNode()))
 	s.steady.SetTargets(others)
@@ -200,8 +200,8 @@ func (s *stormRun) avoidLastNode(ctx context.Context) error {
 
 func (s *stormRun) lastNode() *fleet.Node { return s.Fleet.Nodes[len(s.Fleet.Nodes)-1] }
 
-// whileFrozen freezes the last node while f runs. Writes need only two of three replicas,
-// so the others must not become slower.
+// whileFrozen freezes the last node while f runs. Writes need only two of three replicas, so the
+// other nodes must not slow down.
 func (s *stormRun) whileFrozen(f func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		outage := s.Freeze(s.lastNode())
@@ -215,7 +215,7 @@ func (s *stormRun) stormWithKill(ctx context.Context) error {
 	restarted := make(chan error, 1)
 	go func() {
 		_ = fleet.Rest(ctx, s.Each/2)
-		s.meter.Look(ctx) // its counters go with it
+		s.meter.Look(ctx) // Read the counters now, because killing the process resets them.
 		dead := s.Kill(s.lastNode())
 		s.Say("%s is killed", s.lastNode().Name)
 		restarted <- s.Mend(ctx, dead)
@@ -223,7 +223,8 @@ func (s *stormRun) stormWithKill(ctx context.Context) error {
 	return errors.Join(s.sendStorm(ctx), <-restarted)
 }
 
-// maxFloodRounds ends a flood that no node refuses: then the memory budget has no effect.
+// maxFloodRounds stops a flood that no node refuses, which means that the memory budget has no
+// effect.
 const maxFloodRounds = 200
 
 // flood sends new series until each node has refused some for lack of memory.
@@ -253,7 +254,7 @@ func (s *stormRun) flood(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	s.Summary = fmt.Sprintf("%d new series were accepted until these nodes had no memory for more: %v", accepted, slices.Sorted(maps.Keys(full)))
+	s.Summary = fmt.Sprintf("%d new series were accepted before these nodes exhausted their memory budget: %v", accepted, slices.Sorted(maps.Keys(full)))
 	return nil
 }
 
@@ -285,6 +286,6 @@ func (s *stormRun) awaitRecovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.Summary += fmt.Sprintf("; %v later all accepted writes again", time.Since(began).Round(time.Second))
+	s.Summary += fmt.Sprintf("; %v later, all nodes accepted writes again", time.Since(began).Round(time.Second))
 	return fleet.Rest(ctx, s.Each)
 }

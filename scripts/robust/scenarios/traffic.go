@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// Tenants are few at a time, so that clients meet on them, and are replaced
-	// by others after a while, so that each history stays short enough to judge.
+	// Only a few tenants are active at a time, so that clients contend for them. They are replaced
+	// after tenantLife, so that each history stays short enough to check.
 	tenantsAtATime = 6
 	tenantLife     = 8 * time.Second
 	clients        = 16
-	pace           = 100 * time.Millisecond // between two calls of a client, on average
+	pace           = 100 * time.Millisecond // average interval between a client's calls
 )
 
-// traffic is clients that call the admin API of all nodes.
+// traffic is a set of clients that call the admin API of all nodes.
 type traffic struct {
 	history *history
-	// consistency of the reads: "" or "local".
+	// consistency is the read consistency: "" or "local".
 	consistency string
 
 	values atomic.Int64
@@ -32,7 +32,7 @@ type traffic struct {
 	nodes []*fleet.Node
 }
 
-// setNodes replaces the nodes that are called.
+// setNodes replaces the nodes that the clients call.
 func (t *traffic) setNodes(nodes []*fleet.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -45,7 +45,7 @@ func (t *traffic) someNode(rng *rand.Rand) *fleet.Node {
 	return t.nodes[rng.IntN(len(t.nodes))]
 }
 
-// run calls until ctx ends, which also ends calls in progress.
+// run runs the clients until ctx is done, which also cancels in-flight calls.
 func (t *traffic) run(ctx context.Context, seed uint64) {
 	var wg sync.WaitGroup
 	for i := range clients {
@@ -54,12 +54,13 @@ func (t *traffic) run(ctx context.Context, seed uint64) {
 	wg.Wait()
 }
 
-// client makes changes based on what it last saw of each tenant, however old that is.
+// client makes random calls. Its preconditions use the last state it saw of each tenant, however
+// stale.
 func (t *traffic) client(ctx context.Context, rng *rand.Rand) {
 	seen := map[string]Expectation{}
 	for ctx.Err() == nil {
 		id := fmt.Sprintf("t%d-%d", int(t.history.now()/tenantLife), rng.IntN(tenantsAtATime))
-		// Impatient clients make unknown outcomes; patient ones wait for elections.
+		// Short timeouts produce unknown outcomes, and long timeouts outlast elections.
 		limit := time.Duration(1+rng.IntN(8)) * time.Second
 		callCtx, cancel := context.WithTimeout(ctx, limit)
 		if op, ok := t.call(callCtx, rng, id, seen[id]); ok {
@@ -78,7 +79,8 @@ func (t *traffic) client(ctx context.Context, rng *rand.Rand) {
 	}
 }
 
-// call makes one call. It returns false if certainly nothing was changed.
+// call makes one random call. It returns false if the call certainly changed nothing and is left
+// out of the history.
 func (t *traffic) call(ctx context.Context, rng *rand.Rand, id string, seen Expectation) (Op, bool) {
 	n := t.someNode(rng)
 	switch dice := rng.IntN(100); {

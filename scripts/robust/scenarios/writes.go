@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// Writes writes to each node while one or two of them are killed at a time, for this
-// number of rounds. Sometimes another is frozen or disconnected meanwhile. Halfway a node
-// joins and another is removed. Afterwards every node must find all acknowledged samples.
+// Writes writes to all nodes while killing one or two of them in each round. Sometimes a node is
+// also frozen or partitioned. Halfway through, one node joins and another is removed. Afterwards,
+// every node must return all acknowledged samples.
 func Writes(ctx context.Context, r *testbed.Run, rounds int) error {
 	if err := r.Start(ctx, proxied); err != nil {
 		return err
@@ -55,16 +55,16 @@ func Writes(ctx context.Context, r *testbed.Run, rounds int) error {
 		return err
 	}
 	stop()
-	r.Summary = fmt.Sprintf("%d kills on %d nodes, one of which was replaced; %d samples acknowledged, %d requests refused and repeated",
+	r.Summary = fmt.Sprintf("%d kills on %d nodes, one of which was replaced; %d samples acknowledged, %d requests refused and retried",
 		kills, r.Nodes, l.Acknowledged()[writtenTenant], len(refusedByRunning(l)))
 	return r.CountBack(ctx, l)
 }
 
-// removalTime bounds the removal.
+// removalTime is the timeout for removing a node.
 const removalTime = 3 * time.Minute
 
-// replace adds a node and starts to remove another, which it returns. done reports the
-// end. The command is repeated if the node that it was sent to is killed.
+// replace adds a node, starts removing another in the background, and returns the leaving node. The
+// result of the removal is sent to done. The command is retried if the node that runs it is killed.
 func replace(ctx context.Context, r *testbed.Run, l *load.Load, done chan<- error) (leaver *fleet.Node, err error) {
 	if err := r.Fleet.Settle(ctx); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func replace(ctx context.Context, r *testbed.Run, l *load.Load, done chan<- erro
 	return leaver, nil
 }
 
-// removeMember asks a node to remove another, which may be done already.
+// removeMember removes leaver through another node. It succeeds if leaver has already been removed.
 func removeMember(ctx context.Context, asked, leaver *fleet.Node, args ...string) error {
 	_, err := asked.CLI(ctx, append([]string{"cluster", "remove", leaver.Name}, args...)...)
 	if err != nil && (strings.Contains(err.Error(), "no node") || strings.Contains(err.Error(), "no member")) {
@@ -94,13 +94,13 @@ func removeMember(ctx context.Context, asked, leaver *fleet.Node, args ...string
 	return err
 }
 
-// pause rests for a random time.
+// pause sleeps for a random duration of up to most.
 func pause(ctx context.Context, r *testbed.Run, most time.Duration) {
 	_ = fleet.Rest(ctx, time.Duration(r.Rng.Int64N(int64(most))))
 }
 
-// killWhileAnotherFails kills some nodes. In half of the cases a node is frozen or isolated
-// meanwhile, which may be one of them.
+// killWhileAnotherFails kills count nodes. In half of the calls, a random node is also frozen or
+// isolated meanwhile, possibly one of the killed nodes.
 func killWhileAnotherFails(ctx context.Context, r *testbed.Run, count int) error {
 	pause(ctx, r, 2*time.Second)
 	var also *testbed.Outage
@@ -119,7 +119,7 @@ func killWhileAnotherFails(ctx context.Context, r *testbed.Run, count int) error
 	})
 }
 
-// killSome kills some nodes, one shortly after the other, and restarts them after meanwhile.
+// killSome kills count nodes in quick succession, calls meanwhile, and restarts the nodes.
 func killSome(ctx context.Context, r *testbed.Run, count int, meanwhile func() error) error {
 	var killed []*testbed.Outage
 	for _, i := range r.Rng.Perm(len(r.Fleet.Nodes))[:count] {

@@ -8,47 +8,48 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// Fault is a way in which a node fails until the outage is mended.
+// Fault is a kind of node failure. It lasts until Mend is called for its Outage.
 type Fault struct {
 	Name string
 	Do   func(*Run, *fleet.Node) *Outage
 }
 
-// The faults of a node. Mute loses what it sends, Deafen what it should receive, Isolate both.
-// Pair loses all messages between it and one other node, OneWay only those that it sends there.
+// The faults of a single node. Mute drops the node's outgoing messages, Deafen drops its incoming
+// messages, and Isolate drops both. Pair drops all messages between the node and one peer, and
+// OneWay drops only the messages to that peer.
 var (
 	Kill    = Fault{"kill", (*Run).Kill}
 	Freeze  = Fault{"freeze", (*Run).Freeze}
 	Isolate = Fault{"isolate", func(r *Run, n *fleet.Node) *Outage { return r.Cut([]*fleet.Node{n}, r.Fleet.Nodes, true, true) }}
 	Mute    = Fault{"mute", func(r *Run, n *fleet.Node) *Outage { return r.Cut([]*fleet.Node{n}, r.Fleet.Nodes, true, false) }}
 	Deafen  = Fault{"deafen", func(r *Run, n *fleet.Node) *Outage { return r.Cut([]*fleet.Node{n}, r.Fleet.Nodes, false, true) }}
-	Pair    = Fault{"disconnect from one other", func(r *Run, n *fleet.Node) *Outage {
+	Pair    = Fault{"disconnect from one peer", func(r *Run, n *fleet.Node) *Outage {
 		return r.Cut([]*fleet.Node{n}, []*fleet.Node{r.SomeNode(n)}, true, true)
 	}}
-	OneWay = Fault{"mute towards one other", func(r *Run, n *fleet.Node) *Outage {
+	OneWay = Fault{"mute towards one peer", func(r *Run, n *fleet.Node) *Outage {
 		return r.Cut([]*fleet.Node{n}, []*fleet.Node{r.SomeNode(n)}, true, false)
 	}}
 )
 
-// Outage is a time in which nodes do not run or stand still, or, if there are peers, in which
-// messages between them and the peers are lost.
+// Outage is a period in which nodes are down or frozen or, if it has peers, in which messages
+// between the nodes and the peers are dropped.
 type Outage struct {
-	// Broken says that healing closes the connections that were cut, as a firewall does that has
-	// forgotten them. By chance it is so or not.
+	// Broken makes healing close the affected connections, like a firewall that has dropped their
+	// state. It is chosen at random.
 	Broken bool
 
 	nodes, peers []*fleet.Node
-	begin, end   time.Time // zero end: it goes on
-	frozen       time.Time // since when the nodes stand still, if they do
+	begin, end   time.Time // end is zero while the outage lasts
+	frozen       time.Time // when the nodes were frozen, or zero if they were not
 	mend         func(context.Context) error
 }
 
-// Outage notes that a node may fail from now on, until it is started again.
+// Outage records that a node may be unavailable from now until it is restarted.
 func (r *Run) Outage(n *fleet.Node) *Outage {
 	return r.note(&Outage{nodes: []*fleet.Node{n}, mend: n.Start})
 }
 
-// Kill kills a node, until it is started again.
+// Kill kills a node. Ending the outage restarts it.
 func (r *Run) Kill(n *fleet.Node) *Outage {
 	o := r.Outage(n)
 	n.Kill()
@@ -65,12 +66,12 @@ func (r *Run) Freeze(n *fleet.Node) *Outage {
 	n.Freeze()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o.frozen = time.Now() // what began before may still have been served at once
+	o.frozen = time.Now() // Requests that started before this time may have been served before the freeze.
 	return o
 }
 
-// Cut disconnects these nodes from those. out and in are the directions that are cut, as seen
-// from these. Mending it heals all links.
+// Cut disconnects the first set of nodes from the second. out and in select the directions to cut,
+// as seen from the first set. Ending the outage heals all links.
 func (r *Run) Cut(these, those []*fleet.Node, out, in bool) *Outage {
 	o := &Outage{nodes: these, Broken: r.Rng.IntN(2) == 0}
 	o.peers = slices.DeleteFunc(slices.Clone(those), func(n *fleet.Node) bool { return slices.Contains(these, n) })
@@ -104,15 +105,15 @@ func (r *Run) Mend(ctx context.Context, o *Outage) error {
 	if o.frozen.IsZero() {
 		defer r.over(o)
 	} else {
-		r.over(o) // before it goes on: what it does from then on counts
+		r.over(o) // End the outage before the node resumes, so that all its later actions are checked.
 	}
 	return o.mend(ctx)
 }
 
-// readyTime bounds the wait for a node that was away.
+// readyTime is the timeout for a node to become ready after an outage.
 const readyTime = 5 * time.Minute
 
-// Return ends a fault and waits until the nodes are ready. The outage lasts as long.
+// Return ends a fault and waits until the nodes are ready. The recorded outage includes that wait.
 func (r *Run) Return(ctx context.Context, o *Outage) error {
 	if err := r.Mend(ctx, o); err != nil {
 		return err
@@ -120,7 +121,7 @@ func (r *Run) Return(ctx context.Context, o *Outage) error {
 	return r.Await(ctx, o)
 }
 
-// Await ends an outage when its nodes are ready.
+// Await waits until an outage's nodes are ready, and then records the end of the outage.
 func (r *Run) Await(ctx context.Context, o *Outage) (err error) {
 	defer r.over(o)
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
@@ -133,30 +134,32 @@ func (r *Run) Await(ctx context.Context, o *Outage) (err error) {
 	return err
 }
 
-// Reconnected is how long after an outage all nodes have reconnected: they try several times a
-// second, but the machine is busy.
+// Reconnected is the time after an outage by which all nodes have reconnected. They retry several
+// times per second, but the machine is busy.
 const Reconnected = 1500 * time.Millisecond
 
-// During says whether the outage may have affected something that was done in this time.
+// During reports whether the outage may have affected an operation that ran from began to ended.
 func (o *Outage) During(began, ended time.Time) bool {
 	return o.begin.Before(ended) && (o.end.IsZero() || began.Before(o.end.Add(Reconnected)))
 }
 
-// Of says whether the outage is one of this node, and not only of its peers.
+// Of reports whether the node is one of the outage's failed nodes, rather than a peer.
 func (o *Outage) Of(node string) bool { return has(o.nodes, node) }
 
-// Times are the beginning and the end of the outage.
+// Times returns the start and end of the outage.
 func (o *Outage) Times() (begin, end time.Time) { return o.begin, o.end }
 
 func has(nodes []*fleet.Node, name string) bool {
 	return slices.ContainsFunc(nodes, func(n *fleet.Node) bool { return n.Name == name })
 }
 
-// reachedAgain is how long after an outage a node may still call another one unreachable. A connection that
-// was begun during the outage has to fail first, and the next one needs a handshake.
+// reachedAgain is how long after an outage a node may still consider a peer unreachable. A
+// connection attempt from during the outage must fail first, and the next attempt needs a
+// handshake.
 const reachedAgain = 5 * time.Second
 
-// Reached counts those of some nodes that a node could reach throughout this time.
+// Reached returns how many of the other nodes were reachable from node throughout the given
+// interval.
 func (r *Run) Reached(node string, others []string, began, ended time.Time) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -174,14 +177,15 @@ func (r *Run) Reached(node string, others []string, began, ended time.Time) (n i
 	return n
 }
 
-// Undisturbed says whether no fault has affected the node.
+// Undisturbed reports whether no fault has affected the node.
 func (r *Run) Undisturbed(node string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return !slices.ContainsFunc(r.outages, func(o *Outage) bool { return has(o.nodes, node) || has(o.peers, node) })
 }
 
-// Thawed is when a node resumed that was frozen at that time; zero: it was not frozen.
+// Thawed returns when a node that was frozen at the given time resumed, or the zero time if it was
+// not frozen.
 func (r *Run) Thawed(node string, at time.Time) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()

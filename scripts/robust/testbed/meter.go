@@ -15,32 +15,34 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/load"
 )
 
-// Phase is what was measured in a phase of a run.
+// Phase holds the measurements from one phase of a run.
 type Phase struct {
 	Name         string
 	Began, Ended time.Time
-	// Writes are the final answers to requests that were due in it. Refused are the answers
-	// other than 2xx that came in it, Acked the samples that were acknowledged in it.
+	// Writes holds the final responses to requests that were due during the phase. Refused holds
+	// the non-2xx responses received during the phase, and Acked counts the samples acknowledged
+	// during it.
 	Writes, Refused load.Answers
 	Acked           int64
-	// Used is by how much the counters of each node grew, by its name and theirs.
+	// Used holds the increase of each counter, by node name and counter name.
 	Used map[string]map[string]float64
-	// Series in the memory of all nodes, at its end and at most.
+	// Series and SeriesMost are the final and peak number of in-memory series, summed over all
+	// nodes.
 	Series, SeriesMost int64
-	// Memory is the most that a node used, without pages of files.
+	// Memory is the peak memory usage of any node in bytes, excluding file-backed pages.
 	Memory int64
 }
 
-// Took is the duration of the phase.
+// Took returns the duration of the phase.
 func (p *Phase) Took() time.Duration { return p.Ended.Sub(p.Began) }
 
-// P99 is the time in which 99 % of the writes were answered.
+// P99 returns the 99th percentile of write latency.
 func (p *Phase) P99() time.Duration { return p.Writes.Quantile(0.99).Round(100 * time.Microsecond) }
 
-// CPU is the name of the processor time in Phase.Used, in seconds.
+// CPU is the key in Phase.Used for CPU time in seconds.
 const CPU = "CPU"
 
-// counted are the metrics that show the cost of a change, with their names in Phase.Used.
+// counted maps the metrics that show the cost of a change to their keys in Phase.Used.
 var counted = map[string]string{
 	`muster_ingest_shares_refused_total{reason="stale"}`:         "stale shares",
 	`muster_ingest_shares_refused_total{reason="behind"}`:        "behind shares",
@@ -57,18 +59,18 @@ var counted = map[string]string{
 	`muster_repair_samples_total`:                                "fetched from replicas",
 }
 
-// Meter measures a load and the nodes by phases.
+// Meter measures a load and the cluster's nodes in phases.
 type Meter struct {
 	Phases []Phase
 	run    *Run
 	load   *load.Load
 
-	looks  sync.Mutex // one at a time, so that no older counters replace newer ones
+	looks  sync.Mutex // serializes Look, so that older counter values never replace newer ones
 	mu     sync.Mutex
 	nodes  []*fleet.Node
-	series map[string]int64 // in the memory of each node
-	// now are the counters of each node's process, before those of the processes that it
-	// replaced.
+	series map[string]int64 // in-memory series by node
+	// now holds the counters of each node's current process. before holds the totals of the node's
+	// earlier processes.
 	now, before  map[string]map[string]float64
 	most, memory int64
 }
@@ -81,7 +83,7 @@ func (r *Run) NewMeter(l *load.Load) *Meter {
 	}
 }
 
-// SetNodes replaces the nodes to look at.
+// SetNodes replaces the nodes to measure.
 func (m *Meter) SetNodes(nodes []*fleet.Node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -95,8 +97,8 @@ func (m *Meter) all() []*fleet.Node {
 	return slices.Clone(m.nodes)
 }
 
-// Watch looks at the nodes until stop is called. If balance is set, it directs the load to those
-// that are ready, as a load balancer does.
+// Watch polls the nodes until stop is called. If balance is set, it also directs the load to the
+// ready nodes, like a load balancer.
 func (m *Meter) Watch(ctx context.Context, balance bool) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -124,8 +126,8 @@ func (m *Meter) Watch(ctx context.Context, balance bool) (stop func()) {
 	}
 }
 
-// balance directs the load to the nodes that are ready, if there are any. A frozen node answers
-// nothing, so each has its own time.
+// balance directs the load to the ready nodes, if there are any. Each readiness probe has its own
+// timeout, because a frozen node never responds.
 func (m *Meter) balance(ctx context.Context) {
 	var ready []*fleet.Node
 	for _, n := range m.all() {
@@ -140,8 +142,8 @@ func (m *Meter) balance(ctx context.Context) {
 	}
 }
 
-// Look reads the counters of every node, and returns how much has been counted by each node since
-// the meter began to look. If a node does not answer, its last counters stay.
+// Look scrapes every node and returns each node's counter totals across restarts. A node that does
+// not respond keeps its previous values.
 func (m *Meter) Look(ctx context.Context) map[string]map[string]float64 {
 	m.looks.Lock()
 	defer m.looks.Unlock()
@@ -155,7 +157,7 @@ func (m *Meter) Look(ctx context.Context) map[string]map[string]float64 {
 			m.before[n.Name] = map[string]float64{}
 		}
 		for k, last := range m.now[n.Name] {
-			if counts[k] < last { // another process
+			if counts[k] < last { // The counter was reset by a restart.
 				m.before[n.Name][k] += last
 			}
 		}
@@ -179,7 +181,7 @@ func (m *Meter) Look(ctx context.Context) map[string]map[string]float64 {
 }
 
 func countersOf(ctx context.Context, n *fleet.Node) (counts map[string]float64, series int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second) // it may be frozen
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // The node may be frozen.
 	defer cancel()
 	usage, err := fleet.UsageOf(n.PID())
 	if err != nil {
@@ -197,7 +199,7 @@ func countersOf(ctx context.Context, n *fleet.Node) (counts map[string]float64, 
 	return counts, series, err
 }
 
-// seriesNow is the number of series in the memory of all nodes, as of the last look.
+// seriesNow returns the total number of in-memory series as of the last scrape.
 func (m *Meter) seriesNow() (n int64) {
 	for _, series := range m.series {
 		n += series
@@ -205,7 +207,7 @@ func (m *Meter) seriesNow() (n int64) {
 	return n
 }
 
-// Series looks at the nodes and returns how many series they have in memory.
+// Series scrapes the nodes and returns their total number of in-memory series.
 func (m *Meter) Series(ctx context.Context) int64 {
 	m.Look(ctx)
 	m.mu.Lock()
@@ -241,8 +243,8 @@ func (m *Meter) Phase(ctx context.Context, name string, do func(context.Context)
 	return nil
 }
 
-// Assign assigns answers to the phases: writes to the one in which they were due, refusals and
-// acknowledged samples to that in which the answer came.
+// Assign distributes responses to the phases. Writes are assigned by due time; refusals and
+// acknowledged samples are assigned by response time.
 func (m *Meter) Assign(answers load.Answers) {
 	for i := range m.Phases {
 		p := &m.Phases[i]
@@ -253,7 +255,7 @@ func (m *Meter) Assign(answers load.Answers) {
 	}
 }
 
-// Sum joins phases. Its time is only theirs.
+// Sum merges phases into one. Its duration is the sum of their durations, excluding any gaps.
 func Sum(name string, phases ...Phase) Phase {
 	all := Phase{Name: name, Began: phases[0].Began, Ended: phases[0].Began, Used: map[string]map[string]float64{}}
 	for i, p := range phases {
@@ -266,7 +268,7 @@ func Sum(name string, phases ...Phase) Phase {
 	return all
 }
 
-// Counts is by how much the counters of all nodes grew together.
+// Counts returns the increase of each counter, summed over all nodes.
 func (p *Phase) Counts() map[string]float64 {
 	all := map[string]float64{}
 	for _, counts := range p.Used {
@@ -277,7 +279,7 @@ func (p *Phase) Counts() map[string]float64 {
 	return all
 }
 
-// Print prints a table of phases, and under it what was refused and counted in each.
+// Print prints a table of phases, followed by each phase's refusals and counters.
 func (r *Run) Print(phases ...Phase) error {
 	w := tabwriter.NewWriter(r.Out, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(w, "phase\tduration\tsamples/s\tp50\tp95\tp99\tmax\tnot 2xx\trepeats\tCPU\tmemory of a node\tseries in memory\tat most")

@@ -1,10 +1,10 @@
-// Package testbed is what all scenarios have in common: a cluster of real processes, the faults
-// of its nodes, what is measured meanwhile, and what was found.
+// Package testbed provides what all scenarios need: a cluster of real processes, fault injection,
+// measurements, and a list of findings, which are failed checks.
 //
-//	run.go     the cluster, and what was found
-//	faults.go  kills, freezes and disconnects nodes, and knows when it did
-//	meter.go   measures writes and nodes by phases
-//	slots.go   the slot table, as a node knows it
+//	run.go     the cluster and the findings
+//	faults.go  kills, freezes and disconnects nodes, and records the outages
+//	meter.go   measures writes and nodes in phases
+//	slots.go   reads a node's slot table
 package testbed
 
 import (
@@ -22,23 +22,23 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/load"
 )
 
-// Run is a run of a scenario, on a cluster of its own.
+// Run is one execution of a scenario on a dedicated cluster.
 type Run struct {
-	Binary string // path of muster
-	Dir    string // data directories and logs go below it
-	Nodes  int    // size of the cluster
+	Binary string // path to the muster binary
+	Dir    string // parent directory for node data and logs
+	Nodes  int    // cluster size
 	Seed   uint64
-	// Untimed leaves out bounds that depend on the speed of the machine.
+	// Untimed skips the checks that depend on the speed of the machine.
 	Untimed bool
-	// Say hears what happens, Out gets the results.
+	// Say logs progress. Results are written to Out.
 	Say func(format string, args ...any)
 	Out io.Writer
 
-	// Fleet is the cluster, after Start.
+	// Fleet is the cluster. It is set by Start.
 	Fleet *fleet.Fleet
-	// Rng is for whoever causes the faults.
+	// Rng is the seeded random source for fault injection.
 	Rng *rand.Rand
-	// Summary says in a line what was done.
+	// Summary is a one-line description of the run's results.
 	Summary string
 
 	mu       sync.Mutex
@@ -56,12 +56,12 @@ func (r *Run) Start(ctx context.Context, c fleet.Config) (err error) {
 	return nil
 }
 
-// Again returns another run on the same cluster, without faults and findings.
+// Again returns a new run on the same cluster, with no recorded outages or findings.
 func (r *Run) Again() *Run {
 	return &Run{Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, Seed: r.Seed, Untimed: r.Untimed, Say: r.Say, Out: r.Out, Fleet: r.Fleet, Rng: r.Rng}
 }
 
-// Stop stops the cluster, also in the middle of a fault.
+// Stop stops the cluster, even during a fault.
 func (r *Run) Stop() {
 	for _, n := range r.Fleet.Nodes {
 		n.Thaw()
@@ -70,16 +70,16 @@ func (r *Run) Stop() {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// SomeNode returns any node but these.
+// SomeNode returns a random node other than the given nodes.
 func (r *Run) SomeNode(but ...*fleet.Node) *fleet.Node {
 	all := r.Fleet.Others(but...)
 	return all[r.Rng.IntN(len(all))]
 }
 
-// maxFindings bounds the findings of a run.
+// maxFindings limits the number of findings recorded per run.
 const maxFindings = 50
 
-// Found notes something that must not be.
+// Found records a failed check.
 func (r *Run) Found(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +88,7 @@ func (r *Run) Found(format string, args ...any) {
 	}
 }
 
-// Require prints a bound and whether it was kept. If not, that is a finding.
+// Require prints a check and its result, and records a finding if it failed.
 func (r *Run) Require(kept bool, format string, args ...any) {
 	word := "ok"
 	if !kept {
@@ -98,21 +98,22 @@ func (r *Run) Require(kept bool, format string, args ...any) {
 	fmt.Fprintf(r.Out, "%s: %s\n", fmt.Sprintf(format, args...), word)
 }
 
-// RequireInTime is Require for a bound that depends on the speed of the machine.
+// RequireInTime is like Require, but is skipped in Untimed runs because the check depends on the
+// speed of the machine.
 func (r *Run) RequireInTime(kept bool, format string, args ...any) {
 	if !r.Untimed {
 		r.Require(kept, format, args...)
 	}
 }
 
-// Findings are what must not be, a line each.
+// Findings returns one line for each failed check.
 func (r *Run) Findings() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.findings)
 }
 
-// Report prints the summary and the first findings, and returns these as an error.
+// Report prints the summary and the first ten findings, and returns those findings as an error.
 func (r *Run) Report(name string) error {
 	const maxPrinted = 10
 	found, verdict := r.Findings(), "ok"
@@ -128,10 +129,10 @@ func (r *Run) Report(name string) error {
 	return errors.Join(errs...)
 }
 
-// CountBack waits until the cluster has settled. Then every node must find exactly the samples
-// that were acknowledged to these loads, which have ended.
+// CountBack waits until the cluster has settled, and checks that every node returns exactly the
+// acknowledged samples of the given loads. The loads must have stopped.
 func (r *Run) CountBack(ctx context.Context, loads ...*load.Load) error {
-	// A node may be asked a moment before it has heard of the others.
+	// Without settling, a node might be queried before it has reconnected to its peers.
 	if err := r.Fleet.Settle(ctx); err != nil {
 		return err
 	}

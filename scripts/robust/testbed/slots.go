@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/load"
 )
 
-// Slot is a slot with the names of its replicas.
+// Slot is one entry of a ring's slot table, with the names of its replicas.
 type Slot struct {
 	Replicas   []string
 	Quorum     int
@@ -16,7 +16,7 @@ type Slot struct {
 	OpenEpochs int `json:"open_epochs"`
 }
 
-// Table is a ring as the admin API shows it.
+// Table is a ring's slot table as returned by the admin API.
 type Table struct {
 	Slots      []Slot
 	Moving     int
@@ -24,13 +24,13 @@ type Table struct {
 	WaitingFor []string `json:"waiting_for"`
 }
 
-// TableOf is the ring `default` as a node knows it.
+// TableOf returns a node's local view of the slot table of the ring `default`.
 func TableOf(ctx context.Context, n *fleet.Node) (t Table, err error) {
 	_, err = n.AdminGet(ctx, "/api/v1/rings/default/slots?consistency=local", &t)
 	return t, err
 }
 
-// SlotsOf are the slots of a template's series.
+// SlotsOf returns the slot of each series in a template.
 func (t Table) SlotsOf(of *load.Template) ([]int, error) {
 	hashes, err := of.Hashes()
 	slots := make([]int, 0, len(hashes))

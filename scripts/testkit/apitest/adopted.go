@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// WriteAdopted writes a sealed store into the directory adopted/, as a custodian of an older release
-// did. The blocks are copied, and added to the seal's first tenant.
+// WriteAdopted writes a sealed store into the adopted/ directory, as older releases did for the
+// blocks of a removed node. The blocks are copied and added to the seal's first tenant.
 func WriteAdopted(t testing.TB, dir string, id adopted.StoreID, seal adopted.Seal, blocks ...blockdir.Block) {
 	t.Helper()
 	dir = filepath.Join(dir, id.String())

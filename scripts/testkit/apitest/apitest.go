@@ -1,6 +1,6 @@
-// Package apitest is the cluster for the tests of the packages below api: a control state without
-// Raft, and members that each have a real TSDB and a gRPC server. It works in a testkit.Bubble and
-// on the real clock.
+// Package apitest provides a test cluster for the packages under api: a control state without Raft,
+// and members that each have a real TSDB and a gRPC server. It works in a testkit.Bubble and on the
+// real clock.
 package apitest
 
 import (
@@ -46,8 +46,8 @@ func From(t testing.TB, control *statetest.Cluster) *Cluster {
 	return &Cluster{Cluster: control, t: t, nodes: map[string]*Node{}}
 }
 
-// Start opens a member's TSDB with the tenants of AddTenant. The node replaces an earlier node of
-// that name. cfg.Dir defaults to a temporary directory.
+// Start opens a member's TSDB with all tenants added by AddTenant. The node replaces any earlier
+// node of that name. cfg.Dir defaults to a temporary directory.
 func (c *Cluster) Start(name string, cfg tsdb.Config) *Node {
 	c.t.Helper()
 	st := c.State()
@@ -83,7 +83,7 @@ func (c *Cluster) AddTenant(id string) tsdb.Key {
 	return key
 }
 
-// Replicas returns the stores that hold a series by the current slot table.
+// Replicas returns the stores that hold a series according to the current slot table.
 func (c *Cluster) Replicas(key tsdb.Key, ls labels.Labels) []ring.Store {
 	st := c.State()
 	table := st.RingByID(st.Tenant(key.Tenant).GetRoute().GetRing()).Table

@@ -19,7 +19,7 @@ import (
 // Node is a member of a Cluster.
 type Node struct {
 	Name  string
-	ID    [16]byte // of its store
+	ID    [16]byte // ID of the node's store
 	Store ring.Store
 	DB    *tsdb.DB
 
@@ -28,7 +28,8 @@ type Node struct {
 	conn   atomic.Pointer[grpc.ClientConn]
 }
 
-// Serve stops the node's gRPC server, and runs srv on a new port. opts apply to the connection to it.
+// Serve replaces the node's gRPC server with srv, which listens on a new port. opts apply to the
+// client connection.
 func (n *Node) Serve(srv *grpc.Server, opts ...grpc.DialOption) {
 	n.t.Helper()
 	n.Stop()
@@ -43,14 +44,14 @@ func (n *Node) Stop() {
 	}
 }
 
-// Hang replaces the node's gRPC server by a port that never responds.
+// Hang replaces the node's gRPC server with a listener that never responds.
 func (n *Node) Hang() {
 	n.t.Helper()
 	n.Stop()
 	n.SetConn(Connect(n.t, testkit.Listen(n.t).Addr().String()))
 }
 
-// Conn returns the connection by which the other members call the node.
+// Conn returns the connection that other members use to call the node.
 func (n *Node) Conn() *grpc.ClientConn { return n.conn.Load() }
 
 // SetConn replaces the connection that Conn returns.

@@ -17,7 +17,7 @@ type Sample struct {
 	FH *histogram.FloatHistogram
 }
 
-// Series has either floats or histograms.
+// Series is a label set with either float samples or histogram samples.
 type Series struct {
 	Labels  labels.Labels
 	Samples []Sample
@@ -36,7 +36,7 @@ func (n *Node) Append(key tsdb.Key, series ...Series) []tsdb.Outcome {
 	return out
 }
 
-// Write is Append that fails the test unless each sample is stored.
+// Write is like Append, but fails the test unless every sample is stored.
 func (n *Node) Write(key tsdb.Key, series ...Series) {
 	n.t.Helper()
 	for i, outcome := range n.Append(key, series...) {

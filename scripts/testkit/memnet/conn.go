@@ -10,15 +10,16 @@ import (
 	"time"
 )
 
-// maxIdleBuffer is the capacity that an empty pipe keeps, in bytes.
+// maxIdleBuffer is the largest buffer capacity that an empty pipe retains, in bytes.
 const maxIdleBuffer = 4 << 10
 
-// pipe is one direction of a connection. Its buffer has no bound, so a write never waits: TLS
-// holds a mutex while it writes, and the virtual clock stops while a goroutine waits for a mutex.
+// pipe is one direction of a connection. Its buffer is unbounded so that writes never block,
+// because TLS holds a mutex while it writes, and the virtual clock stops while a goroutine waits
+// for a mutex.
 type pipe struct {
 	mu           sync.Mutex
 	data         bytes.Buffer
-	held         bool // the link is cut, so nothing arrives
+	held         bool // whether the link is cut, which withholds the buffered data from the reader
 	writerClosed bool
 	readerClosed bool
 	reset        bool
@@ -44,7 +45,7 @@ func (p *pipe) wake() {
 	}
 }
 
-// read returns 0 and no error if the reader has to wait.
+// read reads without blocking. It returns 0 and no error if the reader has to wait.
 func (p *pipe) read(b []byte) (n int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,7 +86,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	for {
 		if n, err := c.in.read(b); n > 0 || err != nil || len(b) == 0 {
 			if err != nil {
-				c.in.wake() // another goroutine may read too
+				c.in.wake() // Pass the wakeup on to any concurrent reader.
 			}
 			return n, c.wrap("read", err)
 		}

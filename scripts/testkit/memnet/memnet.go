@@ -1,6 +1,6 @@
-// Package memnet is a network in memory for tests in a testing/synctest bubble. It waits only on
-// channels and timers, so the virtual clock advances while it waits. Importing the package routes
-// the addresses of each Net through package network.
+// Package memnet is an in-memory network for tests in a testing/synctest bubble. It blocks only on
+// channels and timers, so the virtual clock can advance. Importing the package makes package
+// network route the addresses of each Net to that Net.
 package memnet
 
 import (
@@ -16,10 +16,10 @@ import (
 // backlog is how many connections may wait for Accept.
 const backlog = 1024
 
-// link is the direction from one host to another.
+// link is a one-way link from one host to another.
 type link struct{ from, to string }
 
-// Net is the network of one bubble.
+// Net is the in-memory network of one synctest bubble.
 type Net struct {
 	subnet, sockets string
 
@@ -28,13 +28,13 @@ type Net struct {
 	conns     map[*conn]struct{}
 	cut       map[link]bool
 	down      map[string]bool
-	changed   chan struct{} // closed and replaced when cut changes
+	changed   chan struct{} // closed and replaced whenever a link is cut or restored
 	port      uint16
 }
 
-// New returns a network with a subnet of its own, which also serves the Unix sockets below the
-// directory sockets. The subnet is within 127.240.0.0/12, so that code which bypasses package
-// network cannot leave the machine.
+// New returns a network with its own subnet, which also serves the Unix sockets under the given
+// directory. The subnet is within 127.240.0.0/12, so that code that bypasses package network cannot
+// reach other machines.
 func New(sockets string) *Net {
 	routes.mu.Lock()
 	defer routes.mu.Unlock()
@@ -60,7 +60,8 @@ func (n *Net) Host(i int) string { return fmt.Sprintf("%s%d", n.subnet, i) }
 
 func (n *Net) nextPort() uint16 { n.port = n.port%28000 + 1; return 32768 + n.port }
 
-// Listen opens a port or a Unix socket. An empty file stands in for the socket's file.
+// Listen listens on a TCP port or a Unix socket. For a Unix socket, it creates an empty file at the
+// socket's path.
 func (n *Net) Listen(_ context.Context, kind, address string) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -124,7 +125,7 @@ func (n *Net) Dial(ctx context.Context, from net.Addr, kind, address string) (ne
 	return client, nil
 }
 
-// refused returns the error that the system gives for an address on which nothing listens.
+// refused returns the error that the operating system returns when nothing listens on an address.
 func refused(kind, address string) error {
 	var addr net.Addr = &net.UnixAddr{Net: kind, Name: address}
 	errno := syscall.ECONNREFUSED
@@ -136,7 +137,8 @@ func refused(kind, address string) error {
 	return &net.OpError{Op: "dial", Net: kind, Addr: addr, Err: os.NewSyscallError("connect", errno)}
 }
 
-// Cut holds back the bytes that one host sends to another, or delivers them again, as TCP would.
+// Cut cuts or restores the link from one host to another. As with TCP, bytes sent while the link is
+// cut are delivered when it is restored.
 func (n *Net) Cut(from, to string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -153,7 +155,7 @@ func (n *Net) Cut(from, to string, cut bool) {
 	n.changed = make(chan struct{})
 }
 
-// SetDown resets the connections of a host and refuses new ones, or accepts them again.
+// SetDown marks a host as down or up. Marking it down resets its connections and refuses new ones.
 func (n *Net) SetDown(host string, down bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -9,12 +9,12 @@ import (
 	"github.com/muster-metrics/muster/cluster/network"
 )
 
-// router passes each address to the Net that owns it, and all other addresses to the system. So
-// tests on the virtual clock and on the real clock can run side by side.
+// router dispatches each address to the Net that owns it, and all other addresses to the operating
+// system. This lets tests on the virtual clock and on the real clock run side by side.
 type router struct {
 	mu      sync.Mutex
 	created int
-	nets    map[string]*Net // by the prefix of their addresses and of their socket paths
+	nets    map[string]*Net // keyed by subnet prefix and by socket directory
 }
 
 var routes = &router{nets: map[string]*Net{}}

@@ -1,13 +1,11 @@
-// The console tool bundles the libraries of the console's page into api/console/web/lib:
+// The console tool bundles the web console's JavaScript libraries into api/console/web/lib:
 //
 //	go -C scripts/tools/console run . --out ../../../api/console/web/lib
 //
-// With --check it only reads the page's own modules, and finds mistakes in their syntax and
-// imports.
+// With --check, it only checks the console's own modules for syntax and import errors.
 //
-// The libraries come from node_modules, which `npm ci` fills as package-lock.json says. Each .js file of
-// this folder becomes one file that browsers load. LICENSES.txt has the terms of all packages
-// that are in them.
+// The libraries come from node_modules, which `npm ci` installs from package-lock.json. Each .js
+// file in this directory becomes one bundle. LICENSES.txt has the licenses of all bundled packages.
 package main
 
 import (
@@ -25,8 +23,8 @@ import (
 const font = "@fontsource-variable/inter"
 
 func main() {
-	out := flag.String("out", "", "folder for the result")
-	page := flag.String("check", "", "module of the page to check, with all that it imports")
+	out := flag.String("out", "", "output directory")
+	page := flag.String("check", "", "entry module to check, including everything it imports")
 	flag.Parse()
 	do := func() error { return bundle(*out) }
 	if *page != "" {
@@ -43,12 +41,12 @@ func check(page string) error {
 		EntryPoints: []string{page}, Outdir: "unused", Bundle: true, Splitting: true, Format: api.FormatESModule, LogLevel: api.LogLevelWarning,
 	})
 	if n := len(result.Errors) + len(result.Warnings); n > 0 {
-		return fmt.Errorf("%d mistakes", n)
+		return fmt.Errorf("%d errors and warnings", n)
 	}
 	return nil
 }
 
-// bundle writes the libraries, the font and their terms.
+// bundle writes the libraries, the font and their licenses to out.
 func bundle(out string) error {
 	entries, err := filepath.Glob("*.js")
 	if err != nil {
@@ -79,7 +77,7 @@ func bundle(out string) error {
 	return os.WriteFile(filepath.Join(out, "inter.woff2"), letters, 0o644)
 }
 
-// packagesOf names the packages that the bundles have code of.
+// packagesOf returns the names of the npm packages that the bundles contain.
 func packagesOf(metafile string) (names []string, err error) {
 	var meta struct{ Inputs map[string]any }
 	if err := json.Unmarshal([]byte(metafile), &meta); err != nil {
@@ -101,7 +99,7 @@ func packagesOf(metafile string) (names []string, err error) {
 	return slices.Compact(names), nil
 }
 
-// licenses lists each package with its version and its terms.
+// licenses lists each package with its version and license text.
 func licenses(packages []string) (string, error) {
 	var out strings.Builder
 	out.WriteString("The console contains these packages.\n")
@@ -120,7 +118,7 @@ func licenses(packages []string) (string, error) {
 			return "", err
 		}
 		if len(files) == 0 {
-			return "", fmt.Errorf("%s has no file with its license", name)
+			return "", fmt.Errorf("%s has no license file", name)
 		}
 		terms, err := os.ReadFile(files[0])
 		if err != nil {

@@ -14,7 +14,7 @@ const manifestType = "application/vnd.oci.image.manifest.v1+json"
 // object is a JSON object.
 type object map[string]any
 
-// descriptor names a blob.
+// descriptor is an OCI content descriptor, which identifies a blob.
 type descriptor struct {
 	MediaType   string            `json:"mediaType"`
 	Digest      string            `json:"digest"`
@@ -23,10 +23,11 @@ type descriptor struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
-// path is the blob's file in an archive.
+// path returns the blob's path in the archive.
 func (d descriptor) path() string { return "blobs/" + strings.Replace(d.Digest, ":", "/", 1) }
 
-// archive is a tar archive. It keeps the first error until the end.
+// archive writes a tar archive. After the first error, which it stores in err, it ignores further
+// writes.
 type archive struct {
 	to   *tar.Writer
 	date time.Time
@@ -59,7 +60,7 @@ func (a *archive) blob(mediaType string, content []byte) descriptor {
 
 func digest(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }
 
-// encode returns the JSON of a value that always has one.
+// encode marshals v to JSON and panics on failure.
 func encode(v any) []byte {
 	text, err := json.Marshal(v)
 	if err != nil {

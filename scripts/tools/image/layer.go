@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	userID  = 65532 // an ordinary user; Kubernetes' runAsNonRoot wants a number
+	userID  = 65532 // non-root user; Kubernetes' runAsNonRoot requires a numeric ID
 	dataDir = "/var/lib/muster"
 	program = "/usr/bin/muster"
 )
 
-// layer returns the compressed file system of the image, and the hash of what is compressed.
+// layer returns the image's gzipped file system layer and the digest of the uncompressed layer.
 func (i image) layer() (packed []byte, contentHash string, err error) {
 	binary, err := os.ReadFile(i.binary)
 	if err != nil {
@@ -31,7 +31,7 @@ func (i image) layer() (packed []byte, contentHash string, err error) {
 	for _, path := range []string{"etc", "etc/ssl", "etc/ssl/certs", "usr", "usr/bin", "var", "var/lib"} {
 		a.folder(path, 0o755, 0)
 	}
-	// A new volume takes the owner and mode of the folder that it covers.
+	// A new volume inherits the owner and mode of its mount point.
 	a.folder(strings.TrimPrefix(dataDir, "/"), 0o700, userID)
 	a.file("etc/passwd", fmt.Appendf(nil, "root:x:0:0:root:/:/sbin/nologin\nmuster:x:%d:%d:muster:%s:/sbin/nologin\n", userID, userID, dataDir))
 	a.file("etc/group", fmt.Appendf(nil, "root:x:0:\nmuster:x:%d:\n", userID))
@@ -47,13 +47,13 @@ func (i image) layer() (packed []byte, contentHash string, err error) {
 	return out.Bytes(), digest(content.Bytes()), err
 }
 
-// authorities returns the certificates that Mozilla trusts, for buckets over TLS. It leaves out
-// those that are trusted only in part, which a file of certificates cannot say.
+// authorities returns Mozilla's root certificates as PEM, for TLS connections to buckets. It omits
+// roots with trust constraints, which PEM cannot express.
 func authorities() []byte {
 	var out bytes.Buffer
 	for root := range bundle.Roots() {
 		if root.Constraint == nil {
-			_ = pem.Encode(&out, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}) // a buffer takes everything
+			_ = pem.Encode(&out, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}) // Writing to a buffer cannot fail.
 		}
 	}
 	return out.Bytes()

@@ -17,10 +17,10 @@ import (
 func main() {
 	log.SetFlags(0)
 	var i image
-	flag.StringVar(&i.binary, "binary", "", "`file` with the program")
-	flag.StringVar(&i.arch, "arch", "amd64", "architecture of the program, as Go names it")
-	flag.StringVar(&i.version, "version", "dev", "version of the program, which is the image's tag")
-	out := flag.String("out", "muster.tar", "`file` for the image")
+	flag.StringVar(&i.binary, "binary", "", "`path` to the muster binary")
+	flag.StringVar(&i.arch, "arch", "amd64", "GOARCH of the binary")
+	flag.StringVar(&i.version, "version", "dev", "version of the binary, used as the image tag")
+	out := flag.String("out", "muster.tar", "output `file`")
 	flag.Parse()
 	seconds, err := strconv.ParseInt(cmp.Or(os.Getenv("SOURCE_DATE_EPOCH"), "0"), 10, 64)
 	if err == nil {
@@ -32,13 +32,13 @@ func main() {
 	}
 }
 
-// image is what differs between images.
+// image holds the parameters of a container image.
 type image struct {
 	binary, arch, version string
-	date                  time.Time // of everything in the image, so that it is the same each time
+	date                  time.Time // fixed timestamp for all content, which makes the image reproducible
 }
 
-// write writes the archive: blobs under their hashes, and the files that lead to them.
+// write writes the OCI archive: the blobs, named by digest, and the index files that refer to them.
 func (i image) write(path string) (err error) {
 	layer, contentHash, err := i.layer()
 	if err != nil {
@@ -67,8 +67,8 @@ func (i image) write(path string) (err error) {
 	return nil
 }
 
-// config says how a container runs. Healthcheck is Docker's: OCI has no field for it, and engines
-// that do not know it ignore it.
+// config returns the image configuration. Healthcheck is a Docker extension to OCI, which engines
+// that do not support it ignore.
 func (i image) config(layer string) object {
 	return object{
 		"created": i.date, "architecture": i.arch, "os": "linux",

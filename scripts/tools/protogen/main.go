@@ -1,5 +1,5 @@
-// Protogen compiles the .proto files below a folder and writes Go beside them,
-// with the plugins of this module's go.mod, so that a machine needs Go and nothing else.
+// Protogen compiles the .proto files under a directory and writes the generated Go files next to
+// them. It uses the plugins from this module's go.mod, so protoc is not needed.
 //
 //	go -C scripts/tools run ./protogen -root ../../proto
 package main
@@ -26,9 +26,9 @@ import (
 	"google.golang.org/protobuf/types/pluginpb"
 )
 
-// plugin is a code generator that speaks protoc's plugin protocol.
+// plugin is a code generator that implements protoc's plugin protocol.
 type plugin struct {
-	name      string // a tool of this module's go.mod
+	name      string // name of a tool in this module's go.mod
 	parameter string
 	only      []string // generated files to write; nil writes all
 }
@@ -45,7 +45,7 @@ var plugins = []plugin{
 }
 
 func main() {
-	root := flag.String("root", "../../proto", "folder of the .proto files")
+	root := flag.String("root", "../../proto", "directory of the .proto files")
 	flag.Parse()
 	if err := run(context.Background(), *root); err != nil {
 		fmt.Fprintln(os.Stderr, "protogen:", err)
@@ -74,7 +74,7 @@ func run(ctx context.Context, root string) error {
 	return nil
 }
 
-// protoFiles are the names below root, slash-separated and sorted.
+// protoFiles returns the sorted, slash-separated paths of the .proto files, relative to root.
 func protoFiles(root string) ([]string, error) {
 	var names []string
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -107,7 +107,7 @@ func generate(ctx context.Context, p plugin, root string, names []string, files 
 	}
 	var resp pluginpb.CodeGeneratorResponse
 	if err := proto.Unmarshal(out, &resp); err != nil {
-		return fmt.Errorf("read the answer: %w", err)
+		return fmt.Errorf("decode the plugin's response: %w", err)
 	}
 	if resp.Error != nil {
 		return errors.New(resp.GetError())
@@ -123,7 +123,7 @@ func generate(ctx context.Context, p plugin, root string, names []string, files 
 	return nil
 }
 
-// withImports lists every file with what it imports first, each once.
+// withImports returns the files and their imports in dependency order, without duplicates.
 func withImports(files linker.Files) []*descriptorpb.FileDescriptorProto {
 	var (
 		out  []*descriptorpb.FileDescriptorProto

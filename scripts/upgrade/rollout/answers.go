@@ -15,10 +15,10 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// CLI runs a command against a node and returns its output, its messages and its exit code.
+// CLI runs a muster command against a node and returns its stdout, stderr and exit code.
 type CLI func(ctx context.Context, args ...string) (out, msg string, code int)
 
-// typed is the CLI of a binary, run against a process' data directory.
+// typed returns a CLI that runs the given binary against a node's data directory.
 func typed(binary string, n *fleet.Node) CLI {
 	return func(ctx context.Context, args ...string) (out, msg string, code int) {
 		cmd := exec.CommandContext(ctx, binary, append(slices.Clone(args), "--data-dir", n.Dir)...)
@@ -36,7 +36,8 @@ func typed(binary string, n *fleet.Node) CLI {
 	}
 }
 
-// Answer is a command's output and exit code. An error is output, too.
+// Answer is a command's JSON output and exit code. If the command failed, the output is its JSON
+// error.
 type Answer struct {
 	Args []string        `json:"args"`
 	Code int             `json:"code"`
@@ -51,12 +52,12 @@ func (c CLI) ask(ctx context.Context, args []string) (Answer, error) {
 		out = lines[len(lines)-1]
 	}
 	if out != "" && json.Unmarshal([]byte(out), &a.Data) != nil {
-		return a, fmt.Errorf("muster %s prints no JSON: %q %s", strings.Join(args, " "), out, msg)
+		return a, fmt.Errorf("muster %s did not print JSON: %q %s", strings.Join(args, " "), out, msg)
 	}
 	return a, ctx.Err()
 }
 
-// record runs commands that have to succeed and returns their answers.
+// record runs commands that must succeed and returns their results.
 func (c CLI) record(ctx context.Context, questions [][]string) ([]Answer, error) {
 	var all []Answer
 	for _, q := range questions {
@@ -72,12 +73,12 @@ func (c CLI) record(ctx context.Context, questions [][]string) ([]Answer, error)
 	return all, nil
 }
 
-// patience is how long an answer may differ: a node that has just started needs a leader
-// to give complete answers.
+// patience is how long a command is retried while its result differs. A node that has just started
+// needs a leader to return complete results.
 const patience = time.Minute
 
-// Changed runs the commands of these answers again and lists what is missing or
-// different. New fields are allowed.
+// Changed reruns the recorded commands and lists the output fields that are missing or different.
+// New fields are allowed.
 func (c CLI) Changed(ctx context.Context, was []Answer) (findings []string) {
 	deadline := time.Now().Add(patience)
 	for _, a := range was {
@@ -102,7 +103,7 @@ func (c CLI) changed(ctx context.Context, was Answer) []string {
 	return found
 }
 
-// changes lists what differs between an answer and an earlier one.
+// changes lists the differences between a command's earlier and current result.
 func changes(was, is Answer) ([]string, error) {
 	typed := "muster " + strings.Join(was.Args, " ")
 	if is.Code != was.Code {
@@ -122,8 +123,8 @@ func changes(was, is Answer) ([]string, error) {
 	return all, nil
 }
 
-// fieldsOf has the values of a document by their fields, such as `.nodes[0].name`. The value of a
-// list is its length.
+// fieldsOf flattens a JSON document into a map keyed by paths such as `.nodes[0].name`. An array's
+// own path maps to its length.
 func fieldsOf(data json.RawMessage) (map[string]any, error) {
 	var v any
 	fields := map[string]any{}

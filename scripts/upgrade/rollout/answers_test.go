@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// Changed and missing fields are found, new ones are allowed.
+// Changed and missing output fields are reported, and new fields are allowed.
 func TestWhatIsMissingIsFound(t *testing.T) {
 	was := Answer{Args: []string{"tenant", "show"}, Data: []byte(`{"id":"a","limits":{"series":5},"rings":[{"name":"x"}]}`)}
 	for data, want := range map[string]int{

@@ -13,15 +13,15 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// inventoryFile is in an archive beside the data directory n1.
+// inventoryFile is the file that holds the Inventory in an archive, next to the data directory n1.
 const inventoryFile = "estate.json"
 
-// temporaryFiles of a data directory are created at each start.
+// temporaryFiles lists the files in a data directory that are recreated at each start.
 var temporaryFiles = []string{"lock", "muster.sock", "raft/ballast", "addresses.json"}
 
-// SaveArchive runs a node of a release and saves its data directory: objects of each
-// kind, complete blocks, late samples, samples in memory, snapshots, and an expired
-// certificate, as a later release will find it.
+// SaveArchive runs one node of a release and archives its data directory as a fixture for later
+// releases. The directory has objects of every kind, finished blocks, late samples, head samples,
+// snapshots and an expired certificate.
 func SaveArchive(ctx context.Context, binary, archive string) error {
 	dir, err := os.MkdirTemp("", "fixture")
 	if err != nil {
@@ -48,18 +48,18 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	if err := awaitBlocks(ctx, f.Nodes); err != nil {
 		return err
 	}
-	if _, err := n.CLI(ctx, "tenant", "create", "since", "--retention", "0"); err != nil { // is in the log alone
+	if _, err := n.CLI(ctx, "tenant", "create", "since", "--retention", "0"); err != nil { // This tenant is in the Raft log but in no snapshot.
 		return err
 	}
-	// A window is cut half its length after its end, and a tenth later at most: just after
-	// that what is written stays in memory the longest.
+	// A block is written between 0.5 and 0.6 block durations after its time window ends. Samples
+	// written just after that stay in the head the longest.
 	cut := BlockDuration * 2 / 3
 	if err := fleet.Rest(ctx, time.Until(time.Now().Add(-cut).Truncate(BlockDuration).Add(BlockDuration+cut))); err != nil {
 		return err
 	}
 	end := time.Now()
-	// The first sample after a pause lets the node catch up with the windows of the pause,
-	// which takes late samples along.
+	// The first sample after a pause makes the node compact the windows of the pause, which would
+	// also flush any late samples. So write the late samples afterwards.
 	if err := errors.Join(write(ctx, n, uncut, end), fleet.Rest(ctx, time.Second)); err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	}
 	f.Stop()
 	if err := expire(filepath.Join(n.Dir, "pki"), n.Name); err != nil {
-		return fmt.Errorf("a certificate that has run out: %w", err)
+		return fmt.Errorf("expire the node certificate: %w", err)
 	}
 	text, err := json.Marshal(e)
 	if err != nil {
@@ -85,11 +85,11 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	return tar("--owner=0", "--group=0", "-czf", archive, "-C", dir, inventoryFile, n.Name)
 }
 
-// changesPerSnapshot is more than Raft's log holds before a node takes a snapshot.
+// changesPerSnapshot is enough Raft log entries to make a node take a snapshot.
 const changesPerSnapshot = 1100
 
-// snapshots makes changes until Raft has taken a snapshot, and waits for the first daily
-// one, a minute after the start.
+// snapshots makes changes until Raft has taken a snapshot. It also waits for the first daily
+// snapshot, which is taken a minute after startup.
 func snapshots(ctx context.Context, n *fleet.Node) error {
 	for i := range changesPerSnapshot {
 		body := map[string]string{"retention": fmt.Sprintf("%dd", 1+i%2)}
@@ -139,7 +139,7 @@ func expire(dir, name string) error {
 	return err
 }
 
-// Unpack unpacks an archive of SaveArchive into dir. The data directory is n1 in it.
+// Unpack extracts an archive written by SaveArchive into dir. The data directory is dir/n1.
 func Unpack(archive, dir string) (*Inventory, error) {
 	if err := unpack(archive, dir); err != nil {
 		return nil, err

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// documented are commands from the documentation of every release, including mistakes. Together
-// they leave the cluster unchanged. DIR is a temporary directory, MADE the id of the last
-// token.
+// documented lists commands from the documentation of every release, including invalid uses.
+// Together they leave the cluster unchanged. DIR stands for a temporary directory, and MADE for the
+// ID of the last created token.
 var documented = []string{
 	"version",
 	"cluster status", "cluster members", "cluster verify", "cluster events",
@@ -36,8 +36,8 @@ var documented = []string{
 	"cluster bogus", "completion ksh",
 }
 
-// documentedSince are commands that a release brought. They run for that release and all later
-// ones, before those in documented.
+// documentedSince lists commands by the release that introduced them. They run for that release and
+// all later ones, before the commands in documented.
 var documentedSince = map[string][]string{
 	"eb409d8": {
 		"health", "health --ready", "cluster blocks", "cluster queries", "cluster forget-founder --dry-run",
@@ -53,10 +53,10 @@ var documentedSince = map[string][]string{
 	},
 }
 
-// transientFields are fields that an answer has only if there is something to report.
+// transientFields matches the output fields that are present only if there is something to report.
 var transientFields = regexp.MustCompile(`\.(problems|warnings|next|ready|not_ready_reason|clock_offset_ms|diverged|leaving|repair|move|drain|removal|rotation|open_epochs|closed|local|spoken_version|raft\w*)\b`)
 
-// Exit codes that tell of the moment.
+// Exit codes that depend on the cluster's momentary state.
 const (
 	unhealthy = 3
 	noLeader  = 6
@@ -64,7 +64,7 @@ const (
 
 const hashringsFile = `[{"hashring": "hard", "tenants": ["doc-h"], "endpoints": ["receive-0.receive:10901"]}]`
 
-// runDocumented runs the commands that a release documents and returns their answers.
+// runDocumented runs the commands that a release documents and returns their results.
 func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer,
 		if err != nil {
 			return nil, err
 		}
-		if a.Code == unhealthy { // a busy machine's
+		if a.Code == unhealthy { // On a busy machine, the cluster may be briefly unhealthy.
 			a.Code = 0
 		}
 		if strings.Contains(line, "token create") && a.Code == 0 {
@@ -105,7 +105,7 @@ func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer,
 	return all, nil
 }
 
-// compareAnswers lists the commands with another exit code, and fields that are missing.
+// compareAnswers lists the commands whose exit code has changed or whose output has lost fields.
 // New fields are allowed.
 func compareAnswers(was, is []Answer) (findings []string) {
 	for i, a := range was {
@@ -117,7 +117,7 @@ func compareAnswers(was, is []Answer) (findings []string) {
 		has, want := namesOf(is[i].Data), namesOf(a.Data)
 		lost := slices.DeleteFunc(want, func(field string) bool { return slices.Contains(has, field) || transientFields.MatchString(field) })
 		if len(lost) > 0 {
-			findings = append(findings, fmt.Sprintf("%s: the answer has no %s any more", line, strings.Join(lost, ", ")))
+			findings = append(findings, fmt.Sprintf("%s: the output no longer has %s", line, strings.Join(lost, ", ")))
 		}
 	}
 	return findings
@@ -125,11 +125,11 @@ func compareAnswers(was, is []Answer) (findings []string) {
 
 var index = regexp.MustCompile(`\[\d+\]`)
 
-// namesOf are the names of the fields of an answer, whatever the lists in it have.
+// namesOf returns the sorted field paths of a JSON document, without array indexes.
 func namesOf(data json.RawMessage) (names []string) {
-	fields, _ := fieldsOf(data) // some commands print nothing
+	fields, _ := fieldsOf(data) // Ignore the error, because some commands print nothing.
 	for field := range fields {
-		if !strings.HasSuffix(field, "]") { // how many there are does not matter
+		if !strings.HasSuffix(field, "]") { // The number of array elements does not matter.
 			names = append(names, index.ReplaceAllString(field, "[]"))
 		}
 	}

@@ -14,19 +14,19 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// Inventory has the answers about all objects and samples of a cluster.
+// Inventory holds the recorded output of commands that show all of a cluster's objects and samples.
 type Inventory struct {
 	Answers []Answer `json:"answers"`
-	// Writer is a token of the tenant "fresh", Operator one of a person. They let in to
-	// this cluster alone, which exists for a test.
+	// Writer is a token of the tenant "fresh", and Operator is an operator token. Both are valid
+	// only for this test cluster.
 	Writer   string `json:"writer"`
 	Operator string `json:"operator"`
 }
 
-// writtenTenants have samples. Those of solo have one replica.
+// writtenTenants lists the tenants that have samples. The tenant solo has replication factor 1.
 var writtenTenants = []string{"team-a", "team-b", "solo"}
 
-// BlockDuration of the nodes: the shortest possible, so that blocks are soon complete.
+// BlockDuration is the nodes' block duration. It is the minimum, so that blocks are written soon.
 const BlockDuration = 10 * time.Second
 
 const tenantsFile = `- id: team-b
@@ -39,8 +39,8 @@ const tenantsFile = `- id: team-b
   state: suspended
 `
 
-// createObjects creates objects of each kind with documented commands. The ring of solo
-// is on the nodes soloOn.
+// createObjects creates objects of every kind with documented commands. soloOn lists the nodes for
+// the ring of the tenant solo.
 func createObjects(ctx context.Context, n *fleet.Node, dir, soloOn string) (*Inventory, error) {
 	file := filepath.Join(dir, "tenants.yaml")
 	if err := os.WriteFile(file, []byte(tenantsFile), 0o600); err != nil {
@@ -65,18 +65,18 @@ func createObjects(ctx context.Context, n *fleet.Node, dir, soloOn string) (*Inv
 	return &Inventory{Writer: writer.Token, Operator: operator.Token}, err
 }
 
-// seriesPerTenant each get one sample at a time.
+// seriesPerTenant is the number of series per tenant. Each write has one sample for each series.
 const seriesPerTenant = 50
 
-// The samples' values tell of which kind they are, and how many: a sum of them shows
-// whether one is missing.
+// Each kind of sample has a value of a different magnitude, so that the sum of all values shows how
+// many samples of each kind are stored.
 const (
 	finished = 1
 	late     = 1000
 	uncut    = 1000_000
 )
 
-// write sends a sample of each series for each of the tenants.
+// write sends one sample for every series of every tenant in writtenTenants.
 func write(ctx context.Context, n *fleet.Node, value float64, at time.Time) error {
 	body, err := fleet.Samples("kept", seriesPerTenant, strconv.Itoa, value, at)
 	if err != nil {
@@ -99,11 +99,11 @@ func write(ctx context.Context, n *fleet.Node, value float64, at time.Time) erro
 	return nil
 }
 
-// awaitBlocks waits until each node has blocks of the tenants that all nodes hold: one of
-// samples in order and one of late ones.
+// awaitBlocks waits until each node has an in-order block and an out-of-order block for each tenant
+// that is stored on all nodes.
 func awaitBlocks(ctx context.Context, nodes []*fleet.Node) error {
 	for _, n := range nodes {
-		for _, tenant := range []string{"team-a", "team-b"} { // solo is on some nodes only
+		for _, tenant := range []string{"team-a", "team-b"} { // The tenant solo is stored on only some nodes.
 			if err := fleet.Await(ctx, 200*time.Millisecond, func() error { return hasBlocks(n, tenant) }); err != nil {
 				return err
 			}
@@ -126,12 +126,12 @@ func hasBlocks(n *fleet.Node, tenant string) error {
 		kinds[bytes.Contains(text, []byte("from-out-of-order"))] = true
 	}
 	if len(kinds) < 2 {
-		return fmt.Errorf("%s has no finished block of %s", n.Name, tenant)
+		return fmt.Errorf("%s has no finished block for tenant %s", n.Name, tenant)
 	}
 	return nil
 }
 
-// recordAnswers records what the cluster has, up to this time.
+// recordAnswers records the cluster's objects, and its samples up to the given time.
 func (e *Inventory) recordAnswers(ctx context.Context, cli CLI, until time.Time) (err error) {
 	questions := [][]string{
 		{"tenant", "list"},

@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// releases are the released commits, oldest first, whose behaviour all later ones keep.
+// releases lists the released commits, oldest first. Later releases must stay compatible with all
+// of them.
 var releases = []string{"d962c6d", "eb409d8", "a312d2c"}
 
 // ErrNoRelease means that this clone does not have the released commits.
@@ -19,8 +20,8 @@ var ErrNoRelease = errors.New("this clone does not have the commits " + strings.
 // Release is a released binary.
 type Release struct{ Name, Binary string }
 
-// Released returns the binary of each release, built below dir from the history of the
-// clone at repo; or only the one that MUSTER_RELEASED names.
+// Released builds each release's binary under dir, from the Git history at repo. If MUSTER_RELEASED
+// is set, it returns only the binary at that path.
 func Released(ctx context.Context, repo, dir string) ([]Release, error) {
 	if b := os.Getenv("MUSTER_RELEASED"); b != "" {
 		return []Release{{Name: filepath.Base(b), Binary: b}}, nil
@@ -39,8 +40,8 @@ func Released(ctx context.Context, repo, dir string) ([]Release, error) {
 	return all, nil
 }
 
-// build builds the binary of a release, with the options of make build: what both trees
-// have in common is built once.
+// build builds a release's binary. It uses the same flags as `make build`, so that packages that
+// both trees share come from the build cache.
 func build(ctx context.Context, repo, dir, release string) (string, error) {
 	src, bin := filepath.Join(dir, "source"), filepath.Join(dir, "muster-"+release)
 	defer os.RemoveAll(src)
@@ -55,7 +56,7 @@ func build(ctx context.Context, repo, dir, release string) (string, error) {
 	return bin, nil
 }
 
-// export writes the files of a release below dir.
+// export writes a release's source tree to dir.
 func export(ctx context.Context, repo, release, dir string) error {
 	archive := dir + ".tar"
 	defer os.Remove(archive)
@@ -65,7 +66,7 @@ func export(ctx context.Context, repo, release, dir string) error {
 	return unpack(archive, dir)
 }
 
-// unpack unpacks a tar archive below dir. Its files are as old as if they were written now.
+// unpack extracts a tar archive into dir, and sets the files' modification times to now.
 func unpack(archive, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err

@@ -19,13 +19,14 @@ type removalUpgrade struct {
 	written time.Time
 }
 
-// UpgradeDuringRemoval lets a release remove n5, which leaves an adopted/ folder, and begin to remove n4.
-// Only these two have the samples of tenant solo. Then it upgrades all nodes, n4 last. The removal must
-// end, adopted/ must become empty, and all samples must be readable whenever all members run.
+// UpgradeDuringRemoval uses an old release to remove n5, which leaves an adopted/ directory, and to
+// start removing n4. Only these two nodes have the samples of the tenant solo. It then upgrades all
+// nodes, n4 last. The removal must finish, adopted/ must become empty, and all samples must be
+// readable whenever all members are running.
 func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	// Blocks have their usual length, because the backfill works window by window.
+	// Keep the default block duration, because backfill processes one block window at a time.
 	bucket := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", filepath.Join(r.Dir, "bucket"))
 	if err := r.Start(ctx, fleet.Config{Binary: release.Binary, Nodes: 5, Args: []string{"--objstore.config", bucket}}); err != nil {
 		return err
@@ -41,7 +42,8 @@ func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) 
 	return nil
 }
 
-// cli runs a command on n1, again while there is no leader or a node has not reported yet.
+// cli runs a command on n1 and retries on failure, because there may be no leader or a node may not
+// have reported yet.
 func (u *removalUpgrade) cli(ctx context.Context, args ...string) error {
 	return fleet.AwaitWithin(ctx, 4*patience, time.Second, func(ctx context.Context) error {
 		_, err := u.Fleet.Nodes[0].CLI(ctx, args...)
@@ -69,23 +71,23 @@ func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
 	return errors.Join(u.Fleet.Remove(u.Fleet.Node("n5")), u.Fleet.Settle(ctx))
 }
 
-// adoptedBlocks returns the adopted blocks of all nodes below dir.
+// adoptedBlocks returns the adopted blocks of all nodes under dir.
 func adoptedBlocks(dir string) []string {
-	found, _ := filepath.Glob(filepath.Join(dir, "n*", "adopted", "*", "*", "*", "meta.json")) // the pattern is valid
+	found, _ := filepath.Glob(filepath.Join(dir, "n*", "adopted", "*", "*", "*", "meta.json")) // Glob fails only for an invalid pattern.
 	return found
 }
 
-// beginRemoval begins to remove n4. Maintenance keeps its slots from moving.
+// beginRemoval starts removing n4. Maintenance mode keeps its slots from moving.
 func (u *removalUpgrade) beginRemoval(ctx context.Context) error {
 	if err := errors.Join(u.cli(ctx, "settings", "set", "maintenance=true"), u.cli(ctx, "ring", "set", "single", "--nodes", "n3,n4")); err != nil {
 		return err
 	}
 	return u.awaitStatus(ctx, `"removing"`, func(ctx context.Context) {
-		_, _ = u.Fleet.Nodes[0].CLI(ctx, "cluster", "remove", "n4", "--timeout", "1s") // it times out
+		_, _ = u.Fleet.Nodes[0].CLI(ctx, "cluster", "remove", "n4", "--timeout", "1s") // The command is expected to time out.
 	})
 }
 
-// awaitStatus repeats do until the status contains a text.
+// awaitStatus calls do repeatedly until the cluster status contains text.
 func (u *removalUpgrade) awaitStatus(ctx context.Context, text string, do func(context.Context)) error {
 	return fleet.AwaitWithin(ctx, 2*patience, 500*time.Millisecond, func(ctx context.Context) error {
 		do(ctx)
@@ -97,7 +99,8 @@ func (u *removalUpgrade) awaitStatus(ctx context.Context, text string, do func(c
 	})
 }
 
-// upgradeOthers upgrades the nodes that stay. Then n4 tries to hand its blocks to one of them.
+// upgradeOthers upgrades the nodes that remain members. n4, which still runs the old release, then
+// tries to hand its blocks to one of them.
 func (u *removalUpgrade) upgradeOthers(ctx context.Context) error {
 	for _, n := range u.Fleet.Nodes[:3] {
 		if err := u.restart(ctx, n); err != nil {
@@ -136,20 +139,20 @@ func (u *removalUpgrade) finishRemoval(ctx context.Context) error {
 	return nil
 }
 
-// restart starts a node with the new binary.
+// restart restarts a node with the new binary.
 func (u *removalUpgrade) restart(ctx context.Context, n *fleet.Node) error {
 	n.Stop()
 	n.SetBinary(u.Binary)
 	if err := n.Start(ctx); err != nil {
 		return err
 	}
-	u.Say("%s is new", n.Name)
+	u.Say("upgraded %s", n.Name)
 	u.requireSamples(ctx)
 	return nil
 }
 
-// requireSamples wants all samples from each node that stays. A query may fail while a node starts or a
-// leader is elected, but a complete answer must be right.
+// requireSamples checks that each remaining node returns all samples. A query may fail while a node
+// starts or a leader is elected, but a complete result must be correct.
 func (u *removalUpgrade) requireSamples(ctx context.Context) {
 	const want = seriesPerTenant * (finished + late)
 	for _, n := range u.Fleet.Nodes[:3] {
@@ -157,12 +160,12 @@ func (u *removalUpgrade) requireSamples(ctx context.Context) {
 			err := fleet.AwaitWithin(ctx, patience/3, 200*time.Millisecond, func(ctx context.Context) error {
 				sum, err := n.Sum(ctx, tenant, "sum(sum_over_time(kept[2h]))", u.written.Add(time.Second))
 				if err == nil && sum != want {
-					u.Found("%s: the samples of %s add up to %d, not %d", n.Name, tenant, sum, want)
+					u.Found("%s: the samples of tenant %s add up to %d, want %d", n.Name, tenant, sum, want)
 				}
 				return err
 			})
 			if err != nil {
-				u.Found("the samples of %s are not readable: %v", tenant, err)
+				u.Found("cannot read the samples of tenant %s: %v", tenant, err)
 			}
 		}
 	}

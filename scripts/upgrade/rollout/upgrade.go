@@ -1,13 +1,13 @@
-// Package rollout upgrades a cluster of a released binary to this one, node by node,
-// while samples are written, and checks that nothing that users rely on has changed.
+// Package rollout upgrades a cluster node by node from a release to the current build, while
+// samples are written, and checks that nothing that users rely on has changed.
 //
-//	release.go     builds the released binary from the history
-//	inventory.go   creates objects and samples of each kind, and records the answers about them
+//	release.go     builds the released binaries from the Git history
+//	inventory.go   creates objects and samples of every kind, and records how commands show them
 //	documented.go  runs commands from the release's documentation
-//	answers.go     runs commands and compares their answers
+//	answers.go     runs commands and compares their output
 //	upgrade.go     upgrades the cluster and checks it
 //	removal.go     upgrades a cluster while a node is being removed
-//	archive.go     keeps a data directory of a release, for the tests of later ones
+//	archive.go     saves a release's data directory for the tests of later releases
 package rollout
 
 import (
@@ -22,11 +22,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// Upgrade of a cluster of a release.
+// Upgrade configures a rolling upgrade test.
 type Upgrade struct {
-	Release Release // runs before the upgrade
-	// AwaitVersion waits until the cluster speaks the newest version, which it does a
-	// minute after the last node has learnt it.
+	Release Release // release to upgrade from
+	// AwaitVersion makes the test wait until the cluster version is raised, which happens a minute
+	// after the last node is upgraded.
 	AwaitVersion bool
 }
 
@@ -38,16 +38,16 @@ type upgrade struct {
 	inventory *Inventory
 }
 
-// Run starts a cluster of the release, upgrades it to the binary of r, and checks it. An error
-// means that it could not be checked.
+// Run starts a cluster of the release, upgrades it to r.Binary, and checks it. Failed checks are
+// recorded in r; an error means that the test could not be completed.
 func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	u := &upgrade{Run: r, Upgrade: c}
 	began := time.Now()
 	if err := u.form(ctx); err != nil {
-		return fmt.Errorf("a cluster of %s: %w", c.Release.Name, err)
+		return fmt.Errorf("set up a cluster of release %s: %w", c.Release.Name, err)
 	}
 	defer r.Stop()
-	u.Say("documented commands, on the release itself")
+	u.Say("running the documented commands before the upgrade")
 	answers, err := runDocumented(ctx, typed(c.Release.Binary, u.Fleet.Nodes[0]), c.Release.Name, filepath.Join(r.Dir, "session"))
 	if err != nil {
 		return err
@@ -77,7 +77,8 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	return err
 }
 
-// form starts one node more than needed, and removes it when it alone has some samples.
+// form starts a cluster with one extra node, and removes that node once it holds the only replica
+// of some samples.
 func (u *upgrade) form(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
@@ -91,7 +92,7 @@ func (u *upgrade) form(ctx context.Context) error {
 	return nil
 }
 
-// serverArgs are each node's arguments. A long quorum timeout keeps writes from failing
+// serverArgs returns the arguments for each node. A long quorum timeout keeps writes from failing
 // on a busy machine.
 func serverArgs(bucket string) []string {
 	return []string{
@@ -103,7 +104,7 @@ func serverArgs(bucket string) []string {
 func (u *upgrade) fill(ctx context.Context) error {
 	nodes := u.Fleet.Nodes
 	first, leaver := nodes[0], nodes[u.Nodes]
-	for _, tenant := range loaded { // else the first write makes them, and the list of tenants has changed
+	for _, tenant := range loaded { // Otherwise the first write would create these tenants and change the recorded tenant list.
 		if _, err := first.CLI(ctx, "tenant", "create", tenant); err != nil {
 			return err
 		}
@@ -119,12 +120,12 @@ func (u *upgrade) fill(ctx context.Context) error {
 	if err := errors.Join(write(ctx, first, finished, now), write(ctx, nodes[1], late, now.Add(-30*time.Minute))); err != nil {
 		return err
 	}
-	u.Say("%s leaves", leaver.Name)
+	u.Say("removing %s", leaver.Name)
 	if _, err := first.CLI(ctx, "cluster", "remove", leaver.Name); err != nil {
 		return err
 	}
 	if adopted, err := filepath.Glob(filepath.Join(u.Dir, "n*", "adopted", "*", "solo.*", "*", "meta.json")); err != nil || len(adopted) == 0 {
-		return fmt.Errorf("nobody keeps the blocks of %s: %w", leaver.Name, err)
+		return fmt.Errorf("no node has adopted the blocks of %s: %w", leaver.Name, err)
 	}
 	if err := u.Fleet.Remove(leaver); err != nil {
 		return err
@@ -142,11 +143,11 @@ func (u *upgrade) fill(ctx context.Context) error {
 	return u.inventory.recordAnswers(ctx, typed(u.Release.Binary, first), end)
 }
 
-// loaded are the tenants that write during the upgrade.
+// loaded lists the tenants that write during the upgrade.
 var loaded = []string{"load-a", "load-b"}
 
-// replaceAll upgrades one node after the other, the leader first, while the others are
-// written to.
+// replaceAll upgrades the nodes one at a time, starting with the leader, while the other nodes
+// receive writes.
 func (u *upgrade) replaceAll(ctx context.Context) error {
 	var err error
 	u.load, err = load.New(load.Config{Tenants: loaded, Series: 400, PerRequest: 100, Labels: 10}, load.TargetsOf(u.Fleet.Nodes))
@@ -158,9 +159,9 @@ func (u *upgrade) replaceAll(ctx context.Context) error {
 	defer stop()
 	for i, n := range u.Fleet.Nodes {
 		if err := u.replace(ctx, n); err != nil {
-			return fmt.Errorf("%s with the new binary: %w", n.Name, err)
+			return fmt.Errorf("upgrade %s: %w", n.Name, err)
 		}
-		u.Say("%s is new: %d of %d", n.Name, i+1, u.Nodes)
+		u.Say("upgraded %s (%d of %d)", n.Name, i+1, u.Nodes)
 	}
 	stop()
 	u.note("nobody")
@@ -169,7 +170,7 @@ func (u *upgrade) replaceAll(ctx context.Context) error {
 
 func (u *upgrade) replace(ctx context.Context, n *fleet.Node) error {
 	u.load.SetTargets(load.TargetsOf(u.Fleet.Others(n)))
-	if n == u.Fleet.Nodes[0] { // the others are just stopped; the last one alone has samples, and must not be drained
+	if n == u.Fleet.Nodes[0] { // Drain only the first node. The last node holds the only replica of some samples, and must not be drained.
 		if err := drain(ctx, n); err != nil {
 			return err
 		}
@@ -191,12 +192,12 @@ func (u *upgrade) replace(ctx context.Context, n *fleet.Node) error {
 	return fleet.Rest(ctx, reconnectTime)
 }
 
-// reconnectTime is how long a node runs before the next one stops. Its peers, also those of a release,
-// try to connect only every quarter of a second, and miss it until then (docs/limits.md).
+// reconnectTime is how long a node runs before the next node is stopped. Its peers, including old
+// releases, try to reconnect only every 250 ms, and treat it as down until then (see
+// docs/limits.md).
 const reconnectTime = 2 * time.Second
 
-// drain drains a node as the documentation says, again while other nodes have not
-// reported yet.
+// drain drains a node as documented. It retries, because other nodes may not have reported yet.
 func drain(ctx context.Context, n *fleet.Node) error {
 	return fleet.AwaitWithin(ctx, patience, time.Second, func(ctx context.Context) error {
 		_, err := n.CLI(ctx, "cluster", "drain", n.Name, "--reason", "upgrade")
@@ -204,11 +205,11 @@ func drain(ctx context.Context, n *fleet.Node) error {
 	})
 }
 
-// note records requests that other nodes than the one being upgraded refused.
+// note records a finding for each write refused by a node other than the one being upgraded.
 func (u *upgrade) note(away string) {
 	for _, r := range u.load.Take().Refused() {
 		if r.Target != away {
-			u.Found("%s refused a write while %s was away: %d %s", r.Target, away, r.Status, r.Says)
+			u.Found("%s refused a write while %s was down: %d %s", r.Target, away, r.Status, r.Says)
 		}
 	}
 }
@@ -220,15 +221,15 @@ func (u *upgrade) agree(ctx context.Context) {
 			u.Found("%v", err)
 		}
 	}
-	// A node whose state differs puts it aside and fetches another: that heals, and is
-	// found all the same.
+	// A node whose control state has diverged moves it aside and fetches a new one. The node
+	// recovers, but the divergence is still a test failure.
 	diverged, _ := filepath.Glob(filepath.Join(u.Dir, "n*", "raft", "diverged*"))
 	for _, at := range diverged {
-		u.Found("a control state differed: %s", at)
+		u.Found("a node's control state diverged: %s", at)
 	}
 }
 
-// unchanged checks on every node that everything is still there.
+// unchanged checks that every node still returns the recorded inventory.
 func (u *upgrade) unchanged(ctx context.Context, when string) {
 	for _, n := range u.Fleet.Nodes {
 		for _, finding := range typed(u.Binary, n).Changed(ctx, u.inventory.Answers) {
@@ -237,29 +238,29 @@ func (u *upgrade) unchanged(ctx context.Context, when string) {
 	}
 }
 
-// compare checks that everything is still there and that the documented commands have the
-// same effect, with the new binary and with the old one against a new node.
+// compare checks that the inventory is unchanged, and that the documented commands behave as before
+// when both the new and the old CLI run against an upgraded node.
 func (u *upgrade) compare(ctx context.Context, before []Answer, version int) error {
 	u.unchanged(ctx, "upgraded")
 	for name, binary := range map[string]string{"the new binary": u.Binary, u.Release.Name + "'s binary": u.Release.Binary} {
-		u.Say("documented commands, typed at %s", name)
+		u.Say("running the documented commands with %s", name)
 		now, err := runDocumented(ctx, typed(binary, u.Fleet.Nodes[0]), u.Release.Name, filepath.Join(u.Dir, "session"))
 		if err != nil {
 			return err
 		}
-		// The release reads its own snapshots, and those of its cluster version.
+		// The old CLI can read only snapshots of its own cluster version.
 		if speaks, err := versionOf(ctx, u.Fleet); err != nil || binary == u.Release.Binary && speaks != version {
-			u.Say("not compared: the cluster speaks version %d by now", speaks)
+			u.Say("comparison skipped: the cluster version is already %d", speaks)
 			continue
 		}
 		for _, finding := range compareAnswers(before, now) {
-			u.Found("typed at %s: %s", name, finding)
+			u.Found("with %s: %s", name, finding)
 		}
 	}
 	return nil
 }
 
-// versionOf is the cluster version.
+// versionOf returns the cluster version.
 func versionOf(ctx context.Context, f *fleet.Fleet) (version int, err error) {
 	err = f.Nodes[0].Metrics(ctx, func(name string, value float64) {
 		if name == "muster_cluster_version" {
@@ -269,8 +270,8 @@ func versionOf(ctx context.Context, f *fleet.Fleet) (version int, err error) {
 	return version, err
 }
 
-// awaitNewVersion waits until the cluster has the version of a new cluster and has backfilled the adopted
-// blocks, and checks everything again.
+// awaitNewVersion waits until the cluster reaches the version that a new cluster starts with and
+// has backfilled the adopted blocks. It then repeats all checks.
 func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	f, err := fleet.Start(ctx, fleet.Config{Binary: u.Binary, Dir: filepath.Join(u.Dir, "newest"), Nodes: 1, Factor: 1})
 	if err != nil {
@@ -281,12 +282,12 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	if err != nil {
 		return now, err
 	}
-	u.Say("the cluster speaks version %d, and %d soon", now, newest)
+	u.Say("the cluster version is %d, waiting for %d", now, newest)
 	waiting, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	for now != newest {
 		if err := fleet.Rest(waiting, time.Second); err != nil {
-			return now, fmt.Errorf("the cluster still speaks version %d, not %d: %w", now, newest, err)
+			return now, fmt.Errorf("the cluster version is still %d, want %d: %w", now, newest, err)
 		}
 		if now, err = versionOf(waiting, u.Fleet); err != nil {
 			return now, err

@@ -19,18 +19,18 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
-		// fleet starts processes from one thread that lives as long as this process.
+		// The fleet package spawns all processes from one OS thread, which never exits.
 		goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn"))
 }
 
-// TestAReleaseIsUpgradedUnderLoad is `make upgrade` on three nodes of each release, without the minute
-// until the cluster speaks a newer version. Only the newest release is also upgraded during a removal,
-// which waits for that version.
+// TestAReleaseIsUpgradedUnderLoad runs `make upgrade` on three nodes for each release, without
+// waiting a minute for the cluster version to rise. The upgrade during a removal needs that wait,
+// so it runs only for the newest release.
 func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	dir, err := os.MkdirTemp("", "upgrade") // a socket's path is short
+	dir, err := os.MkdirTemp("", "upgrade") // Avoid t.TempDir, because Unix socket paths must be short.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	})
 }
 
-// A shallow clone is no failure; the error says what to do.
+// A shallow clone yields ErrNoRelease, which explains how to fetch the history.
 func TestWithoutHistoryNothingIsBuilt(t *testing.T) {
 	t.Setenv("MUSTER_RELEASED", "")
 	repo := t.TempDir()
