@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Runs the fuzz targets of the project with `go test -fuzz`, one after the other:
+# Runs the project's fuzz targets sequentially with `go test -fuzz`:
 #
 #   scripts/fuzz.sh [TIME [TARGETS]]
 #
-# TIME is how long each target runs (30s), or how many inputs it tries (10000000x).
-# TARGETS is a list of targets such as WalkV1,Zstd; without it, all of them run.
+# TIME is how long each target runs (default 30s), or how many inputs it tries (10000000x).
+# TARGETS is a comma-separated list such as WalkV1,Zstd. By default, all targets run.
 set -euo pipefail
 time=${1:-30s}
 only=${2:-}
-export GOGC=${GOGC:-400} # the targets allocate a lot and keep little of it
+export GOGC=${GOGC:-400} # the targets allocate a lot of short-lived memory
 
 grep -r --include='*_test.go' -o '^func Fuzz[A-Za-z0-9_]*' . | sort | while IFS=: read -r file target; do
   dir=$(dirname "$file") target=${target#func Fuzz}

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Puts programs that tests run beside muster into BUILD/bin, unless they are on
-# the PATH:
+# Puts the third-party programs that integration tests need into BUILD/bin, unless they are
+# already on the PATH:
 #   scripts/programs.sh BUILD PROGRAM...
-# They are Debian's packages, unpacked and not installed, so that no service starts. It says
-# which it cannot get; their tests are skipped.
+# The programs come from Debian packages, which are unpacked rather than installed so that no
+# service starts. Unavailable programs are reported, and their tests are skipped.
 set -uo pipefail
 
-# unpack fills the folder NAME with a program's package and the libraries that this machine lacks.
+# unpack NAME extracts a package, and any libraries missing on this machine, into the directory NAME.
 unpack() {
   local packages package
   packages=$(apt-get install --simulate --no-install-recommends "$1" |
@@ -29,9 +29,9 @@ for name; do
 #!/bin/sh
 # Starts $name with its own libraries.
 root=\$(dirname "\$0")/../$package
-program=\$root/usr/lib/$name/$name # what a launcher in bin would look for in /usr/lib
+program=\$root/usr/lib/$name/$name # bypass any launcher script, which would look in the real /usr/lib
 [ -x "\$program" ] || program=\$(echo "\$root"/usr/*bin/$name)
-# Some libraries have others of their own in a folder below.
+# Some libraries keep private dependencies in subdirectories.
 libraries=\$(find "\$root/usr/lib" "\$root/lib" -name '*.so*' -printf '%h\n' 2>/dev/null | sort -u | paste -sd:)
 exec env LD_LIBRARY_PATH="\$libraries" "\$program" "\$@"
 END

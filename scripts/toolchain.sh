@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The race detector needs a C compiler; install Debian's where there is none.
+# The race detector needs a C compiler; install Debian's gcc if none is found.
 set -euo pipefail
 if command -v "${CC:-gcc}" >/dev/null 2>&1; then exit 0; fi
 if command -v apt-get >/dev/null 2>&1 && [ "$(id -u)" = 0 ]; then

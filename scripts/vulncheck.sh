@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Looks for known vulnerabilities in the code that the program calls. Where the database cannot be
-# reached (GOVULNDB names another one), it says so and passes.
+# Checks the code that muster calls for known vulnerabilities. If the vulnerability database is
+# unreachable, the script prints a notice and succeeds. Set GOVULNDB to use another database.
 set -uo pipefail
 out=$("${GO:-go}" tool -modfile=scripts/tools/vuln/go.mod govulncheck ./cmd/... 2>&1)
 code=$?
 if [ $code -ne 0 ] && grep -q 'fetching vulnerabilities' <<<"$out"; then
-  echo "known vulnerabilities: NOT CHECKED, their database cannot be reached"
+  echo "known vulnerabilities: NOT CHECKED, the vulnerability database is unreachable"
   exit 0
 fi
 echo "$out"

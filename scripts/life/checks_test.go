@@ -41,7 +41,7 @@ func (t *tenant) isLive() bool { return slices.Contains(t.cluster.liveTenants(),
 func (c *cluster) recover() {
 	c.await("the cluster is healthy", recoveryTimeout, c.checkHealthy)
 	c.await("the senders have no backlog", time.Hour, c.checkBacklogs)
-	c.await("all nodes answer completely", time.Hour, func() error {
+	c.await("all nodes return complete results", time.Hour, func() error {
 		var errs []error
 		for i, t := range c.tenants {
 			errs = append(errs, t.query(c.nodes[(c.notes+i)%len(c.nodes)], min(day, time.Since(t.lostUntil)-time.Minute)))
@@ -49,7 +49,7 @@ func (c *cluster) recover() {
 		return errors.Join(errs...)
 	})
 	now := time.Now()
-	c.await("the stores have all copies and no expired sample", blockTimeout, func() error { return c.checkStores(now) })
+	c.await("the stores have all replicas and no expired sample", blockTimeout, func() error { return c.checkStores(now) })
 	c.await("cluster verify passes", blockTimeout, c.verify)
 	for _, t := range c.tenants {
 		t.change(func() { t.copies = replicationFactors[t.ring] })
@@ -80,7 +80,7 @@ func (c *cluster) checkBacklogs() (err error) {
 	for _, t := range c.tenants {
 		t.change(func() {
 			if waiting := len(t.ledger) - t.next; waiting > 2 {
-				err = fmt.Errorf("%d scrapes of %s are not accepted", waiting, t.name)
+				err = fmt.Errorf("%d scrapes of tenant %s are still in the backlog", waiting, t.name)
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func (c *cluster) checkBacklogs() (err error) {
 // last only days.
 func (c *cluster) verify() error {
 	out, err := c.try(c.nodes[0], "cluster", "verify")
-	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "certificate expires in") {
+	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "its certificate expires in") {
 		return nil
 	}
 	return err
@@ -110,7 +110,7 @@ func (c *cluster) checkStores(before time.Time) error {
 		horizon := t.horizon()
 		for p, h := range samples {
 			if p.at < horizon-blockTimeout.Milliseconds() {
-				return fmt.Errorf("nodes %b still have the expired sample of %s at %s", h, t.name, age(time.UnixMilli(p.at)))
+				return fmt.Errorf("nodes %b still have an expired sample of tenant %s at %s", h, t.name, age(time.UnixMilli(p.at)))
 			}
 		}
 		if _, err := t.compare(samples, expectation{from: horizon, to: math.MaxInt64, ackedBefore: before.UnixMilli(), replicated: true}); err != nil {

@@ -83,7 +83,7 @@ type node struct {
 func (n *node) String() string { return n.cfg.Name }
 
 // simulate forms a cluster in a synctest bubble and runs the test function on it.
-func simulate(t *testing.T, s settings, size int, story func(c *cluster)) {
+func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 	testkit.Long(t)
 	j := &journal{}
 	defer j.watchClock()()
@@ -105,7 +105,7 @@ func simulate(t *testing.T, s settings, size int, story func(c *cluster)) {
 		}
 		c.operate("settings", "set", "deletion_delay="+deletionDelay.String(), "tenant_defaults.retention="+longestRetention.String())
 		c.await("the cluster is healthy", 2*time.Hour, c.checkHealthy)
-		story(c)
+		test(c)
 	})
 }
 
@@ -163,7 +163,7 @@ func (c *cluster) stop(n *node) {
 	c.locked(func() { n.run, n.end = nil, nil })
 	end()
 	if err := cmp.Or(<-n.done, run.Close()); err != nil && !n.log.killed.Load() {
-		c.fail("%s stops with an error: %v", n, err)
+		c.fail("%s exited with an error: %v", n, err)
 	}
 }
 
@@ -258,7 +258,7 @@ func (c *cluster) await(what string, timeout time.Duration, check func() error) 
 	for pause := 30 * time.Second; ; pause = min(2*pause, timeout/16) {
 		err := check()
 		if err != nil && time.Now().After(deadline) {
-			c.fail("waited %v until %s: %v", timeout, what, err)
+			c.fail("timed out after %v waiting until %s: %v", timeout, what, err)
 		}
 		c.stopIfFailed()
 		if err == nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-var profileFlag = flag.String("profiles", "", "directory for a heap profile and the goroutines at each measurement")
+var profileFlag = flag.String("profiles", "", "directory for heap and goroutine profiles, written at each measurement")
 
 // maxIdleEntriesPerHour limits the growth of the Raft log while no commands run. Each linearizable
 // read adds an entry, so a command that polls the cluster adds many more.
@@ -127,7 +127,7 @@ func (c *cluster) idle(d time.Duration) {
 	entries := state().Revision() - before
 	c.note("Raft's log has grown by %d entries in %v", entries, d)
 	if float64(entries) > maxIdleEntriesPerHour*d.Hours() {
-		c.fail("an idle cluster writes more than %d entries to Raft in an hour", maxIdleEntriesPerHour)
+		c.fail("the idle cluster wrote more than %d Raft log entries per hour", maxIdleEntriesPerHour)
 	}
 }
 
@@ -142,7 +142,7 @@ func (c *cluster) checkRaftLogs() (longest uint64) {
 		last, _ := logs.LastIndex()
 		require.NoError(c.t, logs.Close())
 		if last == 0 || last-first > t.TrailingLogs+2*t.SnapshotThreshold {
-			c.fail("the Raft log of %s has the entries %d to %d", n, first, last)
+			c.fail("the Raft log of %s was not compacted: it has entries %d to %d", n, first, last)
 		}
 		longest = max(longest, last-first+1)
 	}

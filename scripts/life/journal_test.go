@@ -55,7 +55,7 @@ func (j *journal) watchClock() (stop func()) {
 		now := j.ticks.Load()
 		if now == last {
 			debug.SetTraceback("all")
-			panic("the virtual clock stands still")
+			panic("the virtual clock has stopped advancing")
 		}
 		last = now
 	})

@@ -18,11 +18,11 @@ import (
 )
 
 var (
-	seedFlag       = flag.Uint64("seed", 1, "chooses the faults and operator actions")
-	daysFlag       = flag.Int("days", 0, "simulated days; 0: a short life with each action once")
-	nodesFlag      = flag.Int("nodes", 0, "nodes, 3 to 5; 0: the seed chooses")
+	seedFlag       = flag.Uint64("seed", 1, "random seed for the faults and operator actions")
+	daysFlag       = flag.Int("days", 0, "number of simulated days; 0 runs each action once")
+	nodesFlag      = flag.Int("nodes", 0, "cluster size from 3 to 5; 0 derives it from the seed")
 	productionFlag = flag.Bool("production", false, "use the timing of a real cluster instead of stretched heartbeats")
-	actionsFlag    = flag.String("actions", "", "the only actions to take, such as kill,partition; none: no faults")
+	actionsFlag    = flag.String("actions", "", "actions to run, such as kill,partition; none disables faults")
 )
 
 // TestMain uses tmpfs and a high GC target to save CPU time, because nodes write many small files
@@ -86,7 +86,7 @@ func TestLife(t *testing.T) {
 		}
 		queries := stopQueries()
 		if queries.complete < queries.all/2 {
-			c.fail("only %d of %d answers were complete", queries.complete, queries.all)
+			c.fail("only %d of %d query results were complete", queries.complete, queries.all)
 		}
 		c.t.Logf("seed %d: %.0f hours, %d events, %d samples in the bucket, %d of %d answers complete, at most %d log lines in an hour and %d entries in Raft's log",
 			*seedFlag, time.Since(testkit.Epoch).Hours(), c.notes, samples, queries.complete, queries.all, c.busiestHour, c.checkRaftLogs())

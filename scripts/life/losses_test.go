@@ -27,7 +27,7 @@ func (x *chaos) loseDisk() {
 			x.join()
 		}
 		n := pick(x, x.nodes)
-		x.await("the removal has begun", time.Hour, func() error {
+		x.await("the removal has started", time.Hour, func() error {
 			_, err := x.try(x.nodes[0], "cluster", "remove", n.cfg.Name, "--timeout", "1s") // Do not wait for the removal to finish.
 			if m := x.nodes[0].run.Cluster.State().Member(n.cfg.Name); m == nil || m.GetDeparture() != nil {
 				return nil
@@ -47,7 +47,7 @@ func (x *chaos) loseDisk() {
 
 // replaceDisk rejoins a node with an empty data directory, and returns the join command's output.
 // It first creates the given subdirectories in the new data directory.
-func (c *cluster) replaceDisk(n *node, folders ...string) string {
+func (c *cluster) replaceDisk(n *node, dirs ...string) string {
 	c.note("%s loses its disk", n)
 	c.kill(n)
 	require.NoError(c.t, os.RemoveAll(n.cfg.DataDir))
@@ -55,7 +55,7 @@ func (c *cluster) replaceDisk(n *node, folders ...string) string {
 	var made struct{ Token string }
 	require.NoError(c.t, json.Unmarshal([]byte(c.must(through, "token", "create", "--role", "node", "-o", "json")), &made))
 	c.start(n)
-	for _, name := range folders {
+	for _, name := range dirs {
 		require.NoError(c.t, os.Mkdir(filepath.Join(n.cfg.DataDir, name), 0o700))
 	}
 	return c.must(n, "cluster", "join", "--replace", "--token", made.Token, through.cfg.Peer, "-o", "json")
@@ -100,7 +100,7 @@ func (t *tenant) forgive(until time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.name != "paired" && t.name != "moved" {
-		t.cluster.fail("%s has three replicas, and has lost samples with one disk", t.name)
+		t.cluster.fail("tenant %s has three replicas, but lost samples when one disk failed", t.name)
 	}
 	if until.After(t.lostUntil) {
 		t.lostUntil = until
@@ -185,7 +185,7 @@ func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {
 		c.sleep(time.Hour)
 		c.replaceDisk(c.nodes[0], "backfill.json")
 		c.sleep(time.Hour)
-		require.ErrorContains(t, c.checkHealthy(), "lack a copy until it has been fetched (missing: the lost data directory of n1")
+		require.ErrorContains(t, c.checkHealthy(), "are under-replicated until the repair finishes (missing: the lost data directory of n1")
 		_, err := c.try(c.nodes[1], "cluster", "drain", "n2")
 		require.ErrorContains(t, err, "n2 may have the only copy of some samples: the samples of tenant kept")
 		require.NoError(t, os.Remove(filepath.Join(c.nodes[0].cfg.DataDir, "backfill.json")))

@@ -59,14 +59,14 @@ func (t *tenant) query(n *node, span time.Duration) error {
 		return err
 	}
 	if a.Header.Get("Muster-Complete") != "true" {
-		return fmt.Errorf("%s has no complete answer for %s: %d %.500s", n, t.name, a.Status, a.Body)
+		return fmt.Errorf("%s returned no complete result for tenant %s: %d %.500s", n, t.name, a.Status, a.Body)
 	}
 	samples, err := t.parse(a.Body)
 	if err == nil {
 		_, err = t.compare(samples, expectation{from: max(now.Add(-span).UnixMilli(), t.horizon()), to: now.UnixMilli(), ackedBefore: now.UnixMilli()})
 	}
 	if err != nil && t.isLive() {
-		t.cluster.fail("a complete answer of %s differs from the ledger: %v", n, err)
+		t.cluster.fail("a complete result from %s differs from the ledger: %v", n, err)
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func (t *tenant) parse(body []byte) (found, error) {
 			}
 		}
 		if len(samples)-count != len(s.Values)+len(s.Histograms) {
-			return nil, fmt.Errorf("series %d has a sample twice", id)
+			return nil, fmt.Errorf("series %d has a duplicate sample", id)
 		}
 	}
 	return samples, nil

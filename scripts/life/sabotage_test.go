@@ -19,7 +19,7 @@ func TestSabotageIsCaught(t *testing.T) {
 	for name, bug := range map[string]struct{ file, correct, broken, actions, failure string }{
 		"one copy counts as a quorum": {
 			"ingest/quorum/tracker.go", "quorum: uint8(quorum)", "quorum: min(1, uint8(quorum))",
-			strings.Repeat("partition,", 30) + "partition", "FAILED: a complete answer of n. differs from the ledger: .* acknowledged samples",
+			strings.Repeat("partition,", 30) + "partition", "FAILED: a complete result from n. differs from the ledger: .* acknowledged samples",
 		},
 		"the healer fetches nothing": {
 			"api/repair/healer.go", "h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)),", "h.fetchAll(ctx, st, nil,",

@@ -144,7 +144,7 @@ func (t *tenant) send(turn int) bool {
 		}
 		tooOld := max(t.horizon(), time.Now().Add(-maxSampleAge).UnixMilli())
 		if status/100 != 2 && (status != http.StatusBadRequest || !slices.ContainsFunc(part, func(s scrape) bool { return s.at <= tooOld })) {
-			t.cluster.fail("%s refuses valid samples of %s with %d: %s", n, t.name, status, text)
+			t.cluster.fail("%s refused valid samples of tenant %s with status %d: %s", n, t.name, status, text)
 		}
 		t.mu.Lock()
 		defer t.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 
 // writeArchive packs a directory, including its base name, into a tar.gz file. Owners and
 // timestamps are fixed, so the output is reproducible.
-func writeArchive(path, folder string, date time.Time) (err error) {
+func writeArchive(path, dir string, date time.Time) (err error) {
 	out, err := os.Create(path)
 	if err != nil {
 		return err
@@ -20,8 +20,8 @@ func writeArchive(path, folder string, date time.Time) (err error) {
 	defer func() { err = errors.Join(err, out.Close()) }()
 	packed := gzip.NewWriter(out)
 	archive := tar.NewWriter(packed)
-	files := os.DirFS(filepath.Dir(folder))
-	err = fs.WalkDir(files, filepath.Base(folder), func(name string, entry fs.DirEntry, err error) error {
+	files := os.DirFS(filepath.Dir(dir))
+	err = fs.WalkDir(files, filepath.Base(dir), func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}

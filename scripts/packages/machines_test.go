@@ -78,7 +78,7 @@ machines=1
 . /machines.sh
 test "$(on 1 systemctl show -P ActiveState broken.service)" = inactive
 
-# A failed unit that matters is named at once.
+# check_units must immediately report a failed muster.service.
 on 1 systemd-run --wait --unit=muster.service /bin/false || true
 if (trap - EXIT; check_units 1) >/said; then exit 1; fi
 grep 'machine 1: failed units: muster.service' /said

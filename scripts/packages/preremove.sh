@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs before a removal ("remove", or 0 packages left) and before an upgrade, which stops nothing.
+# Stops the service before a removal ($1 is "remove" for a deb and 0 for an rpm), but not before an upgrade.
 set -e
 case "$1" in remove | 0) ;; *) exit 0 ;; esac
 [ ! -d /run/systemd/system ] || systemctl --no-reload disable --now muster.service

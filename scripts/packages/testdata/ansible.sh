@@ -1,11 +1,11 @@
-# The example for Ansible makes a cluster of two machines, and changes nothing the second time.
+# Checks that the Ansible example creates a two-node cluster, and that a second run changes nothing.
 prepare() { :; }
 machines="1 2"
 . /machines.sh
 
 cat >/usr/local/bin/ssh <<'END'
 #!/bin/bash
-# Takes the place of ssh: ssh OPTION... 10.0.0.N COMMAND
+# Stub for ssh. Usage: ssh OPTION... 10.0.0.N COMMAND
 while [[ $1 == -* ]]; do [[ $1 != -o ]] || shift; shift; done
 on "${1##*.}" sh -c "$2"
 END

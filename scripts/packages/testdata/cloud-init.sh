@@ -1,7 +1,7 @@
-# Three machines boot with the example for cloud-init, and are one cluster.
+# Checks that three machines booted with the cloud-init example form one cluster.
 prepare() {
   rm -r $2/etc/cloud/cloud.cfg.d
-  # It asks no cloud, and does only what the example needs.
+  # Use only the local data source and the modules that the example needs.
   cat >$2/etc/cloud/cloud.cfg <<'END'
 datasource_list: [NoCloud]
 network: {config: disabled}
@@ -21,7 +21,7 @@ on 1 cloud-init schema --system
 on 1 cloud-init status --wait || { on 1 tail -n 50 /var/log/cloud-init-output.log; exit 1; }
 until on 1 muster cluster status | grep ' HEALTHY  failure tolerance 1'; do sleep 0.5; done
 
-# systemd starts a node again that was killed. A node that is told to stop ends without an error.
+# systemd must restart a killed node, and a stopped node must exit with status 0.
 on 1 systemctl kill --signal KILL muster
 until [ "$(on 1 systemctl show -P NRestarts muster)" = 1 ] && on 1 muster health --ready; do sleep 0.2; done
 on 1 systemctl stop muster

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Runs the script on its standard input as root on a copy of this machine, with the files that are
-# its arguments in /, and the content of folders. It needs namespaces of its own, has no network, and
-# the copy is an overlay in memory. 77: there is no copy.
+# Runs the script from standard input as root on an in-memory overlay copy of this machine, without a
+# network. File arguments, and the contents of directory arguments, are copied to / first. It must run
+# in its own namespaces. Exit code 77 means that the overlay could not be mounted.
 set -eu
 mount -t tmpfs tmpfs /mnt || exit 77
 mkdir /mnt/upper /mnt/work /mnt/root
@@ -17,7 +17,7 @@ for file; do
     cp "$file" /mnt/root/
   fi
 done
-rm -f /mnt/root/var/lib/man-db/auto-update # dpkg would index the manual for half a minute
+rm -f /mnt/root/var/lib/man-db/auto-update # otherwise dpkg spends half a minute indexing man pages
 cd /mnt/root
 pivot_root . mnt
 umount -l /mnt

@@ -1,13 +1,13 @@
-# Installs a deb, upgrades to the next one, removes and purges it.
+# Installs a deb, upgrades it to the next version, and then removes and purges it.
 export DEBIAN_FRONTEND=noninteractive
 kept() { grep -qx MUSTER_ZONE=a /etc/muster/muster.env && grep -qx samples /var/lib/muster/store_id; }
 
 dpkg --no-triggers -i /muster_1.0.0_*.deb >/said
-grep -q 'muster is installed and not started' /said
+grep -q 'muster is installed but not started' /said
 test "$(stat -c '%U:%G %a' /var/lib/muster /etc/muster)" = "muster:muster 700
 root:muster 750"
 
-# Without systemd, what the package prints starts the server with the settings of muster.env.
+# Without systemd, the command that the package prints must start the server with the settings in muster.env.
 cp /etc/muster/muster.env /unchanged
 cat >>/etc/muster/muster.env <<'END'
 MUSTER_NODE_NAME=named
@@ -25,7 +25,7 @@ wait $! || true
 rm -r /var/lib/muster/*
 cat /unchanged >/etc/muster/muster.env
 
-# A volume of Kubernetes belongs to root and to the user's group.
+# A Kubernetes volume is owned by root and the user's group.
 install -d -g muster -m 2775 /volume
 su muster -s /bin/sh -c '
   export MUSTER_DATA_DIR=/volume
@@ -37,7 +37,7 @@ su muster -s /bin/sh -c '
 
 echo samples >/var/lib/muster/store_id
 echo MUSTER_ZONE=a >>/etc/muster/muster.env
-# An image or an upgrade of the whole machine forbids restarts.
+# Image builds and system upgrades forbid restarts through policy-rc.d.
 mkdir -p /run/systemd/system
 printf '#!/bin/sh\necho "$*" >>/asked\n' >/usr/local/bin/systemctl
 printf '#!/bin/sh\necho "$*" >>/policy\nexit 101\n' >/usr/sbin/policy-rc.d

@@ -1,6 +1,6 @@
-# Boots copies of this machine with systemd: machine N at 10.0.0.N for each N in $machines. They reach
-# each other and nothing else. The function prepare N ROOT changes files of a machine before it boots.
-# Runs within copy.sh; the end of the script ends the machines.
+# Boots copies of this machine with systemd: machine N at 10.0.0.N for each N in $machines. They can
+# reach only each other. The caller's function prepare N ROOT edits a machine's files before it boots.
+# Runs inside copy.sh. The machines are killed when the script exits.
 
 cat >/usr/local/bin/on <<'END'
 #!/bin/sh
@@ -10,7 +10,7 @@ exec nsenter --all --target "$(pgrep -P "$boot")" "$@"
 END
 chmod +x /usr/local/bin/on
 
-# Each machine needs a control group, which is the only thing that exists outside the copy.
+# Each machine needs a cgroup. The cgroups are the only state outside the overlay, so remove them on exit.
 groups="/sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified"
 finish() {
   cat /mnt/*/pid | xargs -r -n 1 pkill -KILL -P || true
@@ -29,7 +29,7 @@ boot() {
     --register=no --keep-unit --console=pipe </dev/null >/mnt/$1/console 2>&1
 }
 
-# check_units N ends the script if a unit that matters has failed on machine N, or if N cannot finish booting.
+# check_units N exits if one of $units has failed on machine N, or if N cannot finish booting.
 check_units() {
   failed=$(on $1 systemctl list-units --failed --plain --no-legend $units | cut -d' ' -f1)
   if [ "$(on $1 systemctl is-system-running)" = maintenance ]; then
@@ -66,7 +66,7 @@ for n in $machines; do
   echo $! >/mnt/$n/pid
 done
 
-# Only these units matter. Other packages of this machine may bring units that fail in a copy.
+# Check only these units, because other packages on the host may have units that fail in a copy.
 units='basic.target multi-user.target systemd-journald.service muster.service cloud-init-local.service cloud-init.service cloud-config.service cloud-final.service'
 for n in $machines; do
   until on $n systemctl is-active multi-user.target && [ -z "$(on $n systemctl list-jobs --no-legend $units)" ]; do

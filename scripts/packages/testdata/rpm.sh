@@ -1,5 +1,5 @@
-# Installs, upgrades and removes the rpm. Debian's packages are unknown to rpm, so it ignores what
-# the rpm needs.
+# Installs, upgrades and removes the rpm. Dependency checks are disabled, because rpm does not
+# know which Debian packages are installed.
 rpm --install --nodeps /muster-1.0.0*.rpm
 muster version
 id muster

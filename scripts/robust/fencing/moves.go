@@ -21,7 +21,7 @@ const (
 // instead.
 func (a *scenarioRun) addWeight(ctx context.Context, n *fleet.Node) error {
 	if n == nil {
-		ctx, cancel := context.WithTimeout(ctx, patience)
+		ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 		defer cancel()
 		_, err := a.Fleet.Add(ctx, a.leader)
 		return err

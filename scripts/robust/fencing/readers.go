@@ -16,15 +16,15 @@ import (
 
 const (
 	readPace = 700 * time.Millisecond
-	// readPatience is the query timeout. It is longer than a node waits for a leader plus an
+	// readTimeout is the query timeout. It is longer than a node waits for a leader plus an
 	// unresponsive member.
-	readPatience = 30 * time.Second
+	readTimeout = 30 * time.Second
 )
 
 // reading is a node's response to a query.
 type reading struct {
 	complete bool
-	says     string // reason why the result is incomplete
+	reason   string // reason why the result is incomplete
 	// found holds the sample values by series number and timestamp in Unix milliseconds.
 	found map[int]map[int64]float64
 }
@@ -33,7 +33,7 @@ var errNoAnswer = errors.New("no response")
 
 // read queries a node for all samples of a tenant.
 func read(ctx context.Context, n *fleet.Node, tenant string) (reading, error) {
-	ctx, cancel := context.WithTimeout(ctx, readPatience)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	url := n.QueryURL(`{__name__=~".+"}[15m]`, time.Now().Add(time.Second))
 	a, err := fleet.Ask(ctx, http.DefaultClient, http.MethodGet, url, map[string]string{"THANOS-TENANT": tenant}, nil)
@@ -49,9 +49,9 @@ func readingOf(status int, complete string, answer []byte) (reading, error) {
 		if err := json.Unmarshal(answer, &a); err != nil || status != http.StatusServiceUnavailable {
 			return reading{}, fmt.Errorf("status %d: %s", status, answer)
 		}
-		return reading{says: a.ErrorType + ": " + a.Error}, nil
+		return reading{reason: a.ErrorType + ": " + a.Error}, nil
 	}
-	r := reading{complete: complete == "true", says: "no reason given", found: map[int]map[int64]float64{}}
+	r := reading{complete: complete == "true", reason: "no reason given", found: map[int]map[int64]float64{}}
 	all, err := fleet.Results(answer)
 	for _, s := range all {
 		number, bad := load.Number(s.Metric["__name__"], s.Metric["pod"])
@@ -65,11 +65,11 @@ func readingOf(status int, complete string, answer []byte) (reading, error) {
 // explains why they are unknown.
 func (r reading) explains() bool {
 	switch {
-	case strings.Contains(r.says, "incomplete answer"):
-		return strings.Contains(r.says, `ring "default" slots `) && strings.Contains(r.says, ", missing n") ||
-			strings.Contains(r.says, "but other members are at") || strings.Contains(r.says, "no leader has confirmed revision")
+	case strings.Contains(r.reason, "incomplete answer"):
+		return strings.Contains(r.reason, `ring "default" slots `) && strings.Contains(r.reason, ", missing n") ||
+			strings.Contains(r.reason, "but other members are at") || strings.Contains(r.reason, "no leader has confirmed revision")
 	default: // A node that is busy or has just started returns other errors.
-		return strings.HasPrefix(r.says, "timeout:") || strings.HasPrefix(r.says, "unavailable:")
+		return strings.HasPrefix(r.reason, "timeout:") || strings.HasPrefix(r.reason, "unavailable:")
 	}
 }
 
@@ -122,9 +122,9 @@ func (r *readers) once(ctx context.Context, n *fleet.Node) (complete bool, says 
 	case !got.complete:
 		r.incomplete++
 		if !got.explains() {
-			r.Found("%s returned an incomplete result without naming what is missing: %q", n.Name, got.says)
+			r.Found("%s returned an incomplete result without naming what is missing: %q", n.Name, got.reason)
 		}
-		return false, got.says
+		return false, got.reason
 	}
 	r.complete++
 	if lost, first := r.lost(got, before); lost > 0 {
@@ -144,7 +144,7 @@ func (r *readers) ask(ctx context.Context, n *fleet.Node) {
 // answered waits until each node has responded to a query that was sent after since. If a member is
 // unresponsive, the first response takes ten seconds.
 func (r *readers) answered(ctx context.Context, nodes []*fleet.Node, since time.Time) error {
-	return fleet.AwaitWithin(ctx, patience, 50*time.Millisecond, func(context.Context) error {
+	return fleet.AwaitWithin(ctx, waitTimeout, 50*time.Millisecond, func(context.Context) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, n := range nodes {
@@ -158,7 +158,7 @@ func (r *readers) answered(ctx context.Context, nodes []*fleet.Node, since time.
 
 // lastAnswer waits until a node returns a complete result after all faults have ended.
 func (r *readers) lastAnswer(ctx context.Context, n *fleet.Node) error {
-	return fleet.AwaitWithin(ctx, patience, 200*time.Millisecond, func(ctx context.Context) error {
+	return fleet.AwaitWithin(ctx, waitTimeout, 200*time.Millisecond, func(ctx context.Context) error {
 		if ok, says := r.once(ctx, n); !ok {
 			return fmt.Errorf("%s returns no complete result although all faults have ended: %s", n.Name, says)
 		}

@@ -131,12 +131,12 @@ func (a *scenarioRun) begin(ctx context.Context) error {
 	return a.awaitClosed(ctx, &a.before)
 }
 
-// patience is the timeout for every wait in a scenario.
-const patience = 90 * time.Second
+// waitTimeout is the timeout for every wait in a scenario.
+const waitTimeout = 90 * time.Second
 
 // await polls the slot table until ok returns true.
 func (a *scenarioRun) await(ctx context.Context, what string, ok func(testbed.Table) bool) error {
-	return fleet.AwaitWithin(ctx, patience, lookPace, func(ctx context.Context) error {
+	return fleet.AwaitWithin(ctx, waitTimeout, lookPace, func(ctx context.Context) error {
 		t, err := a.look(ctx)
 		if err == nil && !ok(t) {
 			err = fmt.Errorf("waiting for %s: %d slots are moving, %d epochs are open, blocked by %v", what, t.Moving, t.OpenEpochs, t.WaitingFor)
@@ -159,10 +159,10 @@ const (
 	// series instead of the series of one slot.
 	writePace  = 25 * time.Millisecond
 	mixedEvery = 8
-	// underWay limits the in-flight requests to each node. inFlight is the number of requests in a
+	// maxPending limits the in-flight requests to each node. inFlight is the number of requests in a
 	// burst.
-	underWay = 32
-	inFlight = 64
+	maxPending = 32
+	inFlight   = 64
 )
 
 // prepare builds write requests for a new tenant with one series in each of the given slots.
@@ -221,7 +221,7 @@ func (a *scenarioRun) start(ctx context.Context, preferred func(testbed.Slot) bo
 	a.stopLoad = stop
 	for i, n := range a.Fleet.Nodes {
 		if n != a.leaver {
-			a.running.Go(func() { a.through(loading, n, 5*i) })
+			a.running.Go(func() { a.writeTo(loading, n, 5*i) })
 			a.running.Go(func() { a.readers.ask(loading, n) })
 		}
 	}
@@ -246,12 +246,12 @@ func (a *scenarioRun) request(i int) *load.Template {
 	return a.load.Templates[i%len(a.load.Templates)]
 }
 
-// through writes to a node until ctx is done. Requests are concurrent, because a partitioned node
+// writeTo writes to a node until ctx is done. Requests are concurrent, because a partitioned node
 // takes seconds to respond to each. It waits for all responses before returning.
-func (a *scenarioRun) through(ctx context.Context, n *fleet.Node, first int) {
+func (a *scenarioRun) writeTo(ctx context.Context, n *fleet.Node, first int) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	places := make(chan struct{}, underWay)
+	places := make(chan struct{}, maxPending)
 	for i := first; ; i++ {
 		select {
 		case places <- struct{}{}:
@@ -294,7 +294,7 @@ func (a *scenarioRun) cli(ctx context.Context, args ...string) error {
 // end restores the nodes' weights and the ring, waits until no slots are moving, and stops the
 // load.
 func (a *scenarioRun) end(ctx context.Context) error {
-	restoring, cancel := context.WithTimeout(ctx, 2*patience)
+	restoring, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()
 	if a.excluded {
 		if err := a.setRingNodes(restoring, nil); err != nil {

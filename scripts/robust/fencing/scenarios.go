@@ -55,7 +55,7 @@ var Removed = Scenario{"node frozen while another is removed", func(ctx context.
 	}
 	frozen := a.Freeze(victim)
 	wait := a.burst(ctx, victim)
-	removing, cancel := context.WithTimeout(ctx, 2*patience)
+	removing, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()
 	gone := make(chan error, 1)
 	go func() { gone <- a.cli(removing, "cluster", "remove", a.leaver.Name) }()
@@ -99,7 +99,7 @@ func (a *scenarioRun) receiver(ctx context.Context, from []*fleet.Node, out, in 
 	hears := func() {}
 	if in {
 		var err error
-		if hears, err = a.deafen(ctx, victim); err != nil {
+		if hears, err = a.markUnaware(ctx, victim); err != nil {
 			return err
 		}
 	}
@@ -137,8 +137,8 @@ var Minority = Scenario{"two of five nodes cut off", func(ctx context.Context, a
 		return err
 	}
 	cut := a.Cut(away, a.Fleet.Nodes, true, true)
-	first, err1 := a.deafen(ctx, away[0])
-	second, err2 := a.deafen(ctx, away[1])
+	first, err1 := a.markUnaware(ctx, away[0])
+	second, err2 := a.markUnaware(ctx, away[1])
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
@@ -228,7 +228,7 @@ var Restart = Scenario{"voters killed during a move", func(ctx context.Context, 
 	}
 	cut := a.Cut([]*fleet.Node{deaf}, []*fleet.Node{a.leader}, true, true)
 	cut.Broken = true
-	told, err := a.deafen(ctx, deaf)
+	told, err := a.markUnaware(ctx, deaf)
 	if err != nil {
 		return err
 	}
@@ -324,9 +324,9 @@ type unaware struct {
 	begin, end time.Time
 }
 
-// deafen records that a node receives no control state changes from now until the returned function
+// markUnaware records that a node receives no control state changes from now until the returned function
 // is called.
-func (a *scenarioRun) deafen(ctx context.Context, n *fleet.Node) (mended func(), err error) {
+func (a *scenarioRun) markUnaware(ctx context.Context, n *fleet.Node) (mended func(), err error) {
 	st, err := a.leader.LocalStatus(ctx)
 	if err != nil {
 		return nil, err

@@ -44,17 +44,17 @@ type healRun struct {
 	excused []*testbed.Outage
 	// looks lists the intervals during which the test was reading the stores.
 	looks [][2]time.Time
-	// lacked estimates how many samples each store was missing when the faults ended.
-	lacked map[string]int64
+	// missed estimates how many samples each store was missing when the faults ended.
+	missed map[string]int64
 	// within is the time from the end of the faults until all stores were complete. It is negative
 	// if repair stalled.
 	within time.Duration
 }
 
-// formed is the minimum time between the last slot move and a fault. The first three nodes
+// minSlotAge is the minimum time between the last slot move and a fault. The first three nodes
 // initially hold all slots, and repair also fetches slots that a store held shortly before it
 // missed samples.
-const formed = 2 * time.Minute
+const minSlotAge = 2 * time.Minute
 
 // RunHealing runs a scenario on a new cluster.
 func RunHealing(ctx context.Context, r *testbed.Run, c Healing) error {
@@ -72,8 +72,8 @@ func RunHealing(ctx context.Context, r *testbed.Run, c Healing) error {
 		return err
 	}
 	defer r.Stop()
-	if r.Nodes > 3 && c.Before < formed {
-		if err := fleet.Rest(ctx, formed-c.Before); err != nil {
+	if r.Nodes > 3 && c.Before < minSlotAge {
+		if err := fleet.Rest(ctx, minSlotAge-c.Before); err != nil {
 			return err
 		}
 	}
@@ -101,7 +101,7 @@ func (h *healRun) startLoad(ctx context.Context) (stop func() int, err error) {
 		tenants = append(tenants, fmt.Sprintf("heal-%02d", i+1))
 	}
 	c := load.Config{Tenants: tenants, Series: h.Series, Labels: 10, PerRequest: h.PerRequest, Late: lateBy, LateEvery: h.LateEvery}
-	if h.Scenario.prompt {
+	if h.Scenario.noLateSamples {
 		c.Late = nil
 	}
 	if h.load, err = load.New(c, load.TargetsOf(h.Fleet.Nodes)); err != nil {
@@ -218,8 +218,8 @@ func (h *healRun) awaitWhole(ctx context.Context, want load.Ledger) (whole time.
 		if err != nil {
 			return time.Time{}, err
 		}
-		if i == 0 && h.lacked == nil {
-			h.lacked = missing
+		if i == 0 && h.missed == nil {
+			h.missed = missing
 		}
 		if good++; sum > 0 {
 			good = 0
@@ -299,7 +299,7 @@ func (h *healRun) judge() error {
 			late += int64(a.Samples) * min(3, int64(h.Nodes)) / int64(h.Nodes)
 		}
 	}
-	for node, samples := range h.lacked {
+	for node, samples := range h.missed {
 		if h.moves() {
 			continue
 		}

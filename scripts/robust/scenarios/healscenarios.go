@@ -21,9 +21,9 @@ type HealScenario struct {
 	// blocks is the number of blocks that the nodes write during the fault, each at least a minute
 	// long. 0 keeps the default block duration.
 	blocks int
-	// prompt disables late samples.
-	prompt bool
-	do     func(context.Context, *healRun) error
+	// noLateSamples disables late samples.
+	noLateSamples bool
+	do            func(context.Context, *healRun) error
 	// after, if not nil, runs after the load has stopped and the stores have been checked.
 	after func(context.Context, *healRun, load.Ledger) error
 }
@@ -42,10 +42,10 @@ var HealScenarios = []HealScenario{
 	{Name: "pair", cuts: true, do: one(testbed.Pair)},
 	{Name: "filling", do: killedWhileFilling},
 	{Name: "rolling", do: rollingRestart},
-	{Name: "forgotten", blocks: 10, prompt: true, do: forgotten},
+	{Name: "forgotten", blocks: 10, noLateSamples: true, do: forgotten},
 	{Name: "power", do: powerCut, after: toleratesAFailure},
 	{Name: "emptied", moves: true, do: emptyDisk, after: loseAnother},
-	{Name: "away", nodes: 5, moves: true, blocks: 5, prompt: true, do: standIns},
+	{Name: "away", nodes: 5, moves: true, blocks: 5, noLateSamples: true, do: standIns},
 }
 
 // RandomFaults injects a random sequence of kills, freezes and partitions.

@@ -89,8 +89,8 @@ func compareLogs(r *testbed.Run, all []*raftdir.StoppedNode, upTo uint64) error 
 
 var electionWon = regexp.MustCompile(`raft: election won".* term=(\d+)`)
 
-// troubles lists strings that must not appear in any node's log output.
-var troubles = []string{
+// forbiddenLogText lists strings that must not appear in any node's log output.
+var forbiddenLogText = []string{
 	"panic:", "fatal error:", "DATA RACE",
 	"differs from the state rebuilt at startup", "control state differs", "control states differ",
 }
@@ -116,7 +116,7 @@ func checkLogs(r *testbed.Run) (terms int, err error) {
 				}
 				winner[m[1]] = node
 			}
-			for _, t := range troubles {
+			for _, t := range forbiddenLogText {
 				if strings.Contains(line, t) {
 					r.Found("%s: %s", node, strings.TrimSpace(line))
 				}

@@ -88,7 +88,7 @@ func replace(ctx context.Context, r *testbed.Run, l *load.Load, done chan<- erro
 // removeMember removes leaver through another node. It succeeds if leaver has already been removed.
 func removeMember(ctx context.Context, asked, leaver *fleet.Node, args ...string) error {
 	_, err := asked.CLI(ctx, append([]string{"cluster", "remove", leaver.Name}, args...)...)
-	if err != nil && (strings.Contains(err.Error(), "no node") || strings.Contains(err.Error(), "no member")) {
+	if err != nil && (strings.Contains(err.Error(), "no node") || strings.Contains(err.Error(), "no member") || strings.Contains(err.Error(), "is not a member")) {
 		return nil
 	}
 	return err

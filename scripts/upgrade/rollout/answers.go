@@ -18,8 +18,8 @@ import (
 // CLI runs a muster command against a node and returns its stdout, stderr and exit code.
 type CLI func(ctx context.Context, args ...string) (out, msg string, code int)
 
-// typed returns a CLI that runs the given binary against a node's data directory.
-func typed(binary string, n *fleet.Node) CLI {
+// cliOf returns a CLI that runs the given binary against a node's data directory.
+func cliOf(binary string, n *fleet.Node) CLI {
 	return func(ctx context.Context, args ...string) (out, msg string, code int) {
 		cmd := exec.CommandContext(ctx, binary, append(slices.Clone(args), "--data-dir", n.Dir)...)
 		var o, e bytes.Buffer
@@ -73,14 +73,14 @@ func (c CLI) record(ctx context.Context, questions [][]string) ([]Answer, error)
 	return all, nil
 }
 
-// patience is how long a command is retried while its result differs. A node that has just started
+// retryTimeout is how long a command is retried while its result differs. A node that has just started
 // needs a leader to return complete results.
-const patience = time.Minute
+const retryTimeout = time.Minute
 
 // Changed reruns the recorded commands and lists the output fields that are missing or different.
 // New fields are allowed.
 func (c CLI) Changed(ctx context.Context, was []Answer) (findings []string) {
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(retryTimeout)
 	for _, a := range was {
 		found := c.changed(ctx, a)
 		for len(found) > 0 && time.Now().Before(deadline) && fleet.Rest(ctx, 200*time.Millisecond) == nil {

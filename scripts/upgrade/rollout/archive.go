@@ -36,7 +36,7 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	}
 	defer f.Stop()
 	n := f.Nodes[0]
-	cli := typed(binary, n)
+	cli := cliOf(binary, n)
 	e, err := createObjects(ctx, n, dir, n.Name)
 	if err != nil {
 		return err

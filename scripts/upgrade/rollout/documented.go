@@ -85,7 +85,7 @@ func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer,
 		words := strings.Fields(strings.NewReplacer("DIR", dir, "MADE", made.ID).Replace(line))
 		words = append(words, "-o", "json")
 		a, err := cli.ask(ctx, words)
-		for since := time.Now(); a.Code == noLeader && time.Since(since) < patience; {
+		for since := time.Now(); a.Code == noLeader && time.Since(since) < retryTimeout; {
 			a, err = cli.ask(ctx, words)
 		}
 		if err != nil {

@@ -45,7 +45,7 @@ func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) 
 // cli runs a command on n1 and retries on failure, because there may be no leader or a node may not
 // have reported yet.
 func (u *removalUpgrade) cli(ctx context.Context, args ...string) error {
-	return fleet.AwaitWithin(ctx, 4*patience, time.Second, func(ctx context.Context) error {
+	return fleet.AwaitWithin(ctx, 4*retryTimeout, time.Second, func(ctx context.Context) error {
 		_, err := u.Fleet.Nodes[0].CLI(ctx, args...)
 		return err
 	})
@@ -89,7 +89,7 @@ func (u *removalUpgrade) beginRemoval(ctx context.Context) error {
 
 // awaitStatus calls do repeatedly until the cluster status contains text.
 func (u *removalUpgrade) awaitStatus(ctx context.Context, text string, do func(context.Context)) error {
-	return fleet.AwaitWithin(ctx, 2*patience, 500*time.Millisecond, func(ctx context.Context) error {
+	return fleet.AwaitWithin(ctx, 2*retryTimeout, 500*time.Millisecond, func(ctx context.Context) error {
 		do(ctx)
 		status, err := u.Fleet.Nodes[0].Admin(ctx, http.MethodGet, "/api/v1/cluster/status", nil, nil)
 		if err == nil && !strings.Contains(string(status.Body), text) {
@@ -133,7 +133,7 @@ func (u *removalUpgrade) finishRemoval(ctx context.Context) error {
 		return err
 	}
 	u.requireSamples(ctx)
-	if err := fleet.AwaitWithin(ctx, patience, time.Second, u.Fleet.Nodes[0].Verify); err != nil {
+	if err := fleet.AwaitWithin(ctx, retryTimeout, time.Second, u.Fleet.Nodes[0].Verify); err != nil {
 		u.Found("%v", err)
 	}
 	return nil
@@ -157,7 +157,7 @@ func (u *removalUpgrade) requireSamples(ctx context.Context) {
 	const want = seriesPerTenant * (finished + late)
 	for _, n := range u.Fleet.Nodes[:3] {
 		for _, tenant := range []string{"team-a", "solo"} {
-			err := fleet.AwaitWithin(ctx, patience/3, 200*time.Millisecond, func(ctx context.Context) error {
+			err := fleet.AwaitWithin(ctx, retryTimeout/3, 200*time.Millisecond, func(ctx context.Context) error {
 				sum, err := n.Sum(ctx, tenant, "sum(sum_over_time(kept[2h]))", u.written.Add(time.Second))
 				if err == nil && sum != want {
 					u.Found("%s: the samples of tenant %s add up to %d, want %d", n.Name, tenant, sum, want)

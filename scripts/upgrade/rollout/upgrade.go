@@ -48,7 +48,7 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	}
 	defer r.Stop()
 	u.Say("running the documented commands before the upgrade")
-	answers, err := runDocumented(ctx, typed(c.Release.Binary, u.Fleet.Nodes[0]), c.Release.Name, filepath.Join(r.Dir, "session"))
+	answers, err := runDocumented(ctx, cliOf(c.Release.Binary, u.Fleet.Nodes[0]), c.Release.Name, filepath.Join(r.Dir, "session"))
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (u *upgrade) fill(ctx context.Context) error {
 	if err := errors.Join(write(ctx, nodes[1], late, now.Add(-20*time.Minute)), write(ctx, first, uncut, end)); err != nil {
 		return err
 	}
-	return u.inventory.recordAnswers(ctx, typed(u.Release.Binary, first), end)
+	return u.inventory.recordAnswers(ctx, cliOf(u.Release.Binary, first), end)
 }
 
 // loaded lists the tenants that write during the upgrade.
@@ -199,7 +199,7 @@ const reconnectTime = 2 * time.Second
 
 // drain drains a node as documented. It retries, because other nodes may not have reported yet.
 func drain(ctx context.Context, n *fleet.Node) error {
-	return fleet.AwaitWithin(ctx, patience, time.Second, func(ctx context.Context) error {
+	return fleet.AwaitWithin(ctx, retryTimeout, time.Second, func(ctx context.Context) error {
 		_, err := n.CLI(ctx, "cluster", "drain", n.Name, "--reason", "upgrade")
 		return err
 	})
@@ -217,7 +217,7 @@ func (u *upgrade) note(away string) {
 // agree runs `cluster verify` on every node.
 func (u *upgrade) agree(ctx context.Context) {
 	for _, n := range u.Fleet.Nodes {
-		if err := fleet.AwaitWithin(ctx, patience, 200*time.Millisecond, n.Verify); err != nil {
+		if err := fleet.AwaitWithin(ctx, retryTimeout, 200*time.Millisecond, n.Verify); err != nil {
 			u.Found("%v", err)
 		}
 	}
@@ -232,7 +232,7 @@ func (u *upgrade) agree(ctx context.Context) {
 // unchanged checks that every node still returns the recorded inventory.
 func (u *upgrade) unchanged(ctx context.Context, when string) {
 	for _, n := range u.Fleet.Nodes {
-		for _, finding := range typed(u.Binary, n).Changed(ctx, u.inventory.Answers) {
+		for _, finding := range cliOf(u.Binary, n).Changed(ctx, u.inventory.Answers) {
 			u.Found("%s, on %s: %s", when, n.Name, finding)
 		}
 	}
@@ -244,7 +244,7 @@ func (u *upgrade) compare(ctx context.Context, before []Answer, version int) err
 	u.unchanged(ctx, "upgraded")
 	for name, binary := range map[string]string{"the new binary": u.Binary, u.Release.Name + "'s binary": u.Release.Binary} {
 		u.Say("running the documented commands with %s", name)
-		now, err := runDocumented(ctx, typed(binary, u.Fleet.Nodes[0]), u.Release.Name, filepath.Join(u.Dir, "session"))
+		now, err := runDocumented(ctx, cliOf(binary, u.Fleet.Nodes[0]), u.Release.Name, filepath.Join(u.Dir, "session"))
 		if err != nil {
 			return err
 		}
