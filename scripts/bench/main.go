@@ -136,8 +136,9 @@ func run(ctx context.Context, o options) (err error) {
 	if err := printResults(results); err != nil {
 		return err
 	}
-	for _, r := range results {
-		if r.counted != r.acked+r.warm {
+	for i, r := range results {
+		// A peer may store part of a request that it refuses.
+		if extra := r.counted - r.acked - r.warm; extra < 0 || extra > 0 && (i < len(o.nodes) || r.refused == 0) {
 			return fmt.Errorf("%s: acknowledged %d samples, but queries count %d", r.name, r.acked+r.warm, r.counted)
 		}
 	}
@@ -261,7 +262,7 @@ func measureLoad(ctx context.Context, l *load.Load, o options, start int64, usag
 	r.rate = float64(r.acked) / wall.Seconds()
 	r.p50, r.p99 = writes.Quantile(0.5), writes.Quantile(0.99)
 	if len(refusals) > 0 {
-		fmt.Fprintf(os.Stderr, "first refusal: %d %s; ", refusals[0].Status, refusals[0].Says)
+		fmt.Fprintf(os.Stderr, "first refusal: %d %.200s\n", refusals[0].Status, refusals[0].Says)
 	}
 	return r
 }
