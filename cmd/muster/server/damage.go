@@ -16,15 +16,15 @@ import (
 const maxReported = 5
 
 // reportDamage adds damaged blocks, and tenants that failed to open, to a heartbeat.
-func reportDamage(n *Node, out *clusterpb.Report) {
-	damaged := append(n.TSDB.DamagedBlocks(), n.Adopted.DamagedBlocks()...)
+func (r *localReport) reportDamage(out *clusterpb.Report) {
+	damaged := append(r.db.DamagedBlocks(), r.adopted.DamagedBlocks()...)
 	out.DamagedBlocksTotal = int64(len(damaged))
 	for _, b := range damaged[:min(len(damaged), maxReported)] {
 		out.DamagedBlocks = append(out.DamagedBlocks, &clusterpb.DamagedBlock{
 			Tenant: b.Tenant, Block: b.Block.String(), Cause: b.Cause, Folder: b.Folder,
 		})
 	}
-	closed := n.TSDB.ClosedTenants()
+	closed := r.db.ClosedTenants()
 	ids := make([]string, len(closed))
 	for i, t := range closed {
 		ids[i] = t.Tenant

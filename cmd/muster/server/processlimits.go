@@ -5,7 +5,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
@@ -27,14 +26,4 @@ func (n *Node) newLimits() {
 	n.Reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_tsdb_open_old_blocks", Help: "Number of old blocks that are open because they are being read or were read recently.",
 	}, func() float64 { return float64(n.blocks.Open()) }))
-}
-
-// reportLimits adds to a heartbeat how close the process is to its OS limits and whether this node
-// refuses samples.
-func (n *Node) reportLimits(out *clusterpb.Report) {
-	u := n.processLimits.Usage()
-	out.Descriptors, out.DescriptorsLimit = u.Descriptors, u.MaxDescriptors
-	out.MemoryMaps, out.MemoryMapsLimit = u.Maps, u.MaxMaps
-	out.StorageTrouble, out.RefusesSamples = n.TSDB.RefusalReason()
-	reportDamage(n, out)
 }

@@ -3,57 +3,93 @@ package server
 import (
 	"time"
 
+	"github.com/muster-metrics/muster/api/custody"
+	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/api/reports"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/datadir"
+	"github.com/muster-metrics/muster/ingest"
+	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // localReport provides this node's health report for heartbeats to the leader. On the leader it
 // also leases rate limit tokens to the nodes.
 type localReport struct {
-	node   *Node
+	state  func() *state.State
+	ready  *readiness
+	ingest *ingest.Ingester
 	tokens *rate.Pool
+
+	dir     *datadir.Dir
+	limits  *oslimit.Limits
+	db      *tsdb.DB
+	adopted *adopted.Stores
+	bucket  *ship.MonitoredBucket // nil without a bucket, as is shipper
+	shipper *ship.Shipper
+
+	custodian  *custody.Custodian
+	evacuator  *custody.Evacuator
+	missed     *quorum.Missed
+	healer     *repair.Healer
+	backfiller *repair.Backfiller
+	watermarks *repair.Watermarks
+}
+
+// connectReport gives the health report its sources. Most of them are built after the cluster, which
+// already holds the report but does not use it before Open.
+func (n *Node) connectReport() {
+	*n.report = localReport{
+		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{},
+		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
+		custodian: n.Custodian, evacuator: n.Evacuator,
+		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
+	}
 }
 
 // maxReportedTenants is the maximum number of tenants with refused samples listed in a heartbeat.
 const maxReportedTenants = 10
 
-func (r localReport) Report(out *clusterpb.Report) {
-	n := r.node
-	out.Announced = n.ingest.Announced()
-	out.Series = int64(n.TSDB.HeadSeries())
-	if _, free, err := n.DataDir.DiskUsage(); err == nil {
+// Report fills in this node's part of a heartbeat.
+func (r *localReport) Report(out *clusterpb.Report) {
+	out.Announced = r.ingest.Announced()
+	out.Series = int64(r.db.HeadSeries())
+	if _, free, err := r.dir.DiskUsage(); err == nil {
 		out.DiskFreeBytes = free
 	}
-	if n.Shipper != nil {
-		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, n.bucket.ID(), int64(n.Shipper.Pending())
-		out.UnshippedExpiryMs = n.TSDB.UnshippedExpiry()
-		if since, err := n.bucket.Failing(); err != nil {
+	if r.shipper != nil {
+		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, r.bucket.ID(), int64(r.shipper.Pending())
+		out.UnshippedExpiryMs = r.db.UnshippedExpiry()
+		if since, err := r.bucket.Failing(); err != nil {
 			out.BucketError, out.BucketFailingMs = reports.Excerpt(err), max(time.Since(since).Milliseconds(), 1)
 		}
 	}
-	out.DemandTenants, out.DemandSamples = n.ingest.Rates.Demands()
-	out.TokenRequests = n.ingest.Rates.TokenRequests()
-	for _, r := range n.ingest.Account.RefusedTenants(maxReportedTenants) {
+	out.DemandTenants, out.DemandSamples = r.ingest.Rates.Demands()
+	out.TokenRequests = r.ingest.Rates.TokenRequests()
+	for _, t := range r.ingest.Account.RefusedTenants(maxReportedTenants) {
 		out.RefusedTenants = append(out.RefusedTenants, &clusterpb.RefusedTenant{
-			Tenant: r.Tenant, Reason: r.Reason, RefusedPerSecond: r.RefusedPerSecond, AcknowledgedPerSecond: r.SamplesPerSecond,
+			Tenant: t.Tenant, Reason: t.Reason, RefusedPerSecond: t.RefusedPerSecond, AcknowledgedPerSecond: t.SamplesPerSecond,
 		})
 	}
-	out.TenantLosses = n.ingest.Account.Losses(maxReportedTenants)
-	out.Emptied, out.RemovalProgress = n.Evacuator.Progress()
-	out.KeptStores = n.Custodian.KeptStores()
-	out.Gaps, out.Replaying = n.healer.Gaps(), !n.Ready.replayed.Load()
-	out.Repair, out.Watermarks = n.healer.Progress(), n.backfiller.Watermarks()
-	if backfill := n.backfiller.Progress(); backfill != nil {
+	out.TenantLosses = r.ingest.Account.Losses(maxReportedTenants)
+	out.Emptied, out.RemovalProgress = r.evacuator.Progress()
+	out.KeptStores = r.custodian.KeptStores()
+	out.Gaps, out.Replaying = r.healer.Gaps(), !r.ready.replayed.Load()
+	out.Repair, out.Watermarks = r.healer.Progress(), r.backfiller.Watermarks()
+	if backfill := r.backfiller.Progress(); backfill != nil {
 		out.Repair, backfill.Backfill = backfill, true
 	}
-	for store, minutes := range n.missed.Stores() {
-		out.MissedStores = append(out.MissedStores, &clusterpb.MissedStore{Store: n.Cluster.State().Store(store).GetId(), Minutes: int64(minutes)})
+	for store, minutes := range r.missed.Stores() {
+		out.MissedStores = append(out.MissedStores, &clusterpb.MissedStore{Store: r.state().Store(store).GetId(), Minutes: int64(minutes)})
 	}
-	n.reportLimits(out)
-	lines := n.Ready.Failed()
+	r.reportLimits(out)
+	lines := r.ready.Failed()
 	if out.StorageTrouble != "" {
 		lines = append(lines, out.StorageTrouble)
 	}
@@ -63,45 +99,55 @@ func (r localReport) Report(out *clusterpb.Report) {
 	}
 }
 
+// reportLimits adds to a heartbeat how close the process is to its OS limits and whether this node
+// refuses samples.
+func (r *localReport) reportLimits(out *clusterpb.Report) {
+	u := r.limits.Usage()
+	out.Descriptors, out.DescriptorsLimit = u.Descriptors, u.MaxDescriptors
+	out.MemoryMaps, out.MemoryMapsLimit = u.Maps, u.MaxMaps
+	out.StorageTrouble, out.RefusesSamples = r.db.RefusalReason()
+	r.reportDamage(out)
+}
+
 // DeclareGap implements cluster.GapDeclarer.
-func (r localReport) DeclareGap(since, until time.Time) error {
-	if err := r.node.watermarks.Reset(since); err != nil {
+func (r *localReport) DeclareGap(since, until time.Time) error {
+	if err := r.watermarks.Reset(since); err != nil {
 		return err
 	}
-	return r.node.TSDB.Gaps().Declare(since, until)
+	return r.db.Gaps().Declare(since, until)
 }
 
 // SetParts passes to the rate limiter the fraction of each tenant's samples that this node
 // receives.
-func (r localReport) SetParts(of map[uint64]float64, rest float64) {
-	r.node.ingest.Rates.SetParts(of, rest)
+func (r *localReport) SetParts(of map[uint64]float64, rest float64) {
+	r.ingest.Rates.SetParts(of, rest)
 }
 
 // Lease implements cluster.Lender.
-func (r localReport) Lease(node string, requests []*clusterpb.TokenRequest) []*clusterpb.TokenLease {
+func (r *localReport) Lease(node string, requests []*clusterpb.TokenRequest) []*clusterpb.TokenLease {
 	return r.tokens.Lease(node, requests, time.Now())
 }
 
 // SetLeases implements cluster.Lender.
-func (r localReport) SetLeases(requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
-	r.node.ingest.Rates.SetLeases(requests, answers, asked)
+func (r *localReport) SetLeases(requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
+	r.ingest.Rates.SetLeases(requests, answers, asked)
 }
 
 // TenantSize returns the number of series and bytes that this node holds for a tenant. A series is
 // counted only on its first replica, so the sum over all nodes counts it once.
-func (r localReport) TenantSize(tenant string, incarnation uint64) (series, bytes int64) {
-	st := r.node.Cluster.State()
+func (r *localReport) TenantSize(tenant string, incarnation uint64) (series, bytes int64) {
+	st := r.state()
 	t := st.TenantWithData(tenant)
 	if t.GetIncarnation() != incarnation {
 		return 0, 0
 	}
 	var first *tsdb.SlotSet
-	self := ring.Store(st.StoreByID(r.node.DataDir.StoreID[:]).GetNumber())
+	self := ring.Store(st.StoreByID(r.dir.StoreID[:]).GetNumber())
 	if of := st.RingByID(t.GetRoute().GetRing()); of != nil && self != 0 {
 		first = tsdb.NewSlotSet(of.Table.Slots(), func(slot int) bool {
 			replicas := of.Table.At(slot).Replicas
 			return replicas.Len() > 0 && replicas.At(0) == self
 		})
 	}
-	return r.node.TSDB.Usage().Size(tsdb.Key{Tenant: tenant, Incarnation: incarnation}, first)
+	return r.db.Usage().Size(tsdb.Key{Tenant: tenant, Incarnation: incarnation}, first)
 }
