@@ -64,7 +64,7 @@ type Ender struct {
 	switches map[tsdb.Key]haSwitch
 }
 
-// haSwitch records when a tenant's HA deduplication before enabled and when the next pass over its
+// haSwitch records when a tenant's HA deduplication was enabled and when the next pass over its
 // series is due.
 type haSwitch struct {
 	at         int64 // time of the change in the control state, in Unix milliseconds
@@ -77,7 +77,7 @@ func New(cfg Config) *Ender {
 	return &Ender{cfg: cfg, switches: map[tsdb.Key]haSwitch{}}
 }
 
-// Observe schedules the tenants whose HA deduplication before enabled, or whose HA labels were changed,
+// Observe schedules the tenants whose HA deduplication was enabled, or whose HA labels were changed,
 // by a control state change.
 func (e *Ender) Observe(c consensus.Change) {
 	schedule := func(t *clusterpb.Tenant) bool {

@@ -66,7 +66,7 @@ type Config struct {
 }
 
 // Purger marks the bucket blocks of deleted tenants for deletion, one tenant at a time. The control
-// state lists the pending purges and every step is idempotent, progress another node can continue after a
+// state lists the pending purges and every step is idempotent, so another node can continue after a
 // crash or an election. Between purges it counts all blocks in the bucket.
 type Purger struct {
 	cfg Config
@@ -141,7 +141,7 @@ func (p *Purger) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.
 	if len(due) == 0 {
 		return nil
 	}
-	// These tenants were deleted before this listing, progress it includes all their blocks.
+	// These tenants were deleted before this listing, so it includes all their blocks.
 	if err := p.cfg.Marker.Inventory.List(ctx); err != nil {
 		return errors.Join(err, p.reportProblem(ctx, due[0], err.Error()))
 	}
