@@ -27,6 +27,22 @@ var imports = map[string][]string{
 	"scripts": {"cmd", "api", "cluster", "ingest", "ring", "proto", "tsdb", "ship"},
 
 	"cluster/state": {"ring", "proto", "cluster/pki"},
+
+	// The parts of a node get their dependencies from cmd/muster/server, which only wires them.
+	"api/listener":              {},
+	"api/otlpgrpc":              {"api/listener", "api/store"},
+	"api/ports":                 {"api/admin", "api/listener", "api/otlpgrpc", "api/tlsconfig", "cluster/door", "cluster/network", "cluster/state", "proto"},
+	"api/reports":               {"api/admin", "api/blocks", "api/history", "api/members", "api/prom", "api/repair", "cluster/state", "proto", "ring", "tsdb"},
+	"api/tlsconfig":             {"api/listener", "api/usertext", "cluster/pki", "cluster/state", "proto"},
+	"cmd/muster/datadir":        {"tsdb/durable"},
+	"cmd/muster/doubledseries":  {"cluster/consensus", "cluster/state", "cluster/timing", "ingest", "proto", "tsdb"},
+	"cmd/muster/evictmoved":     {"cluster/state", "cluster/timing", "proto", "ring", "tsdb"},
+	"cmd/muster/memlimit":       {},
+	"cmd/muster/purger":         {"cluster/health", "cluster/state", "cluster/timing", "proto", "ship"},
+	"cmd/muster/quota":          {"cluster/state", "proto", "ring", "tsdb"},
+	"cmd/muster/servicemanager": {},
+	"cmd/muster/tenantdata":     {"cluster/consensus", "cluster/state", "proto", "ship", "tsdb"},
+	"cmd/muster/tracing":        {"api/tlsconfig", "api/usertext"},
 }
 
 // TestImportsRunDownwards enforces the import layers. It parses the files itself, because the test
@@ -52,6 +68,9 @@ func TestImportsRunDownwards(t *testing.T) {
 		}
 		if strings.HasSuffix(path, "_test.go") {
 			allowed = append(allowed, folder, "scripts") // tests may import the test helpers in scripts
+			if slices.Contains(imports[folder], "cluster") {
+				allowed = append(allowed, "cluster/pki", "cluster/state/statetest") // certificates and control states for tests
+			}
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
 		if err != nil {
