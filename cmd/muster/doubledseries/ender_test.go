@@ -146,3 +146,13 @@ func TestMarkersAreWrittenInBatches(t *testing.T) {
 		require.Equal(t, markersPerWrite, f.largest)
 	})
 }
+
+func TestAScheduledPassIsDroppedIfTheTenantIsRecreated(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.write("doubled", 1, haLabels...)
+		f.setHA(&clusterpb.HAOptions{})
+		f.Apply(&clusterpb.DeleteTenant{Id: "a", Now: true}, &clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Ha: &clusterpb.HAOptions{}}})
+		require.Empty(t, f.markersDuring(time.Minute), "markers would copy the deleted tenant's series to the new tenant")
+	})
+}

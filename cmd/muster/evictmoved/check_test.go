@@ -122,3 +122,13 @@ func TestThePreviousIncarnationOfATenantIsNotEvicted(t *testing.T) {
 	f.PutTenant("a")
 	require.Empty(t, f.evictions(time.Hour))
 }
+
+func TestASlotThatHasReturnedIsNotEvicted(t *testing.T) {
+	f := newFixture(t)
+	f.MoveSlot(1, "n2")
+	f.MoveSlot(2, "n2")
+	f.closeEpochs()
+	require.Empty(t, f.evictions(time.Second))
+	f.MoveSlot(1, "n1")
+	require.Equal(t, [][]int{{2}}, f.evictions(time.Hour))
+}

@@ -154,3 +154,12 @@ func TestSourcesAreTheTenantsWithData(t *testing.T) {
 	require.Equal(t, "restorable", sources[1].Tenant)
 	require.Empty(t, sources[1].Adopted)
 }
+
+func TestUploadsFollowTheIncarnation(t *testing.T) {
+	c := newCluster(t)
+	source := ship.Source{Tenant: "a", Incarnation: c.PutTenant("a")}
+	c.Apply(&clusterpb.DeleteTenant{Id: "a"})
+	require.NoError(t, ConfirmUpload(t.Context(), c, source), "the tenant can still be restored")
+	c.create("a")
+	require.ErrorContains(t, ConfirmUpload(t.Context(), c, source), "the tenant was deleted")
+}
