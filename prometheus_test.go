@@ -1,0 +1,42 @@
+package muster
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The page on upgrading Prometheus must name only existing files and tests, and the module version
+// in go.mod.
+func TestFilesAndTestsOfThePrometheusPageExist(t *testing.T) {
+	read := func(path string) string {
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		return string(text)
+	}
+	declared, declaration := map[string]bool{}, regexp.MustCompile(`(?m)^func (Test\w+)\(`)
+	walk(t, func(path string) {
+		if strings.HasSuffix(path, "_test.go") {
+			for _, m := range declaration.FindAllStringSubmatch(read(path), -1) {
+				declared[m[1]] = true
+			}
+		}
+	})
+
+	page := read(filepath.Join("docs", "upgrade-prometheus.md"))
+	tests := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(page, -1)
+	require.NotEmpty(t, tests)
+	for _, m := range tests {
+		require.True(t, declared[m[1]], "the page names %s, which does not exist", m[1])
+	}
+	for _, m := range regexp.MustCompile("`([\\w/]+\\.go)`").FindAllStringSubmatch(page, -1) {
+		require.FileExists(t, m[1])
+	}
+	version := regexp.MustCompile(`github\.com/prometheus/prometheus (v\S+)`).FindStringSubmatch(read("go.mod"))
+	require.Len(t, version, 2)
+	require.Contains(t, page, version[1], "follow the steps of the page, and update the version in it")
+}
