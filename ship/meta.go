@@ -62,7 +62,7 @@ const (
 
 var (
 	errNoLabels   = errors.New("no external labels")
-	errDiffers    = errors.New("the bucket holds another block of this name")
+	errDiffers    = errors.New("the bucket already contains a different block with this name")
 	errIncomplete = errors.New("the block in the bucket is incomplete")
 )
 

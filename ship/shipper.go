@@ -204,7 +204,7 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 		}
 	}
 	if held != nil {
-		errs.add(fmt.Errorf("%d tenants' blocks wait: %w", waiting, held))
+		errs.add(fmt.Errorf("%d tenants have blocks that cannot be uploaded yet: %w", waiting, held))
 	}
 	errs.add(s.forgetGone(sources, results))
 	errs.add(ctx.Err())

@@ -7,7 +7,7 @@ import (
 )
 
 // The TSDB (v0.316.0) reports these events only as log messages. TestRepairedLogDeclaresGap and
-// TestFullDiskFailsAppends verify the texts against the TSDB.
+// TestFailedLogWriteFailsAppends verify the texts against the TSDB.
 const (
 	msgRepairWAL = "Encountered WAL read error, attempting repair"
 	msgRepairWBL = "Encountered WBL read error, attempting repair"

@@ -196,3 +196,48 @@ func TestPrometheusConcreteTypes(t *testing.T) {
 	require.Implements(t, (*storage.GetRef)(nil), app)
 	require.Implements(t, (*storage.ExemplarAppenderV2)(nil), app)
 }
+
+func withLateSamples(o *promtsdb.Options) { o.OutOfOrderTimeWindow = (24 * time.Hour).Milliseconds() }
+
+// raiseMinValidTime relies on the head storing a sample below its minimum valid time out of order,
+// even if it is the newest sample of its series.
+func TestPrometheusMinValidTime(t *testing.T) {
+	db := openPrometheus(t, t.TempDir(), withLateSamples)
+	first := start.UnixMilli()
+	naively(t, db, storage.AOptions{}, hosts(1, first, 1)...)
+
+	e := &engine{db: db, writing: make(chan struct{}, 1)}
+	e.raiseMinValidTime(first + 2000)
+	require.Equal(t, 1, naively(t, db, storage.AOptions{}, hosts(1, first+1000, 2)...))
+	require.Equal(t, first, db.Head().MaxTime(), "the in-order head must be unchanged")
+	require.Equal(t, first+1000, db.Head().MinOOOTime())
+}
+
+// dropOldChunks relies on recognizing out-of-order chunks in the head chunk files, and on the TSDB
+// rebuilding all chunks from the WAL and the WBL, although the WBL has markers for the removed ones.
+func TestPrometheusRebuildsHeadChunks(t *testing.T) {
+	const each = 500 // samples in order and out of order; both fill several chunks
+	dir, cfg := t.TempDir(), Config{}.withDefaults()
+	o := engineOptions(&cfg)
+	withLateSamples(o)
+	db, err := promtsdb.Open(dir, nil, nil, o, nil)
+	require.NoError(t, err)
+	for _, from := range []int64{start.UnixMilli(), start.UnixMilli() - each} {
+		for i := range int64(each) {
+			naively(t, db, storage.AOptions{}, hosts(1, from+i, float64(i))...)
+		}
+	}
+	require.NoError(t, db.Close())
+	require.True(t, hasLateChunks(filepath.Join(dir, chunksName)))
+
+	require.NoError(t, dropOldChunks(dir, false, true))
+	require.NoDirExists(t, filepath.Join(dir, chunksName))
+	q, err := openPrometheus(t, dir, withLateSamples).Querier(math.MinInt64, math.MaxInt64)
+	require.NoError(t, err)
+	defer q.Close()
+	set := q.Select(t.Context(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "i", "0"))
+	require.True(t, set.Next())
+	all, err := storage.ExpandSamples(set.At().Iterator(nil), nil)
+	require.NoError(t, err)
+	require.Len(t, all, 2*each)
+}

@@ -29,7 +29,7 @@ const (
 
 // ErrArchive means that a file is not a valid snapshot archive: it is another kind of file,
 // truncated, damaged, or written by a newer release.
-var ErrArchive = errors.New("not a whole muster snapshot")
+var ErrArchive = errors.New("not a valid muster snapshot")
 
 // ArchiveHeader describes the snapshot in an archive.
 type ArchiveHeader struct {

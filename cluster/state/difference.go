@@ -179,10 +179,10 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 		return true
 	})
 	if back > 0 {
-		d.notef("%d tenants come back as new incarnations: their old samples are not back", back)
+		d.notef("%d tenants are restored as new incarnations, without their old samples", back)
 	}
 	if len(held) > 0 {
-		d.notef("deleted tenants whose samples are still kept: %s; a restore ends that: `muster tenant undelete` them first", ShortList(held))
+		d.notef("deleted tenants whose samples are still kept: %s; a restore discards the samples, so run `muster tenant undelete` first", ShortList(held))
 	}
 	var kept []string
 	live.WalkTenants("", func(t *clusterpb.Tenant) bool {

@@ -64,7 +64,7 @@ func TestCompare(t *testing.T) {
 `
 	const tokens = `+ token alice: operator, it was revoked since and is valid again
 `
-	const back = "note: 1 tenants come back as new incarnations: their old samples are not back\n"
+	const back = "note: 1 tenants are restored as new incarnations, without their old samples\n"
 	want := changed + tenants + tokens +
 		"note: 1 live rings are not in the snapshot and stay: later; --prune deletes them\n" + back +
 		"note: 1 live tenants are not in the snapshot and stay: new; --prune deletes them, and their samples\n"
@@ -163,7 +163,7 @@ func TestCompareWarnsAboutDeletedTenants(t *testing.T) {
 	for _, id := range []string{"a", "b", "c"} {
 		h.do(&clusterpb.DeleteTenant{Id: id, Now: id == "b"})
 	}
-	const want = "note: deleted tenants whose samples are still kept: a, c; a restore ends that: `muster tenant undelete` them first\n"
+	const want = "note: deleted tenants whose samples are still kept: a, c; a restore discards the samples, so run `muster tenant undelete` first\n"
 	if got := differenceText(Compare(h.state, file, false, h.now)); !strings.Contains(got, want) {
 		t.Errorf("told\n%swant\n%s", got, want)
 	}

@@ -114,7 +114,7 @@ func (e *DismissedError) Remedy() string {
 		return "`muster cluster join --reset-control-state --token T HOST:PORT` on this node; its samples are kept"
 	}
 	if e.Dismissal.GetKind() == clusterpb.Dismissal_COPIED {
-		return "stop this server and remove its data directory. To make this machine a member of its own, start it again with another --node-name, then `muster cluster join --token T HOST:PORT` on it; `muster token create --role node` on a member makes T"
+		return "stop this server and remove its data directory. To make this machine a member of its own, start it again with another --node-name, then `muster cluster join --token T HOST:PORT` on it; `muster token create --role node` on a member creates T"
 	}
-	return "stop this server, move its data directory away (its samples stay in it), start it again, then `muster cluster join --token T HOST:PORT` on it; `muster token create --role node` on a member makes T"
+	return "stop this server, move its data directory away (its samples stay in it), start it again, then `muster cluster join --token T HOST:PORT` on it; `muster token create --role node` on a member creates T"
 }

@@ -139,7 +139,7 @@ func drawLosses(d *svg, y float64, in simulate.Input, results []simulate.Result)
 			y = drawTitle(d, y, down, "no series is ever below its write quorum") + svgGap/2
 			continue
 		}
-		y = drawTitle(d, y, down, fmt.Sprintf("pale: how likely it is that any series is below its write quorum; solid: average part of failed requests with %.0f series", in.Request))
+		y = drawTitle(d, y, down, fmt.Sprintf("pale: the probability that any series is below its write quorum; solid: average part of failed requests with %.0f series", in.Request))
 		d.text(svgRight+12, y-2, "note", "any / requests")
 		top, length := y, svgRight-svgLeft
 		var bars svg

@@ -64,8 +64,8 @@ func simulatedLosses(w io.Writer, in simulate.Input, results []simulate.Result) 
 	if in.Fail == 0 {
 		return
 	}
-	fmt.Fprintf(w, "\nIf random nodes are down at the same time (before the change): how likely it is that any series is below its\n")
-	fmt.Fprintf(w, "write quorum, and the average part of series below it, of failed requests with %.0f series, and of affected tenants:\n", in.Request)
+	fmt.Fprintf(w, "\nIf random nodes are down at the same time (before the change): the probability that any series is below its\n")
+	fmt.Fprintf(w, "write quorum, and the average share of series below it, of failed requests with %.0f series, and of affected tenants:\n", in.Request)
 	var rows [][]string
 	for k := range results[0].Losses {
 		for _, r := range results {
@@ -89,7 +89,7 @@ func replicaSetsEffect(w io.Writer, in simulate.Input, results []simulate.Result
 		few := results[1]
 		fmt.Fprintf(w, "\nWith %d of %d nodes down, %s of the requests fail if there are %d replica sets, and %s if there are %d.\n",
 			many.Nodes, len(in.Nodes), percent(many.Requests), results[0].Sets, percent(few.Losses[k].Requests), few.Sets)
-		fmt.Fprintf(w, "About as many series are below their quorum: %s and %s. Few sets concentrate a loss, but a change moves most of them.\n",
+		fmt.Fprintf(w, "The share of series below their quorum is similar: %s and %s. Few sets concentrate a loss, but a change moves most of them.\n",
 			percent(many.Part), percent(few.Losses[k].Part))
 		return
 	}

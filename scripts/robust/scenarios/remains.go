@@ -95,7 +95,7 @@ var forbiddenLogText = []string{
 	"differs from the state rebuilt at startup", "control state differs", "control states differ",
 }
 
-// checkLogs scans the log output of all nodes, including removed nodes, for troubles and for terms
+// checkLogs scans the log output of all nodes, including removed nodes, for forbidden messages and for terms
 // with two election winners. It returns the number of elections.
 func checkLogs(r *testbed.Run) (terms int, err error) {
 	files, err := filepath.Glob(filepath.Join(r.Dir, "*.log"))

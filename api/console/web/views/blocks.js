@@ -17,7 +17,7 @@ export function Blocks() {
       const failing = nodes.filter((b) => b.error), bucket = nodes.some((b) => b.bucket)
       return html`
         <${Missing} nodes=${missing} />
-        ${failing.map((b) => html`<${Notice} kind="bad"><b>${b.node} has been unable to use the bucket</b> for ${ago(b.failing_since).replace(' ago', '')}: ${b.error}. No data is lost: the blocks stay on its disk.<//>`)}
+        ${failing.map((b) => html`<${Notice} kind="bad"><b>${b.node} has been unable to use the bucket</b> for ${ago(b.failing_since).replace(' ago', '').replace('now', 'a moment')}: ${b.error}. No data is lost: the blocks stay on its disk.<//>`)}
         ${!bucket && html`<${Notice}><div class="stack"><span>No bucket is configured, so samples are kept only on the nodes, for each tenant's retention period.</span><span class="small soft">To upload them, add this to /etc/muster/muster.env and restart the nodes one at a time:</span><${Command} text="MUSTER_OBJSTORE_CONFIG_FILE=/etc/muster/objstore.yml" on="every node" /></div><//>`}
         <section class="kpis">
           <${Figure} name="local blocks" value=${exact(sum('local_blocks'))} note=${bytes(sum('local_bytes'))} />
