@@ -136,18 +136,25 @@ func TestALostDiskComesBack(t *testing.T) {
 // While the bucket is unavailable, the retention must not delete backfilled samples.
 func TestBackfilledSamplesWaitForTheBucket(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		bucket := filepath.Join(t.TempDir(), "bucket")
+		// Only n3 loses access, through a link of its own. A source node whose bucket fails no longer
+		// reports its blocks as uploaded, and n3 would then upload those samples a second time.
+		bucket, link := t.TempDir(), filepath.Join(t.TempDir(), "bucket")
+		require.NoError(t, os.Symlink(bucket, link))
 		l := loseDisk(t, 3, func(c *server.Config) {
-			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+			dir := bucket
+			if c.Name == "n3" {
+				dir = link
+			}
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", dir)
 			c.BlockDuration = 10 * time.Minute
 		})
-		require.NoError(t, os.Rename(bucket, bucket+".away"))
-		require.NoError(t, os.WriteFile(bucket, nil, 0o600))
+		require.NoError(t, os.WriteFile(link+".file", nil, 0o600))
+		require.NoError(t, os.Rename(link+".file", link))
 		l.backfilled()
 		l.cli(0, "tenant", "set", "a", "--retention", "6m", "--now")
 		<-time.After(20 * time.Second) // nodes apply retention every 15 s
 
-		require.NoError(t, errors.Join(os.Remove(bucket), os.Rename(bucket+".away", bucket)))
+		require.NoError(t, errors.Join(os.Symlink(bucket, link+".new"), os.Rename(link+".new", link)))
 		testkit.Eventually(l.t, "the backfilled blocks are uploaded", func() error {
 			_, err := l.nodes[lastNode].node.Shipper.Sync(t.Context())
 			return err
