@@ -59,7 +59,7 @@ func (e *engine) appendRefused(ctx context.Context, refused []deferredSample, re
 		return late, err
 	}
 	if len(absent) > 0 && e.ooo.cutRuns() {
-		failAll(absent, out) // provisional outcome until the samples are appended
+		failAll(absent, out) // the samples count as failed until the caller appends them
 		return lateSamples{absent, e.ooo.cutDone}, nil
 	}
 	return late, e.appendAbsent(ctx, absent, out)
@@ -119,11 +119,11 @@ type pass struct {
 
 	raw  []byte // encoded labels of the current series
 	hash uint64
-	kept string // lazily allocated copy of the raw labels
+	kept string // copy of the encoded labels, allocated on first use
 
 	replicated bool // whether another replica has stored the share
 	newSeries  int  // number of series created so far
-	quotaKnown bool // whether the quota was loaded; it applies to the entire share
+	quotaKnown bool // whether the tenant's series limit was loaded for this share
 	quota      Quota
 }
 
@@ -190,8 +190,8 @@ func (p *pass) lookUp() storage.SeriesRef {
 	if ref != 0 {
 		return ref
 	}
-	// Either the series is new or the share's hash is wrong. A wrong hash would hide that this
-	// appender already has samples of the series.
+	// The lookup failed, so the series is new or the sender's label hash is wrong. Retry with the
+	// real hash, or samples of this series already in the appender would go unnoticed.
 	if own := ls.Hash(); own != p.hash {
 		p.hash = own
 		ref, _ = p.refs.GetRef(ls, own)
@@ -208,7 +208,7 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 	}
 	if held != nil && (t <= held.t || held.bits == staleBits) {
 		if t == held.t && bits == held.bits && bits != histogramBits {
-			p.out[p.i] = Stored // changed to Failed if the commit fails
+			p.out[p.i] = Stored // this duplicate's outcome becomes Failed if the commit fails
 			return ref
 		}
 		p.scratch.waiting = append(p.scratch.waiting, p.deferSample(ref, t, v))
@@ -276,7 +276,7 @@ func (p *pass) deferSample(ref storage.SeriesRef, t int64, v sampleValue) deferr
 	return deferredSample{labels: p.keep(), hash: p.hash, ref: ref, i: p.i, t: t, sampleValue: v}
 }
 
-// classify maps an append error to an outcome, and records the kind of refusal for the read-back.
+// classify maps a sample's append error to an outcome, and records why the TSDB refused it.
 func (s *deferredSample) classify(err error) Outcome {
 	switch {
 	case errors.Is(err, promtsdb.ErrInvalidSample):
@@ -305,7 +305,7 @@ func (s *deferredSample) refusedBy(err error) bool {
 // appendAgain appends a deferred sample by its labels, because the series may have been created or
 // removed since the first attempt.
 func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptions) error {
-	if s.start != 0 && !s.startIsNew { // an out-of-order sample with a start timestamp needs a read-back first
+	if s.start != 0 && !s.startIsNew { // refuse out-of-order samples until checked for duplicates
 		opts.RejectOutOfOrder = true
 	}
 	ls, ok := keepLabels(s.labels)
@@ -321,8 +321,8 @@ func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptio
 // final outcome yet.
 func (e *engine) appendSorted(ctx context.Context, sorted []deferredSample, reject bool, out []Outcome) (refused []deferredSample, err error) {
 	groups := groupByTime(sorted)
-	// After a crash or an error between two rounds, all samples count as failed. The samples of
-	// earlier rounds are in the WAL, and the read-back finds them when the sender retries.
+	// Append in batches. After a crash or an error, all samples count as failed, although earlier
+	// batches are in the WAL. They are found to be stored when the sender retries.
 	for left := groups; len(left) > 0; {
 		if left, err = e.appendRound(ctx, left, storage.AOptions{RejectOutOfOrder: reject}, out); err != nil {
 			failAll(sorted, out)
@@ -353,8 +353,8 @@ func (e *engine) appendSorted(ctx context.Context, sorted []deferredSample, reje
 // (v0.316.0) is quadratic in the number of series that receive their first out-of-order sample.
 const roundSize = 256
 
-// appendRound appends the first sample of each group with one appender. It returns the groups left
-// for the next round: groups that follow an uncommitted stale marker, and groups beyond roundSize.
+// appendRound appends one batch: the first sample of each group of duplicates. It returns the
+// groups that must wait because they follow an uncommitted stale marker or exceed roundSize.
 func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opts storage.AOptions, out []Outcome) (wait [][]deferredSample, err error) {
 	app := e.db.AppenderV2(ctx)
 	var before *deferredSample
@@ -391,8 +391,8 @@ func groupByTime(sorted []deferredSample) [][]deferredSample {
 	return groups
 }
 
-// appendAbsent appends, out of order, the samples that the read-back did not find (step 4 of
-// appendShare).
+// appendAbsent appends, out of order, the samples that the TSDB refused and that turned out not to
+// be stored yet (step 4 of appendShare).
 func (e *engine) appendAbsent(ctx context.Context, absent []deferredSample, out []Outcome) error {
 	if len(absent) == 0 {
 		return nil
@@ -409,8 +409,8 @@ func (e *engine) appendAbsent(ctx context.Context, absent []deferredSample, out 
 	return err
 }
 
-// outcome returns the final outcome of a sample that the TSDB refused, based on the result of the
-// read-back.
+// outcome returns the final outcome of a sample that the TSDB refused: Conflict if a different
+// value is stored for its timestamp, and TooOld otherwise.
 func (s *deferredSample) outcome() Outcome {
 	if s.newest || s.differs {
 		return Conflict

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// scrape returns a share of n series with ten labels and one sample each. step advances all samples
-// to the next scrape.
+// scrape returns a share of n series with ten labels and one sample each. The returned function
+// advances all samples to the next scrape.
 func scrape(n int) (s *share, step func()) {
 	var all []series
 	for i := range n {
@@ -32,7 +32,7 @@ func scrape(n int) (s *share, step func()) {
 }
 
 func TestTheCanonicalFormIsThatOfLabelsInMemory(t *testing.T) {
-	long := strings.Repeat("v", 300) // long enough to need a multi-byte length prefix
+	long := strings.Repeat("v", 300) // a label value long enough to need a multi-byte length prefix
 	want, got := labels.FromStrings("__name__", "m", "x", long), viewLabels(metric("m", "x", long))
 	if !labels.Equal(want, got) || want.Hash() != got.Hash() || got.Get("x") != long {
 		t.Fatalf("%v is read as %v", want, got)
@@ -84,8 +84,8 @@ func BenchmarkAppendByIdentity(b *testing.B) {
 	}
 }
 
-// BenchmarkReadBack measures retries of stored samples, which the TSDB refuses and the read-back
-// finds.
+// BenchmarkReadBack measures retries of stored samples, which the TSDB refuses and which are then
+// looked up and found to be stored.
 func BenchmarkReadBack(b *testing.B) {
 	db := openDB(b)
 	const n = 2000
@@ -109,8 +109,9 @@ func BenchmarkReadBack(b *testing.B) {
 }
 
 // BenchmarkLateSamples appends new samples that are a few minutes late, 2,000 series per share.
-// They are read back, because any sender except Prometheus may be retrying. An out-of-order block
-// of the same window has all the series, with only older samples or with older and newer samples.
+// Each is first looked up in the stored data, because any sender except Prometheus may be retrying.
+// In some cases an out-of-order block for the same time range has all the series, with only older
+// samples or with older and newer samples.
 func BenchmarkLateSamples(b *testing.B) {
 	for _, held := range []int{2500, 50_000} {
 		for _, block := range []struct {

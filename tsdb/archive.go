@@ -40,7 +40,7 @@ type archive struct {
 
 	mu     sync.RWMutex
 	loaded bool
-	blocks []blockSpan // sorted by maxt
+	blocks []blockSpan // archived blocks, sorted by maximum time
 }
 
 // ArchiveName is the name of the subdirectory that holds a tenant's archived blocks.

@@ -47,7 +47,8 @@ func openUnder(t testing.TB, dir string) (descriptors, maps int) {
 	return descriptors, maps
 }
 
-// windows stores one sample in each of n block windows, compacts them all, and returns the samples.
+// The windows helper stores one sample in each of n block time ranges, compacts them all, and
+// returns the samples.
 func windows(t testing.TB, db *DB, c *clock, n int, width time.Duration) []sample {
 	t.Helper()
 	var all []sample
@@ -162,7 +163,8 @@ func TestArchivedSamplesAreReadBack(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, append(want, sample{now, 99})...)
 }
 
-// A tenant's minimum time must include archived blocks, because readers query nothing older.
+// A tenant's minimum time must take archived blocks into account, because readers do not query
+// anything older than that time.
 func TestTheOldestSampleMayBeArchived(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -213,7 +215,8 @@ func countSamples(t *testing.T, q storage.ChunkQuerier) (n int) {
 	return n
 }
 
-// A query fails if too many blocks are open, and succeeds when others have been closed.
+// A query fails if too many blocks are open, and succeeds once other queries have closed their
+// blocks.
 func TestTooManyOldBlocksFailAQuery(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)

@@ -32,7 +32,7 @@ type BlockCache struct {
 	hashes hashIndexes
 
 	mu     sync.Mutex
-	blocks map[string]*openBlock // keyed by block directory
+	blocks map[string]*openBlock // open blocks, keyed by directory
 	files  int64                 // number of files in all open blocks
 	unused []*openBlock          // blocks to close after mu is released
 	closed bool
@@ -42,11 +42,11 @@ type BlockCache struct {
 type openBlock struct {
 	dir   string
 	files int64
-	open  func() (*promtsdb.Block, error) // opens the block on the first call
+	open  func() (*promtsdb.Block, error) // opens the block on the first call and caches the result
 
 	readers  int
 	lastRead time.Time // time at which the last reader finished
-	dropped  bool      // removed from the cache; the last reader closes the block
+	dropped  bool      // whether the block has left the cache, so that its last reader closes it
 }
 
 // NewBlockCache returns an empty cache that stays within the given process limits.
@@ -65,7 +65,7 @@ func (c *BlockCache) change(f func()) {
 		block, err := b.open()
 		c.limits.Add(-b.files)
 		if err == nil {
-			_ = block.Close() // read-only, so a close error loses no data
+			_ = block.Close() // the block is read-only, so a close error loses no data
 		}
 	}
 }
@@ -95,7 +95,8 @@ func (c *BlockCache) find(dir string) *openBlock {
 	return b
 }
 
-// add is like find, but creates the cache entry if it is missing. The caller holds mu.
+// add returns the cached block in dir with a reader added, and creates the cache entry if it is
+// missing. The caller holds mu.
 func (c *BlockCache) add(dir string, files int64) (*openBlock, error) {
 	if b := c.find(dir); b != nil {
 		return b, nil

@@ -48,7 +48,7 @@ type checkedIndex struct {
 	promtsdb.IndexReader
 	block checkedBlock
 	known *knownPostings
-	scan  *atomic.Pointer[hashScan] // set by the first Select that uses a hash filter
+	scan  *atomic.Pointer[hashScan] // reader of the block's label hashes; set by the first Select that filters by hash
 }
 
 func (x checkedIndex) Close() (err error) {
@@ -58,9 +58,9 @@ func (x checkedIndex) Close() (err error) {
 	return errors.Join(err, x.IndexReader.Close())
 }
 
-// filtered applies the context's hash filter to the postings of all series in the block. If the
-// hash index cannot be built, it returns the postings unfiltered, and reading them reveals any
-// damage to the block.
+// filtered narrows the postings of all series in the block to the series that the context's filter
+// accepts (see WithHashFilter). If the index of label hashes cannot be built, it returns the
+// postings unfiltered, and reading them reveals any damage to the block.
 func (x checkedIndex) filtered(ctx context.Context, all index.Postings) index.Postings {
 	chosen, ok := ctx.Value(hashFilterKey{}).(func(uint64) bool)
 	if !ok {
@@ -71,7 +71,7 @@ func (x checkedIndex) filtered(ctx context.Context, all index.Postings) index.Po
 		return all
 	}
 	if !x.scan.CompareAndSwap(nil, s) {
-		_ = s.file.Close() // read-only, so a close error loses no data
+		_ = s.file.Close() // the file is read-only, so a close error loses no data
 	}
 	return s.choose(all, chosen)
 }
@@ -101,7 +101,7 @@ func (x checkedIndex) PostingsForAllLabelValues(ctx context.Context, name string
 
 func (x checkedIndex) found(ctx context.Context, p index.Postings) index.Postings {
 	if ctx.Err() == nil {
-		x.block.report(p.Err()) // before the first Next, Err reports a failed index lookup
+		x.block.report(p.Err()) // postings that have not been iterated yet have an error only if the index lookup failed
 	}
 	return p
 }

@@ -53,7 +53,7 @@ func runChild() {
 		for i := range 50 {
 			all = append(all, series{metric("up", "i", fmt.Sprint(i)), []sample{{at, float64(n)}}})
 		}
-		if cut { // the live series makes all other samples out of order
+		if cut { // a series with current timestamps makes all other, older samples out of order
 			all = append(all, series{metric("live"), []sample{{time.Now().UnixMilli(), 1}}})
 		}
 		// Every third share also brings a sample that is out of order.
@@ -144,9 +144,9 @@ func killOften(t *testing.T, rounds, shares int, env ...string) {
 	}
 }
 
-// expectAcked asserts that every acknowledged sample is stored once, and that there is no gap
-// unless the WAL was repaired. Once in hundreds of kills, a write(2) is interrupted between two
-// pages, and an unacknowledged partial record then looks like a lost record.
+// expectAcked asserts that every acknowledged sample is stored once, and that no sample loss is
+// reported unless the WAL was repaired. Once in hundreds of kills, a write(2) is interrupted
+// between two pages, and an unacknowledged partial record then looks like a lost record.
 func expectAcked(t *testing.T, dir string, acked []int64, torn *bool) {
 	t.Helper()
 	db := New(Config{Dir: dir, BlockDuration: 10 * time.Second, Log: slog.New(slog.NewTextHandler(t.Output(), nil))})

@@ -32,13 +32,14 @@ type Config struct {
 	Store string
 	// BlockDuration is the length of the time range that a block covers. Default 2h.
 	BlockDuration time.Duration
-	// Ledger determines which blocks may be deleted if Ship is set.
+	// Ledger reports which blocks have been uploaded and may be deleted. It is used only if Ship is
+	// set.
 	Ledger Ledger
 	// Ship is true if blocks are uploaded to a bucket. An expired block is then deleted only if
 	// Ledger.Safe returns true for it. Otherwise retention alone decides.
 	Ship bool
-	// Uploaded reports whether a block is in the bucket, and is used for TenantUse. It may return
-	// true earlier than Ledger.Safe does. Default: Ledger.Safe.
+	// Uploaded reports whether a block is in the bucket, for the disk usage statistics in
+	// TenantUse. It may return true earlier than Ledger.Safe does. Default: Ledger.Safe.
 	Uploaded func(tenant string, incarnation uint64, block ulid.ULID) bool
 	// MaxOOOLogBytes is the size of a tenant's write-behind log (WBL) above which the out-of-order
 	// head is compacted early. After an outage, many out-of-order samples arrive within minutes and
@@ -88,9 +89,9 @@ type Config struct {
 	// blockTurn is a semaphore that lets only one engine write blocks at a time (see
 	// engine.compact).
 	blockTurn   chan struct{}
-	maxReadWait time.Duration // defaults to the constant maxReadWait
-	// headRead is a test hook that a read-back calls after reading the head and before reading the
-	// blocks.
+	maxReadWait time.Duration // how long a compaction waits for readers; defaults to the constant maxReadWait
+	// headRead is a test hook. The check of whether refused samples are already stored calls it
+	// after reading the head and before reading the blocks.
 	headRead func()
 	// savingManifest is a test hook that is called before and after a manifest is written.
 	savingManifest func()

@@ -21,11 +21,11 @@ const (
 )
 
 // creations tracks when the series of a head were created. Series references increase
-// monotonically, so it only records the highest reference of each minute. Series replayed from the
-// WAL count as older than the first mark.
+// monotonically, so it only records the highest reference once a minute. Series replayed from the
+// WAL count as older than the first such record.
 type creations struct {
 	mu    sync.Mutex
-	marks []creationMark // in ascending order; only the first mark may be older than newSeriesAge
+	marks []creationMark // highest series reference over time, oldest first; only the first entry may be older than newSeriesAge
 }
 
 // creationMark records that all series references up to ref existed at a given time, in Unix
@@ -76,7 +76,7 @@ func (c *creations) recent(now time.Time) creationsSince {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := creationsSince{marks: slices.Clone(c.marks), from: now.Add(-newSeriesAge).UnixMilli()}
-	if len(s.marks) == 0 { // the head is still being opened
+	if len(s.marks) == 0 { // nothing is recorded yet because the head is still being opened
 		s.marks = []creationMark{{at: math.MaxInt64, ref: math.MaxUint64}}
 	}
 	s.from = max(s.from, s.marks[0].at)
@@ -87,8 +87,8 @@ func (c *creations) recent(now time.Time) creationsSince {
 // creationsSince distinguishes recently created head series from older series.
 type creationsSince struct {
 	marks []creationMark
-	from  int64             // start of the period, in Unix milliseconds
-	ref   storage.SeriesRef // series with a higher reference were created during the period
+	from  int64             // start of the period in which series count as new, in Unix milliseconds
+	ref   storage.SeriesRef // highest series reference at the start of the period; higher references are new series
 }
 
 // newestAt returns the highest series reference at the given time. The result may be up to
@@ -107,7 +107,8 @@ func (s *creationsSince) isNew(ref storage.SeriesRef, arrived int64) bool {
 	return ref > s.ref && (arrived <= s.from || ref > s.newestAt(arrived))
 }
 
-// markCreations records the highest series reference of each open tenant.
+// markCreations records the current highest series reference of each open tenant, so that usage
+// reports can count recently created series.
 func (u Usage) markCreations() { u.d.eachOpen((*engine).markCreations) }
 
 // markCreations records the highest series reference in the head. A failure is only logged: usage

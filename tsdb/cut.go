@@ -23,8 +23,9 @@ func offsetOf(store string, k Key) float64 {
 	return float64(xxhash.Sum64String(store+"/"+k.String())>>11) / (1 << 53)
 }
 
-// dueWindow returns the number of the newest block window that is due for compaction at now. Window
-// k covers [k·d, (k+1)·d) and is due at (k+1)·d + d/2 + offset·d/10.
+// dueWindow returns the number of the newest block time range (window) that is due for head
+// compaction at now. With block duration d, window k covers [k·d, (k+1)·d) and is due at (k+1)·d
+// + d/2 + offset·d/10.
 func dueWindow(offset float64, now time.Time, d time.Duration) int64 {
 	ms := d.Milliseconds()
 	return floorDiv(now.UnixMilli()-ms/2-int64(offset*float64(ms/10)), ms) - 1
@@ -38,8 +39,9 @@ func floorDiv(a, b int64) int64 {
 	return q
 }
 
-// cutDue compacts the due windows of all open tenants, including tenants that receive no samples,
-// and returns when all compactions have finished. No tenant waits for another tenant's readers.
+// cutDue runs the head compactions that are due for all open tenants, including tenants that
+// receive no samples, and returns when all have finished. No tenant waits for another tenant's
+// readers.
 func (d *DB) cutDue(ctx context.Context) {
 	var failed failures
 	defer func() { failed.log(d.cfg.Log, "head compaction failed") }()
@@ -96,8 +98,9 @@ func (d *DB) Cut(ctx context.Context, key Key) error {
 	return nil
 }
 
-// lockDue returns the newest due window and reports whether the engine has anything to compact. If
-// ok is true, the cutting mutex is locked and the caller must unlock it.
+// lockDue returns the newest block time range (window) that is due for head compaction, and reports
+// whether there is anything to compact. If ok is true, the cutting mutex is locked and the caller
+// must unlock it.
 func (e *engine) lockDue() (due int64, ok bool) {
 	if !e.cutting.TryLock() {
 		return 0, false // a compaction or an eviction of moved series is still running
@@ -113,11 +116,11 @@ func (e *engine) lockDue() (due int64, ok bool) {
 	return due, ok
 }
 
-// endOf returns the last millisecond of a block window.
+// endOf returns the last millisecond of the block time range with the given number.
 func endOf(window int64, d time.Duration) int64 { return (window+1)*d.Milliseconds() - 1 }
 
-// cutDue compacts the windows up to and including due, and then the out-of-order head. The caller
-// holds the cutting mutex.
+// cutDue compacts the head up to the end of the block time range numbered due, and then compacts
+// the out-of-order head. The caller holds the cutting mutex.
 func (e *engine) cutDue(ctx context.Context, due int64) (windows int, err error) {
 	windows, err = e.cutWindows(ctx, endOf(due, e.cfg.BlockDuration), false)
 	if err == nil {
@@ -144,9 +147,9 @@ func (e *engine) cutAll(ctx context.Context) (windows int, err error) {
 	return windows, e.cutOutOfOrder(ctx)
 }
 
-// cutWindows compacts the head up to and including target, one window at a time, and returns the
-// number of windows. A window that extends beyond target is compacted up to target only if partial
-// is set. The caller holds the cutting mutex.
+// cutWindows compacts the head up to and including the time target, one block time range (window)
+// at a time, and returns the number of windows. A window that extends beyond target is compacted up
+// to target only if the partial argument is set. The caller holds the cutting mutex.
 func (e *engine) cutWindows(ctx context.Context, target int64, partial bool) (windows int, err error) {
 	d := e.cfg.BlockDuration.Milliseconds()
 	for e.holdsUntil(target) {
@@ -162,7 +165,8 @@ func (e *engine) cutWindows(ctx context.Context, target int64, partial bool) (wi
 			}
 			maxt = target
 		}
-		// If part of the window is already in a block, start where that block ends.
+		// If part of this time range is already in a block, start the new block where that block
+		// ends.
 		if end := e.blocksEnd(); end > mint && end <= from {
 			mint = end
 		}
@@ -175,8 +179,8 @@ func (e *engine) cutWindows(ctx context.Context, target int64, partial bool) (wi
 	return windows, nil
 }
 
-// holdsUntil reports whether the head or its WAL may have in-order samples up to target. The WAL
-// may still have samples of series that are no longer in the head.
+// holdsUntil reports whether the head or its WAL may have in-order samples at or before the given
+// time. The WAL may still have samples of series that are no longer in the head.
 func (e *engine) holdsUntil(target int64) bool {
 	head := e.db.Head()
 	return head.MinTime() <= target && (head.NumSeries() > 0 || head.MinTime() < head.MaxTime())
@@ -235,9 +239,9 @@ func (e *engine) raiseMinValidTime(end int64) {
 	}
 }
 
-// compact runs f, which writes blocks and then truncates the head. Only one engine per node writes
-// blocks at a time. The turn is released before f waits for readers, so that wait delays no other
-// engine. The caller holds the cutting mutex.
+// compact runs f, which writes blocks and then truncates the head. A semaphore lets only one tenant
+// per node write blocks at a time. It is released before f waits for readers, so that slow queries
+// delay no other tenant. The caller holds the cutting mutex.
 func (e *engine) compact(ctx context.Context, f func() error) error {
 	select {
 	case e.cfg.blockTurn <- struct{}{}:
@@ -292,7 +296,8 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 			return e.truncatingWBL(func() error { return e.db.CompactOOOHead(ctx) })
 		})
 	}()
-	// The TSDB loads all new blocks at once and then waits for readers.
+	// Poll until the compaction ends or an out-of-order block appears. The TSDB loads all new
+	// blocks at once and then waits for readers, so one new block means that all are complete.
 	err, ended := waitFor(cut, blockPoll)
 	for !ended && !hasNewBlock(e.db, old, func(m promtsdb.BlockMeta) bool { return m.Compaction.FromOutOfOrder() }) {
 		err, ended = waitFor(cut, blockPoll)

@@ -41,7 +41,7 @@ func TestWindowsAreCutByTheClock(t *testing.T) {
 		t.Run(d.String(), func(t *testing.T) {
 			c := newClock(start)
 			db := openDB(t, withClock(c, d))
-			base := start.UnixMilli() // a multiple of both tested block durations
+			base := start.UnixMilli() // this timestamp is a multiple of both tested block durations
 			ms := d.Milliseconds()
 			mustStore(t, db, series{metric("up"), []sample{{base, 1}, {base + ms - 1, 2}}})
 			// The tenant receives no more samples; only the clock advances.
@@ -81,7 +81,7 @@ func TestStaggerIsAtMostATenth(t *testing.T) {
 	seen := map[int64]bool{}
 	for i := range 200 {
 		k := offsetOf("n1", Key{Tenant: fmt.Sprint("t", i), Incarnation: 1})
-		end := start.Add(d) // end of the block window that contains start
+		end := start.Add(d) // end of the block time range that contains the test's start time
 		window := start.UnixMilli() / d.Milliseconds()
 		if w := dueWindow(k, end.Add(d/2-time.Millisecond), d); w >= window {
 			t.Fatalf("%v is cut early", k)
@@ -166,7 +166,7 @@ func TestCutWritesSamplesOfTheFuture(t *testing.T) {
 		t.Fatalf("%d series left in the head", n)
 	}
 	expectHeld(t, db, `{__name__="up"}`, want...)
-	// The rest of the partly compacted window goes into a second block.
+	// The rest of the partly compacted time range goes into a second block.
 	mustStore(t, db, series{metric("up"), []sample{{base + 91_000, 4}}})
 	require.NoError(t, db.Cut(t.Context(), acme))
 	expectHeld(t, db, `{__name__="up"}`, append(want, sample{base + 91_000, 4})...)
@@ -189,7 +189,7 @@ func expectNoOverlap(t testing.TB, blocks []promtsdb.BlockMeta) {
 	}
 }
 
-// A tenant with delayed samples writes into the window that is being compacted. Head truncation
+// A tenant with delayed samples writes into the time range that is being compacted. Head truncation
 // must not drop these samples.
 func TestACutDuringWritesLosesNothing(t *testing.T) {
 	testkit.Long(t)
@@ -218,7 +218,7 @@ func TestACutDuringWritesLosesNothing(t *testing.T) {
 			}
 		})
 	}
-	// Make every window with samples overdue for compaction.
+	// Advance the clock so that all samples are overdue for head compaction.
 	c.advance(time.Hour)
 	for round := 0; left.Load() > 0; round++ {
 		if round%5 == 4 {
@@ -302,7 +302,7 @@ func TestCutSurvivesRestart(t *testing.T) {
 	}
 }
 
-// ledger is a fake Ledger that reports the listed blocks as safe.
+// ledger is a fake Ledger that reports the listed blocks as uploaded and safe to delete.
 type ledger struct {
 	mu   sync.Mutex
 	safe map[ulid.ULID]bool
@@ -350,7 +350,7 @@ func TestRetentionDeletesOnlyWhatIsSafe(t *testing.T) {
 			if len(dirs) != want {
 				t.Fatalf("on the disk are %v", dirs)
 			}
-			// The tenant still works.
+			// The tenant still accepts samples after retention has deleted blocks.
 			now := c.now().UnixMilli()
 			mustStore(t, db, series{metric("up"), []sample{{now, 4}}})
 		})

@@ -28,22 +28,22 @@ type DB struct {
 	met *metrics
 
 	mu      sync.RWMutex
-	tenants map[string]*tenant // current incarnations, by tenant ID
+	tenants map[string]*tenant // current incarnation of each tenant, by tenant ID
 	leaving map[Key]*tenant    // tenants that are no longer served but not yet closed or removed
 	open    atomic.Bool        // whether tenants may be opened
 	closed  bool
 
-	failed sync.Map // open errors by *tenant, so that a heartbeat need not visit every tenant
+	failed sync.Map // maps each *tenant that failed to open to its error, so that heartbeats can report failures without visiting every tenant
 
-	unshippedExpiry atomic.Int64 // see UnshippedExpiry
+	unshippedExpiry atomic.Int64 // value that the UnshippedExpiry method returns
 
 	state      *storeState
 	openSlots  chan struct{} // semaphore for tenants that are being opened
-	checkSlots chan struct{} // semaphore for the file checks at startup
+	checkSlots chan struct{} // semaphore that limits how many tenants check for missing files at startup
 	ownCache   bool          // whether the DB created cfg.Blocks and must close it
 
 	workMu  sync.Mutex
-	closing bool // prevents new background work; guarded by workMu
+	closing bool // whether Close has started, which prevents new background work; guarded by workMu
 	work    sync.WaitGroup
 	ctx     context.Context // context of background work; canceled by Close
 	stop    context.CancelFunc
@@ -135,8 +135,9 @@ func (d *DB) Keys() []Key {
 // marked Failed are not stored and the other outcomes remain valid.
 //
 // If repeat is set, the share is a retry and may already be stored. If replicated is set, another
-// replica has stored the share, and it may exceed the tenant's quota. opening identifies the
-// current instance of the tenant's TSDB, and created is the number of new head series.
+// replica has stored the share, and it may exceed the tenant's quota. The opening result identifies
+// the current instance of the tenant's TSDB, and the created result is the number of new head
+// series.
 //
 // ctx limits how long the share waits for other writes, and how long its out-of-order samples wait
 // for a running compaction.

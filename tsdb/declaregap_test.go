@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A rolled-back data directory is also missing samples of tenants that it does not know. Its
-// existing gaps are kept.
+// A data directory that was rolled back to an older copy is also missing samples of tenants that
+// the copy does not contain. Losses that were recorded earlier are kept.
 func TestADeclaredGapHoldsForAllTenants(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
@@ -20,7 +20,7 @@ func TestADeclaredGapHoldsForAllTenants(t *testing.T) {
 	since := c.now()
 	c.advance(time.Hour)
 	gap := Interval{Mint: since.UnixMilli(), Maxt: c.now().UnixMilli(), Noticed: c.now().UnixMilli()}
-	require.NoError(t, New(cfg).Gaps().Declare(since, since)) // declare the gap before the DB is opened
+	require.NoError(t, New(cfg).Gaps().Declare(since, since)) // record the loss of samples before the DB is opened
 	db = reopenDB(t, cfg)
 	later := Key{Tenant: "later", Incarnation: 9}
 	db.SetTenants([]Settings{{Key: later}}, nil)
@@ -28,7 +28,8 @@ func TestADeclaredGapHoldsForAllTenants(t *testing.T) {
 	require.Equal(t, []Interval{gap}, db.Status(later).Gaps)
 }
 
-// The machine's clock may be behind after a restart.
+// A declared loss must extend to its given end time, even if the machine's clock is behind that
+// time after a restart.
 func TestADeclaredGapReachesTheLastUseOfTheNewerDirectory(t *testing.T) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, 2*time.Hour))
@@ -37,8 +38,8 @@ func TestADeclaredGapReachesTheLastUseOfTheNewerDirectory(t *testing.T) {
 	require.Equal(t, []Interval{{Mint: start.UnixMilli(), Maxt: start.Add(time.Hour).UnixMilli(), Noticed: c.now().UnixMilli()}}, db.Status(acme).Gaps)
 }
 
-// After a month-long power failure, the gap is repaired one day at a time and must remain a single
-// gap.
+// After a month-long power failure, the missing samples are repaired one day at a time. The
+// repaired days must merge into a single recorded time range.
 func TestPartsOfAPowerCutThatWereFetchedAreOneGap(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
@@ -51,7 +52,7 @@ func TestPartsOfAPowerCutThatWereFetchedAreOneGap(t *testing.T) {
 	whole := Interval{Mint: start.UnixMilli(), Maxt: c.now().UnixMilli(), PowerCut: true}
 	expectGaps(t, db, whole)
 	const day = 24 * 60 * 60 * 1000
-	for end := whole.Maxt; end >= whole.Mint; end -= day + 1 { // newest day first, like the repair loop
+	for end := whole.Maxt; end >= whole.Mint; end -= day + 1 { // repair the newest day first, as the real repair loop does
 		part := Interval{Mint: max(end-day, whole.Mint), Maxt: end}
 		left := part
 		left.Fetched = true
@@ -61,7 +62,8 @@ func TestPartsOfAPowerCutThatWereFetchedAreOneGap(t *testing.T) {
 	expectGaps(t, db, whole)
 }
 
-// A second loss covers the same period as the first, and the clock was set back in between.
+// A second loss of samples covers the same period as the first, and the clock was set back in
+// between. It must still count as a new loss.
 func TestALaterLossIsNoticedLaterAndIsNotRefetched(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}

@@ -16,7 +16,7 @@ type disk struct {
 	dir string
 
 	mu  sync.Mutex
-	err error // result of the last probe
+	err error // result of the last check that the disk accepts writes
 }
 
 var errDiskFailed = errors.New("the disk refuses writes: check the kernel log, then repair and remount the disk")

@@ -51,7 +51,7 @@ func TestEngineThatCannotWriteChunksIsGivenUp(t *testing.T) {
 	require.NoError(t, db.Open(t.Context()))
 	base := start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
-	db.mapAll() // creates a head chunk file
+	db.mapAll() // m-mapping the full chunks creates a head chunk file
 	repair := breakLog(t, filepath.Join(db.Path(acme), "chunks_head"))
 	mustStore(t, db, noisy(base+4_000, 800)...)
 	want := held(t, db, acme)
@@ -99,7 +99,8 @@ func TestNoSamplesAreTakenNearTheProcessLimits(t *testing.T) {
 		t.Errorf("files of chunks were made: %v (%v)", files, err)
 	}
 	sameHeld(t, db, want)
-	// Compaction is still allowed, because it closes files by archiving blocks.
+	// Compaction is still allowed near the file descriptor limit, because it closes files by
+	// archiving blocks.
 	for _, k := range []int64{1, 2, 3} {
 		used.Store(100)
 		mustStore(t, db, series{metric("later"), []sample{{base + k*7_200_000, 1}}})
@@ -113,8 +114,8 @@ func TestNoSamplesAreTakenNearTheProcessLimits(t *testing.T) {
 	mustStore(t, db, series{metric("up"), []sample{{base + 4*7_200_000, 1}}})
 }
 
-// A machine crash loses only the samples since the last fsync, which become a gap. That must also
-// hold for the WAL of an abandoned engine.
+// A machine crash must lose only the samples since the last fsync. The WAL of a TSDB that was
+// abandoned after a failed write must therefore still be fsynced.
 func TestTheLogsOfAnEngineGivenUpAreSynced(t *testing.T) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, 2*time.Hour))
@@ -145,13 +146,14 @@ func openAgain(t *testing.T, db *DB) {
 	tenant, err := db.find(acme)
 	require.NoError(t, err)
 	tenant.mu.Lock()
-	tenant.retryAt = time.Time{} // as if a minute had passed
+	tenant.retryAt = time.Time{} // skip the one-minute pause before the tenant may be reopened
 	tenant.mu.Unlock()
 	db.cutDue(t.Context())
 	testkit.Until(t, "the tenant is open", func() bool { return isOpen(t, db) })
 }
 
-// Queries read the gaps, and must not block while gaps are saved to a slow disk.
+// Queries read the list of time ranges with missing samples, and must not block while that list is
+// saved to a slow disk.
 func TestReadingGapsDoesNotWaitForTheDisk(t *testing.T) {
 	db := openDB(t)
 	slow := filepath.Join(db.cfg.Dir, gapsName+".tmp")

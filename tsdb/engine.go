@@ -32,7 +32,7 @@ type engine struct {
 	offset  float64 // staggers compactions across tenants and replicas; in [0, 1)
 	giveUp  func(cause error)
 	loss    loss
-	owner   atomic.Pointer[tenant] // nil while the engine is being opened
+	owner   atomic.Pointer[tenant] // tenant that owns this TSDB; nil while the TSDB is being opened
 
 	users int // reference count; guarded by tenant.mu
 
@@ -41,9 +41,9 @@ type engine struct {
 	// creations tracks the creation times of the head series.
 	creations creations
 
-	// writing is the lock that serializes appends. Appenders see only committed samples, so
-	// concurrent appends to one series can silently lose samples. The lock is a channel so that a
-	// waiting caller can time out. It guards the fields from ooo to zeroSamples.
+	// The writing channel is the lock that serializes appends. Appenders see only committed
+	// samples, so concurrent appends to one series can silently lose samples. The lock is a channel
+	// so that a waiting caller can time out. It guards the fields from ooo to zeroSamples.
 	writing     chan struct{}
 	ooo         outOfOrder
 	late        *lateCounter
@@ -55,19 +55,19 @@ type engine struct {
 	zeroSamples int  // number of start-timestamp zero samples that the last share added
 
 	reads   *openReads
-	readers sync.RWMutex // locked to drop moved series, read-locked to open a querier
+	readers sync.RWMutex // held for writing to pause new queries while series are evicted, and for reading to open a querier
 
-	// cutting is held during head compaction, and guards the fields below.
+	// The cutting mutex is held during head compaction, and guards the fields below.
 	cutting  sync.Mutex
 	cutRetry time.Time // earliest time to retry a failed compaction
-	boundary int64     // newest block window that was due at the last check
-	endTurn  func()    // lets the next engine write blocks; nil before the first compaction
+	boundary int64     // number of the newest block time range that was due for compaction at the last check
+	endTurn  func()    // releases the node-wide semaphore for writing blocks; nil before the first compaction
 
 	archive   *archive // older blocks, which are hidden from the TSDB
 	archiving bool     // whether the next block reload archives old blocks
 
-	syncing  sync.Mutex     // guards synced
-	synced   map[string]int // see syncLogs
+	syncing  sync.Mutex     // guards the synced map
+	synced   map[string]int // progress of fsyncing the WAL and WBL segments (see syncLogs)
 	unsynced atomic.Bool    // whether samples were appended since the last fsync
 	unmapped atomic.Bool    // whether samples were appended since full chunks were last m-mapped
 }
@@ -82,8 +82,8 @@ const never = 100 * 365 * 24 * time.Hour
 // is disabled: this package schedules compaction, deletion and m-mapping itself.
 func engineOptions(cfg *Config) *promtsdb.Options {
 	o := promtsdb.DefaultOptions()
-	o.StripeSize = 512                     // an empty tenant uses 0.36 MiB instead of 4.2 MiB
-	o.HeadChunksWriteBufferSize = 64 << 10 // allocated for the first full chunk; the default is 4 MiB
+	o.StripeSize = 512                     // with this stripe size, an empty tenant uses 0.36 MiB instead of 4.2 MiB
+	o.HeadChunksWriteBufferSize = 64 << 10 // this buffer is allocated with the first full chunk; the default is 4 MiB
 	o.HeadChunksWriteQueueSize = 0
 	o.WALCompression = compression.Snappy
 	o.WALReplayConcurrency = 1 // several tenants already replay their WALs concurrently
@@ -102,8 +102,8 @@ func engineOptions(cfg *Config) *promtsdb.Options {
 	return o
 }
 
-// openEngine opens or creates the TSDB in dir and replays its WAL and WBL. closed is true if the
-// previous engine was closed cleanly.
+// openEngine opens or creates the TSDB in dir and replays its WAL and WBL. The closed argument is
+// true if the TSDB was last closed cleanly.
 func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) (*engine, error) {
 	e := &engine{
 		key: s.Key, dir: dir, cfg: cfg, events: &logEvents{}, archive: old,

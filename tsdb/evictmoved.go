@@ -18,7 +18,7 @@ import (
 
 // Evicted is the result of EvictMoved.
 type Evicted struct {
-	// Found is the number of moved series in the head.
+	// Found is the number of head series whose slots have moved to another node.
 	Found int
 	// Series is the number of moved series that were dropped from the head. The rest received a
 	// sample during the eviction and stay until the next regular compaction.
@@ -27,8 +27,8 @@ type Evicted struct {
 
 // EvictMoved writes series whose slots have moved to another node to blocks and drops them from
 // memory, ahead of the regular head compaction. It does nothing unless there are more than
-// threshold such series. moved is called with the xxhash64 of a series' canonical labels, as in
-// Share.Hash.
+// threshold such series. The moved callback receives the xxhash64 of a series' canonical labels, as
+// in Share.Hash.
 //
 // The caller expects these series to receive no more samples. If they do, for example after a
 // reverted move, nothing is lost: a series with a new sample stays in the head, and a dropped
@@ -80,7 +80,8 @@ func (d *DB) EvictMoved(ctx context.Context, key Key, threshold int, moved func(
 // The TSDB (v0.316.0) drops a series only if it has received no sample since step 3 started and has
 // no out-of-order samples.
 func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash uint64) bool) (Evicted, error) {
-	// Check the series count first, because the search has to read every series.
+	// Check the number of head series first, because searching for moved series has to read all of
+	// them.
 	if e.db.Head().NumSeries() <= uint64(max(threshold, 0)) {
 		return Evicted{}, nil
 	}
@@ -112,7 +113,8 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 		return done, nil
 	}
 	if done.Series > 0 || !strings.HasPrefix(err.Error(), msgBlockFailed) {
-		// The WAL may end in a partial record (see commit).
+		// The failed eviction may have left a partial record at the end of the WAL, so refuse
+		// appends until the TSDB is reopened (see commit).
 		e.writing <- struct{}{}
 		e.torn = true
 		<-e.writing
@@ -127,8 +129,8 @@ const msgBlockFailed = "persist head portion: "
 // selection is a set of head series.
 type selection struct {
 	refs []storage.SeriesRef
-	// newest is the start time of the newest chunk of these series. It falls into the last block
-	// that the eviction writes.
+	// The newest field is the start time of the newest chunk of the selected series. That time
+	// falls into the last block that the eviction writes.
 	newest int64
 }
 
@@ -173,8 +175,8 @@ func countMissing(head *promtsdb.Head, refs []storage.SeriesRef) int {
 
 const (
 	blockPoll = 20 * time.Millisecond // interval for polling the TSDB for new blocks
-	// evictionGrace is how long the TSDB may take to drop the series before new queries are paused.
-	// Without running queries it finishes sooner.
+	// evictionGrace is how long the TSDB may take to drop evicted series from the head before new
+	// queries are paused. Without running queries it finishes sooner.
 	evictionGrace = 300 * time.Millisecond
 	// The first pause of new queries is twice the interval at which the TSDB checks for open
 	// queries. Each further pause is twice as long, up to longestQueryPause.
@@ -192,7 +194,8 @@ func (e *engine) compactSelected(sel selection) error {
 	go func() {
 		done <- e.compact(context.Background(), func() error { return e.db.CompactSelectedSeries(sel.refs) })
 	}()
-	// Once the last block is complete, all earlier blocks are complete too.
+	// The eviction writes blocks in time order, so all are complete once the block with the newest
+	// chunk is.
 	last := func(m promtsdb.BlockMeta) bool {
 		return m.Compaction.FromSelectedSeries() && m.MinTime <= sel.newest && sel.newest < m.MaxTime
 	}

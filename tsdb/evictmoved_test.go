@@ -30,7 +30,7 @@ func hosts(n int, at int64, v float64) []series {
 
 func host(i int) string { return fmt.Sprintf(`{__name__="up", i="%d"}`, i) }
 
-// these returns a predicate that matches the hashes of the given series.
+// The these helper returns a predicate that matches the label hashes of the given series.
 func these(all ...series) func(uint64) bool {
 	set := map[uint64]bool{}
 	for _, s := range all {
@@ -69,7 +69,8 @@ func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: time.Minute}
 	db := reopenDB(t, cfg)
 	base := start.UnixMilli()
-	// Write two block windows, the second still open, and some out-of-order samples.
+	// Write samples for two block time ranges, the second one unfinished, and some out-of-order
+	// samples.
 	for k := range int64(9) {
 		mustStore(t, db, hosts(100, base+k*10_000, float64(k))...)
 	}
@@ -241,8 +242,8 @@ func TestAnEvictionDuringWritesLosesNothing(t *testing.T) {
 	}
 }
 
-// The next block of a partly compacted window starts where the previous block ended, even if a
-// block of evicted series ends later.
+// After a time range was partly compacted, its next block starts where the previous block ended,
+// even if a block of evicted series ends later.
 func TestAnEvictionDoesNotMoveWhereTheHeadWasCut(t *testing.T) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, time.Minute))
@@ -322,7 +323,7 @@ func TestRepairedLogDeclaresGapBesideEvictedSeries(t *testing.T) {
 	require.NoError(t, err)
 	b[8] ^= 0xff
 	require.NoError(t, os.WriteFile(segments[0], b, 0o600))
-	c.advance(time.Hour) // the eviction block ends another hour later
+	c.advance(time.Hour) // even after this hour, the end time of the evicted series' block is an hour in the future
 	db = reopenDB(t, cfg)
 	gaps := db.Status(acme).Gaps
 	if len(gaps) != 1 || gaps[0].Mint > base || gaps[0].Maxt != c.now().UnixMilli() {

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// marked is a test exemplar.
+// The marked type is an exemplar in tests.
 type marked struct {
 	labels []byte
 	t      int64
@@ -150,7 +150,7 @@ func TestADroppedExemplarIsNotCalledStored(t *testing.T) {
 	at := start.UnixMilli()
 	m := metric("m")
 	mustStore(t, db, series{m, []sample{{at, 1}}})
-	mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // enables out-of-order ingestion
+	mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // this old sample enables out-of-order ingestion
 	expect(t, mark(t, db, exemplarsOf(m, trace("a", at, 1), trace("b", at+10, 2))), Stored, Stored)
 	expect(t, mark(t, db, exemplarsOf(m, trace("between", at+5, 2), trace("same", at, 9))), Stored, Conflict)
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 between@%d=2 b@%d=2", at, at+5, at+10))
@@ -243,7 +243,7 @@ func TestTheRingGrowsDuringReadsAndCuts(t *testing.T) {
 	for i := range int64(300) {
 		mustStore(t, db, series{m, []sample{{at + 1000 + i, 1}}})
 		if i == 150 {
-			mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // enables out-of-order ingestion
+			mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // this old sample enables out-of-order ingestion
 		}
 		expect(t, mark(t, db, exemplarsOf(m, trace("x", at+i, 1), trace("y", at+i, 2))), Stored, Stored)
 	}

@@ -49,8 +49,9 @@ func (s Settings) exemplarLimit() int64 {
 	return s.Exemplars
 }
 
-// readRing returns an exemplar ring with the saved size, capped at the tenant's limit. If the size
-// file cannot be read, the ring starts empty so that the tenant can still accept samples.
+// readRing returns the state of the exemplar buffer with its saved size, capped at the tenant's
+// limit. If the size file cannot be read, the buffer starts empty so that the tenant can still
+// accept samples.
 func readRing(dir string, s Settings, log *slog.Logger) exemplarRing {
 	var f ringFile
 	if err := durable.ReadJSON(filepath.Join(dir, ringName), &f); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -122,7 +123,7 @@ func (r *exemplarRing) resize(e *engine, size int64) error {
 	return nil
 }
 
-// added records that n exemplars were appended.
+// The added method records that n exemplars were appended to the buffer.
 func (r *exemplarRing) added(n int64) { r.used = min(r.used+n, r.size) }
 
 // configure sets the TSDB's out-of-order window, in milliseconds, and the size of its exemplar

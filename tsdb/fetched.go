@@ -31,7 +31,7 @@ type fetchedSamples struct {
 // newestSamples is an immutable snapshot of fetchedSamples. Times are Unix milliseconds.
 type newestSamples struct {
 	times map[uint64]int64 // newest timestamp by series hash
-	maxt  int64            // latest timestamp in the map; live samples are newer and skip the lookup
+	maxt  int64            // latest timestamp in the map; newer samples, such as live writes, need no lookup
 }
 
 func (f *fetchedSamples) load() newestSamples {
@@ -45,7 +45,8 @@ func (f *fetchedSamples) load() newestSamples {
 // head.
 func (c *Config) oldestInHead() int64 { return c.Now().Add(-2 * c.BlockDuration).UnixMilli() }
 
-// addBlock records the series of the block in dir, and drops all entries older than since.
+// addBlock records the newest timestamp of each series in the fetched block in dir, and drops all
+// recorded timestamps older than the since argument.
 func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
 	if b.maxt <= since {
 		return nil
@@ -68,7 +69,8 @@ func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
 	return nil
 }
 
-// expire drops the record if all of its entries are older than since.
+// expire drops the recorded timestamps of fetched samples if all of them are older than the given
+// time.
 func (f *fetchedSamples) expire(since int64) {
 	if n := f.newest.Load(); n != nil && n.maxt < since {
 		f.newest.CompareAndSwap(n, nil)
@@ -117,14 +119,16 @@ func (e *engine) recallFetched() {
 	}
 }
 
-// deferFetched defers a sample to the read-back if the current series' newest sample in a fetched
-// block has the same timestamp. It reports whether the sample was deferred.
+// deferFetched postpones a sample for comparison with the stored value if its timestamp equals that
+// of the series' newest sample in a block fetched from another replica. It reports whether the
+// sample was postponed.
 func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool {
 	if newest, ok := p.fetched.times[p.hash]; !ok || newest != t {
 		return false
 	}
-	// A replica that has the sample in its head keeps both values once the sample is too old for an
-	// in-order append or the series has a newer sample. This replica must make the same decision.
+	// A replica that has the original sample in its head accepts a second value for the timestamp
+	// once it is too old for an in-order append or the series has a newer sample. This replica has
+	// the original only in a fetched block, but must make the same decision.
 	e := p.engine
 	if oldest, ok := e.db.Head().AppendableMinValidTime(); ok && t < oldest || t < p.fetched.maxt-e.cfg.BlockDuration.Milliseconds()/2 {
 		return false
@@ -133,7 +137,7 @@ func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool 
 	if head, err := newHeadReader(e.db, t, math.MaxInt64); err == nil && head.load(head.indexes[0], &s) && len(head.metas) > 0 {
 		return false
 	}
-	s.fetched, p.out[p.i] = true, Failed // provisional outcome until the read-back
+	s.fetched, p.out[p.i] = true, Failed // the sample counts as failed until it is compared with the stored value
 	p.scratch.rejected = append(p.scratch.rejected, s)
 	return true
 }

@@ -50,10 +50,10 @@ func (e *engine) recoverWrite(f func() error) (err error) {
 	return f()
 }
 
-// loss signals that an engine was abandoned after a failed write.
+// A loss signals that a TSDB instance was abandoned after a failed write.
 type loss struct {
 	done  chan struct{} // closed when the engine is abandoned
-	cause error         // set before done is closed
+	cause error         // write error that caused the abandonment; set before the done channel is closed
 	once  sync.Once
 }
 
@@ -128,7 +128,7 @@ func (t *tenant) giveUp(e *engine, cause error) {
 	t.setFailed(cause)
 	t.broadcast()
 	t.chunksLost = true
-	e.counter.close() // the next head counts these series again
+	e.counter.close() // subtract this head's series from the total, because the reopened head counts them again
 	t.d.met.openFailures.Inc()
 	t.d.cfg.Log.Error("TSDB write failed, closing tenant and reopening it from the WAL", "tenant", t.key.Tenant, "after", giveUpPause, "err", cause)
 }
@@ -161,12 +161,12 @@ func (t *tenant) retryOpen() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.failed != nil && t.engine == nil && !t.opening && !t.draining && !t.gone {
-		_ = t.start() // fails only before the retry time or while the DB is closing
+		_ = t.start() // starting fails only before the retry time or while the DB is closing
 	}
 }
 
-// RefusalReason returns why this node refuses samples, or "" if it accepts them. all is true if the
-// refusal affects every tenant.
+// RefusalReason returns why this node refuses samples, or "" if it accepts them. The boolean result
+// is true if the refusal affects every tenant.
 func (d *DB) RefusalReason() (why string, all bool) {
 	if err := d.cfg.checkDisk(d.cfg.Dir, d.cfg.MinFree); err != nil {
 		return fmt.Sprintf("refuses samples: %v", err), true

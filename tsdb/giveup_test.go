@@ -132,7 +132,7 @@ func TestATornTenantDoesNotWaitForReaders(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, sample{base, 1}, sample{base + 3, 4})
 }
 
-// Nothing waits for the reader of a block; the block is archived later instead.
+// Archiving does not wait for a query that is reading a block; the block is archived later instead.
 func TestABlockThatIsReadStaysInItsPlace(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -170,7 +170,7 @@ func TestAnEngineGivenUpHoldsUpNoCut(t *testing.T) {
 	c := newClock(start)
 	db, base := openTwo(t, c), start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
-	mustStore(t, db, noisy(base-9_000, 1)...) // enables out-of-order ingestion
+	mustStore(t, db, noisy(base-9_000, 1)...) // these old samples enable out-of-order ingestion
 	storeZebra(t, db)
 	db.mapAll()
 	q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64)
@@ -197,8 +197,8 @@ func TestAnEngineGivenUpHoldsUpNoCut(t *testing.T) {
 	}
 }
 
-// A write waits for another write, which causes the engine to be abandoned. The waiting write must
-// not use that engine.
+// One write is queued behind another write, which fails so that the TSDB is abandoned. The queued
+// write must not use the abandoned TSDB.
 func TestAWriteDoesNotWaitForAnEngineGivenUp(t *testing.T) {
 	testkit.Long(t)
 	db, base := openTwo(t, newClock(start)), start.UnixMilli()

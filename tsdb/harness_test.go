@@ -29,8 +29,9 @@ func TestMain(m *testing.M) {
 		runChild()
 		return
 	}
-	// Writing a block allocates buffers of many megabytes, so with a small heap the tests spend
-	// much of their time on garbage collection. Benchmarks measure without the ballast.
+	// Allocate a memory ballast. Writing a block allocates buffers of many megabytes, so with a
+	// small heap the tests spend much of their time on garbage collection. Benchmarks run without
+	// the ballast.
 	var ballast []byte
 	if flag.Parse(); flag.Lookup("test.bench").Value.String() == "" {
 		ballast = make([]byte, 128<<20)
@@ -46,8 +47,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// unclosed tells goleak to ignore the goroutines of WALs that the TSDB leaves open after a write
-// failure.
+// The unclosed options make goleak ignore the goroutines of WALs that the TSDB leaves open after a
+// write failure.
 var unclosed []goleak.Option
 
 var (
@@ -84,7 +85,7 @@ func reopenDB(t testing.TB, cfg Config) *DB {
 	}
 	before, db := goleak.IgnoreCurrent(), New(cfg)
 	t.Cleanup(func() {
-		if testutil.ToFloat64(db.met.openFailures) > 0 { // an abandoned engine is never closed, so its goroutines leak
+		if testutil.ToFloat64(db.met.openFailures) > 0 { // a TSDB that was abandoned after a failed write is never closed, so its goroutines leak
 			unclosed = append(unclosed, goleak.IgnoreCurrent())
 			return
 		}
@@ -110,7 +111,7 @@ type sample struct {
 	v float64
 }
 
-// series is one entry of a test share.
+// The series type is one series of a test write, with its samples.
 type series struct {
 	labels  []byte
 	samples []sample
@@ -140,11 +141,11 @@ func appendString(dst []byte, s string) []byte {
 	return append(dst, s...)
 }
 
-// share is a Share over series held in memory.
+// The share type implements Share over series held in memory.
 type share struct {
 	all       []series
 	hashes    []uint64
-	starts    []int64 // start timestamps of the leading series; later series have none
+	starts    []int64 // start timestamps of the first few series; the remaining series have none
 	at, given int
 }
 
@@ -226,7 +227,8 @@ func expect(t testing.TB, got []Outcome, want ...Outcome) {
 	}
 }
 
-// held returns all stored samples of a tenant in time order, keyed by the series' label string.
+// The held helper returns all stored samples of a tenant in time order, keyed by the series' label
+// string.
 func held(t testing.TB, db *DB, key Key) map[string][]sample {
 	t.Helper()
 	q, err := db.ChunkQuerier(key, math.MinInt64, math.MaxInt64)
@@ -280,8 +282,8 @@ func engineOf(t testing.TB, db *DB) *engine {
 	return e
 }
 
-// naively appends directly to the TSDB, without this package's safeguards, and returns how many
-// appends returned nil.
+// The naively helper appends directly to the Prometheus TSDB, without this package's safeguards,
+// and returns how many appends returned no error.
 func naively(t testing.TB, db *promtsdb.DB, opts storage.AOptions, all ...series) (nils int) {
 	t.Helper()
 	app := db.AppenderV2(context.Background())

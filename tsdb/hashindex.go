@@ -25,8 +25,8 @@ import (
 type hashFilterKey struct{}
 
 // WithHashFilter returns a context in which a Select of all series may omit series whose label hash
-// is rejected by chosen. Blocks skip these series without decoding them; the head still returns all
-// series.
+// the given function rejects. Blocks skip these series without decoding them; the head still
+// returns all series.
 func WithHashFilter(ctx context.Context, chosen func(hash uint64) bool) context.Context {
 	return context.WithValue(ctx, hashFilterKey{}, chosen)
 }
@@ -36,13 +36,14 @@ func WithHashFilter(ctx context.Context, chosen func(hash uint64) bool) context.
 const hashIndexBytes = 64 << 20
 
 // hashIndex holds the label hash of every series in a block, to find the series of given slots
-// quickly. During a backfill, each target reads different slots of the same block, several times.
+// quickly. During a backfill, each receiving store reads different slots of the same block, several
+// times.
 type hashIndex struct {
 	dir      string
 	lastUsed time.Time // lastUsed and bytes are guarded by hashIndexes.mu
 	bytes    int
 
-	building chan struct{} // lock for the fields below, which are immutable once hashes is set
+	building chan struct{} // lock held while the index is built; the fields below are immutable afterwards
 	hashes   []uint64      // label hashes in the order of the block's series
 	// symbols caches the block's symbol table. The TSDB searches the index file for each symbol,
 	// which would dominate the time of a scan.
@@ -55,7 +56,8 @@ type hashIndexes struct {
 	all []*hashIndex
 }
 
-// of returns the hash index of the block in dir. The index may not be built yet.
+// The of method returns the cached index of label hashes for the block in dir. The index may not be
+// built yet.
 func (c *hashIndexes) of(dir string) *hashIndex {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -153,8 +155,8 @@ func (s *hashScan) build(ctx context.Context, ix promtsdb.IndexReader) (bytes in
 	return bytes + 8*cap(hashes), nil
 }
 
-// choose returns the series whose hash is accepted by chosen. all must be the postings of all
-// series in the block.
+// choose returns the series whose label hash the given function accepts. The postings argument must
+// list all series in the block.
 func (h *hashIndex) choose(all index.Postings, chosen func(uint64) bool) index.Postings {
 	var refs []storage.SeriesRef
 	for i := 0; all.Next(); i++ {
@@ -170,7 +172,7 @@ func (h *hashIndex) choose(all index.Postings, chosen func(uint64) bool) index.P
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// series is like IndexReader.Series, but uses the cached symbols.
+// The series method decodes a series like IndexReader.Series, but uses the cached symbol table.
 func (s *hashScan) series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error {
 	const alignment = 16 // series entries in the index file are aligned to 16 bytes
 	entry := encoding.NewDecbufUvarintAt(byteSlice(s.file.Bytes()), int(ref)*alignment, castagnoli)

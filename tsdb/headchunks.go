@@ -47,7 +47,7 @@ func hasLateChunks(dir string) bool {
 	if err != nil {
 		return true
 	}
-	defer files.Close() // read-only, so a close error loses no data
+	defer files.Close() // the files were only read, so a close error loses no data
 	err = files.IterateAllChunks(func(_ chunks.HeadSeriesRef, _ chunks.ChunkDiskMapperRef, _, _ int64, _ uint16, _ chunkenc.Encoding, late bool) error {
 		if late {
 			return errFound

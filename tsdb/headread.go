@@ -31,7 +31,7 @@ func newHeadReader(db *promtsdb.DB, mint, maxt int64) (*headReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	const none = math.MaxInt64 // as the in-order minimum time, excludes in-order chunks from the second index
+	const none = math.MaxInt64 // Passing this value as the minimum time of in-order data makes the second index reader return only out-of-order chunks.
 	return &headReader{
 		db:      db,
 		indexes: [2]promtsdb.IndexReader{inOrder, promtsdb.NewHeadAndOOOIndexReader(head, none, mint, maxt, 0)},
@@ -40,8 +40,8 @@ func newHeadReader(db *promtsdb.DB, mint, maxt int64) (*headReader, error) {
 	}, nil
 }
 
-// find returns an iterator over the series' chunks in index that overlap the time range of group,
-// or nil if there are none. The iterator is valid until the next call.
+// find returns an iterator over a series' head chunks that overlap the time range of the given
+// samples, or nil if the index has no such chunks. The iterator is valid until the next call.
 func (r *headReader) find(index promtsdb.IndexReader, group []deferredSample) chunkenc.Iterator {
 	mint, maxt := timeRange(group)
 	for range 2 { // retry once if a compaction has just moved the chunks to a block

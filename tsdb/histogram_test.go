@@ -72,8 +72,8 @@ func flts(n int) *histogram.FloatHistogram {
 	return tsdbutil.GenerateTestFloatHistogram(int64(n))
 }
 
-// sparse returns a histogram with a single bucket. In a chunk with other histograms, it is read
-// back with extra empty buckets.
+// The sparse helper returns a histogram with a single bucket. In a chunk with other histograms, it
+// is read back with extra empty buckets.
 func sparse(bucket int32, count int64) *histogram.Histogram {
 	return &histogram.Histogram{
 		Count: uint64(count), Sum: float64(count), ZeroThreshold: 1e-128, Schema: 3,
@@ -81,7 +81,7 @@ func sparse(bucket int32, count int64) *histogram.Histogram {
 	}
 }
 
-// mixed is a series of a share with float samples or histograms.
+// The mixed type is a test series with either float samples or histograms.
 type mixed struct {
 	series
 	histograms []histogramSample
@@ -326,7 +326,7 @@ func TestHistogramsAreInTheBlock(t *testing.T) {
 	want[late.t] = sampleValue{fh: late.fh}
 	expectReadings(t, db, "h", want)
 	require.NoError(t, db.Cut(t.Context(), acme))
-	if n := len(blocksOf(t, db)); n < 2 { // one in-order block and one out-of-order block
+	if n := len(blocksOf(t, db)); n < 2 { // expect one in-order block and one out-of-order block
 		t.Errorf("%d blocks", n)
 	}
 	expectReadings(t, db, "h", want)

@@ -46,7 +46,7 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 	}
 	if err := t.d.cfg.checkDisk(t.dir, reopenSpace); err != nil {
 		t.mu.Unlock()
-		return nil // the write path already reports disk errors
+		return nil // skip closing the TSDB; the write path already reports the disk error
 	}
 	t.draining = true
 	t.mu.Unlock()

@@ -103,7 +103,7 @@ func TestStartOpensOnlyTenantsWithSamplesInLogs(t *testing.T) {
 	now := sample{c.now().UnixMilli(), 5}
 	mustStore(t, db, series{metric("up"), []sample{now}})
 	closeDB(t, db)
-	if err := os.WriteFile(note, old, 0o600); err != nil { // an older release would leave the stale idle marker in place
+	if err := os.WriteFile(note, old, 0o600); err != nil { // restore the outdated file that marks the tenant as idle, as an older release would leave it
 		t.Fatal(err)
 	}
 	db = reopenDB(t, cfg)
@@ -142,7 +142,8 @@ func TestAnExpiredLastBlockDoesNotComeBack(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, sample{now, 1})
 }
 
-// A tenant's last window may have an in-order block and an out-of-order block. Both must expire.
+// A tenant's last block time range may have an in-order block and an out-of-order block. Both must
+// expire.
 func TestLastBlocksOfAClosedTenantExpire(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -170,7 +171,8 @@ func TestLastBlocksOfAClosedTenantExpire(t *testing.T) {
 	}
 }
 
-// safeBlocks is a fake Ledger that reports either all blocks or no blocks as safe.
+// safeBlocks is a fake Ledger that reports either all blocks or none as uploaded and safe to
+// delete.
 type safeBlocks struct{ all atomic.Bool }
 
 func (s *safeBlocks) Safe(string, uint64, ulid.ULID) bool { return s.all.Load() }

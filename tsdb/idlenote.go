@@ -23,8 +23,8 @@ type idleNote struct {
 	Logs map[string]int64 `json:"logs"`
 }
 
-// writeIdleNote writes the idle marker file. A corrupt or missing marker only slows down the next
-// start.
+// writeIdleNote writes the marker file that lets the next start skip an idle tenant's WAL replay. A
+// corrupt or missing marker only slows down that start.
 func (t *tenant) writeIdleNote() error {
 	logs, err := logFiles(t.dir, logDirs...)
 	if err != nil {

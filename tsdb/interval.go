@@ -13,44 +13,52 @@ import (
 type Interval struct {
 	Mint int64 `json:"mint"`
 	Maxt int64 `json:"maxt"`
-	// PowerCut marks a gap caused by the unsynced tail of the WAL being lost in a machine crash.
-	// Every replica may have lost the same samples, so a read that reaches all replicas succeeds
-	// with a warning. Do not set it for damaged blocks, a rolled-back data directory or any other
-	// loss: for such gaps, reads are refused while too few other replicas are complete.
+	// PowerCut marks a gap (a time range with missing samples) caused by losing the unsynced tail
+	// of the WAL in a machine crash. Every replica may have lost the same samples, so a read that
+	// reaches all replicas succeeds with a warning. Do not set it for damaged blocks, a rolled-back
+	// data directory or any other loss: for such gaps, reads are refused while too few other
+	// replicas are complete.
 	PowerCut bool `json:"power_cut,omitempty"`
-	// Fetched marks a power failure gap for which this store has fetched all samples that the other
-	// replicas still had. No node has more samples, so the gap only causes a warning.
+	// Fetched marks a time range that lost samples in a power failure, and for which this store has
+	// since fetched all samples that the other replicas still had. No node has more samples, so
+	// reads of the range only return a warning.
 	Fetched bool `json:"fetched,omitempty"`
-	// Refetched is true if, since the loss, the store has again fetched the epochs for which it is
-	// a backfill target. The gap then affects only the epochs for which the store is a replica.
+	// Refetched is true if, since losing samples in this time range, the store has repeated the
+	// backfill of every epoch that is being copied to it. The loss then affects only the epochs for
+	// which the store is a replica.
 	Refetched bool `json:"refetched,omitempty"`
-	// Noticed is when the store detected the latest loss in this gap, in Unix milliseconds. It
-	// increases with each new loss, so that accepting an earlier loss does not cover a later loss.
-	// It is zero for power failures.
+	// Noticed is when the store last detected a loss of samples in this time range, in Unix
+	// milliseconds. It increases with each new loss, so that an operator's acceptance of an earlier
+	// loss does not cover a later one. It is zero for power failures.
 	Noticed int64 `json:"noticed,omitempty"`
 }
 
-// sameKind reports whether two gaps have the same flags and may therefore be merged.
+// sameKind reports whether two gaps (time ranges with missing samples) have the same flags and may
+// therefore be merged.
 func (g Interval) sameKind(o Interval) bool {
 	return g.PowerCut == o.PowerCut && g.Fetched == o.Fetched && g.Refetched == o.Refetched
 }
 
-// part returns the intersection of a gap with another interval, and false if they do not overlap.
+// The part method returns the intersection of g with another interval, keeping the flags of g. It
+// returns false if they do not overlap.
 func (g Interval) part(o Interval) (part Interval, ok bool) {
 	g.Mint, g.Maxt = max(g.Mint, o.Mint), min(g.Maxt, o.Maxt)
 	return g, g.Mint <= g.Maxt
 }
 
-// fetched returns a gap with the same time range and with PowerCut and Fetched set.
+// The fetched method returns an interval with the same time range and with PowerCut and Fetched
+// set.
 func (g Interval) fetched() Interval {
 	return Interval{Mint: g.Mint, Maxt: g.Maxt, PowerCut: true, Fetched: true}
 }
 
-// maxGaps is the maximum number of gaps of each kind per tenant. Further gaps are merged.
+// maxGaps is the maximum number of gaps (time ranges with missing samples) with the same flags per
+// tenant. Further gaps are merged.
 const maxGaps = 32
 
-// AddGap adds a gap to a sorted list in which gaps of the same kind are disjoint. If there are too
-// many gaps, it merges the closest pair: a gap may be reported too wide, but never too narrow.
+// AddGap adds a gap (a time range with missing samples) to a sorted list in which gaps with the
+// same flags are disjoint. If there are too many gaps, it merges the closest pair: a gap may be
+// reported too wide, but never too narrow.
 func AddGap(gaps []Interval, gap Interval) []Interval {
 	var all, others []Interval
 	for _, g := range append(slices.Clone(gaps), gap) {
@@ -67,8 +75,8 @@ func AddGap(gaps []Interval, gap Interval) []Interval {
 
 func byMinTime(a, b Interval) int { return cmp.Compare(a.Mint, b.Mint) }
 
-// mergeGaps merges overlapping and adjacent gaps of one kind, and then the closest pairs until at
-// most maxGaps remain.
+// mergeGaps merges overlapping and adjacent intervals, which must have the same flags. It then
+// merges the closest pairs until at most maxGaps remain.
 func mergeGaps(all []Interval) []Interval {
 	slices.SortFunc(all, byMinTime)
 	merged := all[:1]
@@ -93,7 +101,8 @@ func mergeGaps(all []Interval) []Interval {
 	return merged
 }
 
-// SubtractGap returns gaps with the interval cut removed.
+// SubtractGap removes one interval from a list of gaps (time ranges with missing samples) and
+// returns the remaining parts.
 func SubtractGap(gaps []Interval, cut Interval) []Interval {
 	var left []Interval
 	for _, g := range gaps {
@@ -118,18 +127,19 @@ type Gaps struct {
 	state *storeState
 }
 
-// Gaps returns the accessor for the gaps of all tenants. Status also reports the gaps of a single
-// tenant.
+// Gaps returns the accessor for all tenants' time ranges with missing samples. Status also reports
+// these ranges for a single tenant.
 func (d *DB) Gaps() Gaps { return Gaps{&d.cfg, d.state} }
 
-// All returns the gaps of all tenants, without duplicates.
+// All returns the time ranges in which any tenant may be missing samples, without duplicates.
 func (g Gaps) All() []Interval { return g.state.allGaps() }
 
-// Of returns the gaps of one tenant.
+// Of returns the time ranges in which one tenant may be missing samples.
 func (g Gaps) Of(k Key) []Interval { return g.state.gapsOf(k) }
 
-// Declare records a gap for all tenants that starts at since and ends now or at until, whichever is
-// later. The gap is durable when Declare returns. It may be called before Open.
+// Declare records that all tenants may be missing samples from the first given time to the second,
+// or to now if that is later. The record is durable when Declare returns. It may be called before
+// Open.
 func (g Gaps) Declare(since, until time.Time) error {
 	if err := durable.MakeDir(g.cfg.Dir); err != nil {
 		return err
@@ -137,30 +147,30 @@ func (g Gaps) Declare(since, until time.Time) error {
 	return g.state.declareGap(allTenants, Interval{Mint: max(since.UnixMilli(), 0), Maxt: max(until.UnixMilli(), g.cfg.Now().UnixMilli())})
 }
 
-// Added returns a counter that increases with each new gap. Read it before fetching samples, and
-// pass the value to Fill.
+// Added returns a counter that increases whenever a time range with missing samples is recorded.
+// Read it before fetching samples from other replicas, and pass the value to Fill.
 func (g Gaps) Added() uint64 { return g.state.gapsAdded() }
 
-// ErrGapAdded is returned if a gap was added after a repair started, so that the repair may not
-// have covered it.
+// ErrGapAdded is returned if the store recorded another loss of samples after a repair started, so
+// that the repair may not have covered it.
 var ErrGapAdded = errors.New("the store lost more samples during the repair")
 
-// Fill closes all gaps within filled, whose samples were fetched from other replicas. left holds
-// the ranges that each tenant may still be missing: if a range is marked Fetched, no node has its
-// samples; otherwise another replica may have more. Damaged blocks in the filled range are still
-// reported to operators.
+// Fill clears the gaps (time ranges with missing samples) within an interval whose samples were
+// fetched from other replicas. The left argument holds the ranges that each tenant may still be
+// missing: if a range is marked Fetched, no node has its samples; otherwise another replica may
+// have more. Damaged blocks in the interval are still reported to operators.
 func (g Gaps) Fill(filled Interval, left map[Key][]Interval, added uint64) error {
 	return g.state.fillGap(filled, left, added)
 }
 
-// MarkRefetched sets Refetched on a gap returned by All, for every tenant that has the gap. added
-// is the result of Added before the samples were fetched.
+// MarkRefetched sets the Refetched flag on a time range returned by All, for every tenant that is
+// missing samples in it. The added argument is the result of Added before the samples were fetched.
 func (g Gaps) MarkRefetched(gap Interval, added uint64) error {
 	return g.state.markRefetched(gap, added)
 }
 
-// unfilled returns the parts of gaps that remain after a repair: the parts outside filled, and the
-// parts that overlap left.
+// unfilled returns the time ranges that are still missing samples after a repair: the parts of the
+// gaps outside the repaired interval, and the parts that the repair left incomplete.
 func unfilled(gaps []Interval, filled Interval, left []Interval) []Interval {
 	out := SubtractGap(gaps, filled)
 	for _, g := range gaps {

@@ -19,9 +19,9 @@ import (
 
 const (
 	manifestSuffix = ".json"
-	// The files inside blocks are checked in rotation, because a node may have millions. These
-	// budgets are numbers of blocks for all tenants together; each tenant checks at least one
-	// block.
+	// The check for missing files visits blocks in rotation, because a node may have millions of
+	// files. These constants limit the blocks checked per retention pass and at startup, for all
+	// tenants together; each tenant checks at least one block.
 	blocksPerRound = 64
 	blocksAtStart  = 20_000
 	// startCheckConcurrency limits how many tenants check their files concurrently at startup, and
@@ -29,19 +29,20 @@ const (
 	startCheckConcurrency = 8
 )
 
-// An inventory keeps a tenant's manifest up to date and records missing files as gaps. This file
-// handles blocks; inventoryhead.go handles the WAL, the WBL and head chunks.
+// An inventory keeps the manifest of a tenant's files up to date. When files go missing, it records
+// their time range as a gap, to be repaired from other replicas. This file handles blocks;
+// inventoryhead.go handles the WAL, the WBL and head chunks.
 type inventory struct {
 	t    *tenant
 	path string
 
-	// mu points to the tenant's damage.mu, so that no check overlaps a quarantine. It guards the
-	// fields below.
+	// mu points to the tenant's damage.mu, so that the check for missing files never runs while a
+	// corrupt block is being quarantined. It guards the fields below.
 	mu *sync.Mutex
 	manifest.Manifest
 	loaded  bool
 	dirty   bool         // whether the manifest has unsaved changes
-	busy    bool         // set while the TSDB opens or compacts, and thus removes files
+	busy    bool         // whether the TSDB is opening or compacting, and may therefore remove files
 	removed bool         // whether the tenant was deleted
 	listed  [2]time.Time // modification times of the tenant directory and the archive at the last listing
 	next    int          // index of the next block to check
@@ -87,7 +88,7 @@ func (v *inventory) save() error {
 		hook()
 		defer hook()
 	}
-	if err := v.t.d.state.retrySave(); err != nil { // a gap must be durable before its manifest entry is dropped
+	if err := v.t.d.state.retrySave(); err != nil { // a recorded loss must be durable before the missing file leaves the manifest
 		return err
 	}
 	for _, name := range []string{walName, wblName, ArchiveName, ""} {
@@ -130,8 +131,8 @@ func (v *inventory) remove() error {
 	return v.removeFile()
 }
 
-// warn logs a failed manifest check without interrupting the caller. The next retention round
-// repeats the check.
+// warn logs a failed manifest check without interrupting the caller. The next periodic retention
+// pass repeats the check.
 func (v *inventory) warn(err error) {
 	if err != nil && !v.removed {
 		v.t.d.cfg.Log.Warn("failed to update manifest, retrying", "tenant", v.t.key.Tenant, "err", err)
@@ -170,7 +171,7 @@ func (v *inventory) check(blocks int) error {
 	v.t.mu.Lock()
 	gone := v.t.gone
 	v.t.mu.Unlock()
-	if gone || !v.loaded || v.busy { // compaction and opening each end with their own check
+	if gone || !v.loaded || v.busy { // a running compaction or TSDB startup checks the files itself when it ends
 		v.mu.Unlock()
 		return nil
 	}
@@ -183,8 +184,8 @@ func (v *inventory) check(blocks int) error {
 	return err
 }
 
-// checkBlocks checks the files of the next n blocks. It also lists all block directories if relist
-// is set or the directories appear to have changed.
+// checkBlocks checks the next n blocks for missing files. It also lists all block directories if
+// the relist argument is set or the directories appear to have changed.
 func (v *inventory) checkBlocks(n int, relist bool) error {
 	var errs []error
 	for range min(n, len(v.Blocks)) {
@@ -221,7 +222,8 @@ func (v *inventory) dirOf(b manifest.Block) string {
 	return filepath.Join(v.t.dir, b.ID.String())
 }
 
-// listBlocks adds new blocks to the manifest, and replaces the entries of missing blocks with gaps.
+// listBlocks adds new blocks to the manifest. It removes blocks that are missing from disk, and
+// records that their time ranges have lost samples.
 func (v *inventory) listBlocks() error {
 	folders, err := blockFolders(v.t.dir)
 	if err != nil {
@@ -282,10 +284,10 @@ func blockFolders(dir string) (map[ulid.ULID]blockFolder, error) {
 
 var errBlockDirMissing = errors.New("block directory is missing")
 
-// loseBlocks records gaps for missing blocks. A single block is recorded as damaged, so that its
-// gap also closes if the block is restored. Several blocks are recorded as merged gaps instead,
-// because each damaged block costs a rewrite of the gap file and a separate comparison with the
-// other replicas.
+// loseBlocks records the time ranges of missing blocks as gaps that need repair. A single block is
+// recorded as damaged, so that its gap also closes if the block is restored. Several blocks are
+// recorded as merged gaps instead, because each damaged block costs a rewrite of the gap file and a
+// separate comparison with the other replicas.
 func (v *inventory) loseBlocks(missing []manifest.Block) error {
 	switch len(missing) {
 	case 0:
@@ -319,8 +321,8 @@ func (v *inventory) find(id ulid.ULID) (b manifest.Block, ok bool) {
 	return b, false
 }
 
-// folderNotFound is called when a reader cannot find a block's directory. It records a gap unless
-// the block was archived, expired or quarantined. The caller holds mu.
+// folderNotFound is called when a reader cannot find a block's directory. It records the block's
+// samples as lost, unless the block was archived, expired or quarantined. The caller holds mu.
 func (v *inventory) folderNotFound(id ulid.ULID) error {
 	if _, listed := v.find(id); !listed {
 		return nil
@@ -343,8 +345,8 @@ func (v *inventory) addBlock(span blockSpan) error {
 	return v.save()
 }
 
-// removeBlocks removes expired blocks from the manifest, and then calls remove to delete their
-// files.
+// removeBlocks removes expired blocks from the manifest, and then calls the remove callback to
+// delete their files.
 func (v *inventory) removeBlocks(expired []blockSpan, remove func() error) error {
 	if len(expired) == 0 {
 		return nil

@@ -21,7 +21,7 @@ import (
 type dataDir struct {
 	root    string
 	clock   *clock
-	written map[sample]int64 // when each sample of the series up was written
+	written map[sample]int64 // time at which each sample of the series "up" was written
 }
 
 func newDataDir(t testing.TB) *dataDir {
@@ -42,7 +42,7 @@ func (d *dataDir) clone(t testing.TB) *dataDir {
 	return c
 }
 
-// write stores n samples of the series up, the newest of which has the given age.
+// write stores n samples of the series "up", the newest of which has the given age.
 func (d *dataDir) write(t testing.TB, db *DB, n int, age time.Duration) {
 	t.Helper()
 	d.clock.advance(time.Duration(n) * time.Second)
@@ -94,8 +94,8 @@ func (d *dataDir) remove(t testing.TB, pattern string, i int) {
 	require.NoError(t, os.RemoveAll(paths[(i+len(paths))%len(paths)]))
 }
 
-// requireLossesInGaps fails if a sample is missing that was not written during a gap, or if a sample
-// was never written. It returns the number of missing samples.
+// requireLossesInGaps fails if a missing sample was written outside the time ranges reported as
+// lost, or if a stored sample was never written. It returns the number of missing samples.
 func (d *dataDir) requireLossesInGaps(t testing.TB, db *DB) (lost int) {
 	t.Helper()
 	found := map[sample]bool{}
@@ -119,8 +119,9 @@ func (d *dataDir) requireLossesInGaps(t testing.TB, db *DB) (lost int) {
 
 const noGap = -1
 
-// deletions lists files to delete from busyDataDir, with the bounds of the expected gap in hours
-// after start. An end of 0 is not checked.
+// deletions lists files to delete from the directory that busyDataDir builds. Each has the time
+// range that must then be reported as lost, in hours after the test's start time. An end of 0 is
+// not checked.
 var deletions = []struct {
 	pattern  string
 	i        int
@@ -169,7 +170,7 @@ func TestADeletedFileBecomesAGap(t *testing.T) {
 					d.remove(t, c.pattern, c.i)
 					db = reopenDB(t, d.config())
 				}
-				gaps := db.Status(acme).Gaps // read the gaps before any query runs
+				gaps := db.Status(acme).Gaps // the loss must be reported before any query notices the missing file
 				db.work.Wait()
 				switch {
 				case c.from == noGap:

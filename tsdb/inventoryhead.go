@@ -28,8 +28,8 @@ func (t *tenant) unlistedHead() *manifest.Head {
 	return &manifest.Head{WALSince: since, WBLSince: since}
 }
 
-// checkHead adds the head's new files to the manifest, and records a gap if the WAL or WBL has lost
-// files.
+// checkHead adds the head's new files to the manifest. If the WAL or WBL has lost files, it records
+// the time range whose samples may be missing.
 func (v *inventory) checkHead() error {
 	if v.Head == nil {
 		return nil
@@ -74,8 +74,8 @@ func (v *inventory) scanHead() (missing []string, err error) {
 	return missing, nil
 }
 
-// replaceMissing creates placeholders for missing head files. It saves the manifest first, because
-// the placeholders hide the loss.
+// replaceMissing creates placeholders for missing WAL, WBL and head chunk files. It first saves the
+// manifest, which records the loss, because the files no longer appear to be missing afterwards.
 func (v *inventory) replaceMissing(missing []string) error {
 	if len(missing) == 0 {
 		return nil
@@ -86,8 +86,8 @@ func (v *inventory) replaceMissing(missing []string) error {
 	return manifest.AddPlaceholders(v.t.dir, missing)
 }
 
-// declareLostLogs records a gap that covers all uncompacted writes. A single lost WAL segment
-// affects all of them, because later segments and the WBL refer to its series records.
+// declareLostLogs records that all writes since the last head compaction may be lost. A single lost
+// WAL segment affects all of them, because later segments and the WBL refer to its series records.
 func (v *inventory) declareLostLogs() error {
 	gap := Interval{Mint: v.Head.WBLSince, Maxt: v.t.d.cfg.Now().UnixMilli()}
 	if v.Lost.WAL {
@@ -115,12 +115,12 @@ func (v *inventory) beforeOpen() (lostLogs bool, err error) {
 		return false, err
 	}
 	if v.Lost.Logs() && v.Head != nil {
-		// This gap also covers the samples that the previous engine accepted after it detected the
-		// loss.
+		// Record the loss again, so that it also covers the samples that the TSDB accepted between
+		// noticing the missing log files and closing.
 		if err := v.declareLostLogs(); err != nil {
 			return false, err
 		}
-		v.Head = nil // keeps later open attempts from recording another gap
+		v.Head = nil // keeps later attempts to open the TSDB from recording the same loss again
 		if err := v.saveRemoval(); err != nil {
 			return false, err
 		}
@@ -171,9 +171,9 @@ func (e *engine) headSince() int64 {
 	return min(e.db.Head().MinTime(), now)
 }
 
-// runCut is like run, for a function in which the TSDB adds blocks and truncates the head's files.
-// It checks the files first, because truncation would hide a loss. The caller holds the cutting
-// mutex.
+// runCut runs a head compaction function through engine.run, and updates the manifest afterwards.
+// It checks for missing files first, because truncating the head's files would hide a loss. The
+// caller holds the cutting mutex.
 func (e *engine) runCut(f func() error) error {
 	if t := e.owner.Load(); t != nil && e.loss.err() == nil {
 		t.files.beforeCut()
@@ -197,8 +197,9 @@ func (v *inventory) afterCut(e *engine) {
 		return
 	}
 	before := *v.Head
-	// After a crash during compaction, the truncated chunk files count as lost, which only makes
-	// the next replay slower.
+	// Reset the manifest's list of head chunk files, which the compaction has truncated. After a
+	// crash before this point, those files count as lost, which only makes the next WAL replay
+	// slower.
 	v.Head.Chunks, v.Head.WALSince = manifest.Range{}, e.headSince()
 	if !e.ooo.open.Load() {
 		v.Head.WBLSince = v.Head.WALSince
@@ -207,8 +208,9 @@ func (v *inventory) afterCut(e *engine) {
 	v.warn(errors.Join(v.checkBlocks(0, true), v.checkHead(), v.save()))
 }
 
-// truncatingWBL keeps the manifest consistent while cut writes the out-of-order head to blocks and
-// truncates the WBL. No out-of-order sample may be appended until these blocks are written.
+// truncatingWBL keeps the manifest consistent while the given function writes the out-of-order head
+// to blocks and truncates the WBL. No out-of-order sample may be appended until these blocks are
+// written.
 func (e *engine) truncatingWBL(cut func() error) error {
 	t := e.owner.Load()
 	if t == nil {
@@ -243,7 +245,8 @@ func (e *engine) listWBL() {
 	}
 }
 
-// changeHead calls change with the manifest's head entry, if it exists, while holding mu.
+// changeHead calls the given function with the manifest's entry for the head's files, if there is
+// one, while holding mu.
 func (v *inventory) changeHead(change func(*manifest.Head) error) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()

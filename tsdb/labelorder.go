@@ -19,7 +19,7 @@ import (
 // valid.
 type labelOrder struct {
 	updating sync.Mutex
-	ranks    atomic.Pointer[ranks] // nil until the first large Select
+	ranks    atomic.Pointer[ranks] // cached sort order; nil until the first Select of many series
 }
 
 // ranks maps each series reference to its position in label order. It is immutable.
@@ -32,7 +32,8 @@ const (
 	// fewSeries is the number of series up to which sorting by labels takes less than a
 	// millisecond.
 	fewSeries = 500
-	// Sorting 1/updateShare of a head's series takes as long as updating the cached order.
+	// The cached label order is updated only for a query that selects at least 1/updateShare of the
+	// head's series, because sorting that many takes as long as the update.
 	updateShare = 16
 )
 
@@ -134,8 +135,8 @@ func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
 	return next
 }
 
-// with returns new ranks for refs. It sorts only the series that r does not contain, and merges
-// them with the series that are already ranked.
+// The with method computes the label order of the given series. It sorts only the series that r
+// does not contain, and merges them with the series whose order is already known.
 func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 	next := &ranks{refs: make([]storage.SeriesRef, 0, len(refs))}
 	known, fresh := make([]rankedSeries, len(r.refs)), make([]rankedSeries, 0, max(0, len(refs)-len(r.refs)))
@@ -169,7 +170,7 @@ func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 	return next
 }
 
-// rankedSeries is a series whose rank is being computed.
+// rankedSeries is a series whose position in label order is being computed.
 type rankedSeries struct {
 	labels labels.Labels
 	at     int // index into ranks.refs

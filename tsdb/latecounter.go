@@ -15,8 +15,8 @@ const lateMetric = `"prometheus_tsdb_head_out_of_order_samples_appended_total"`
 // so lateCounter is a prometheus.Registerer that keeps that metric and ignores all others.
 type lateCounter struct {
 	appended []prometheus.Counter // the TSDB's counters for floats and histograms
-	counted  float64              // number of samples already added to total
-	total    *atomic.Int64        // sum across all tenants
+	counted  float64              // number of this tenant's out-of-order samples that the node-wide total already includes
+	total    *atomic.Int64        // number of out-of-order samples across all tenants
 }
 
 // Register implements prometheus.Registerer.

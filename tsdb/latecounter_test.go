@@ -13,7 +13,7 @@ func TestLateSamplesAreCountedOnce(t *testing.T) {
 	at := func(back time.Duration) []sample { return []sample{{now - back.Milliseconds(), 1}} }
 	mustStore(t, db, series{metric("up"), at(0)}, series{metric("new"), at(time.Hour)})
 	require.Zero(t, db.LateSamples(), "the first sample of a series is not late")
-	mustStore(t, db, series{metric("up"), at(2 * time.Minute)}) // enables out-of-order ingestion
+	mustStore(t, db, series{metric("up"), at(2 * time.Minute)}) // this old sample enables out-of-order ingestion
 	require.EqualValues(t, 1, db.LateSamples())
 	mustStore(t, db, series{metric("up"), append(at(4*time.Minute), at(3*time.Minute)...)})
 	require.EqualValues(t, 3, db.LateSamples())

@@ -20,9 +20,9 @@ const (
 	closeTimeout   = 30 * time.Second // how long Close waits for readers
 )
 
-// Open records gaps if the last shutdown was unclean, and replays the WALs of the tenants passed to
-// SetTenants. Tenants that are added later are opened when they are added. Directories of unknown
-// tenants are left untouched.
+// Open replays the WALs of the tenants passed to SetTenants. If the last shutdown was unclean, it
+// first records the time ranges in which samples may have been lost. Tenants that are added later
+// are opened when they are added. Directories of unknown tenants are left untouched.
 func (d *DB) Open(ctx context.Context) error {
 	if err := durable.MakeDir(d.cfg.Dir); err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
@@ -34,8 +34,8 @@ func (d *DB) Open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
 	}
-	// Skip tenants whose directory is missing: their manifest yields a narrower gap than a missing
-	// run.json would.
+	// Leave out tenants whose directory is missing. Their manifest shows which time range was lost,
+	// whereas a missing run.json would mark their entire history as lost.
 	keys = slices.DeleteFunc(keys, func(k Key) bool { return !exists(d.Path(k)) })
 	if err := d.state.open(keys, d.cfg.Now()); err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
@@ -137,8 +137,8 @@ func (d *DB) isOpen() bool {
 // errNotOpen is returned for writes that arrive before the DB is opened or after it is closed.
 var errNotOpen = fmt.Errorf("not open: %w", ErrNotReady)
 
-// open opens an engine. If files are missing or the WAL or WBL had to be repaired, it records a gap
-// before any query can run.
+// open opens the tenant's TSDB. If files are missing or the WAL or WBL had to be repaired, it
+// records the time range with missing samples before any query can run.
 func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	d := t.d
 	if !d.isOpen() {
@@ -186,9 +186,9 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	return e, nil
 }
 
-// SetTenants applies the settings of new and changed tenants, and deletes the incarnations in gone.
-// Only tenants that have been set are opened and served. A deleted incarnation is closed after its
-// last reader finishes, and its directory is then removed.
+// SetTenants applies the settings of new and changed tenants, and deletes the tenant incarnations
+// listed in the second argument. Only tenants that have been set are opened and served. A deleted
+// tenant is closed after its last reader finishes, and its directory is then removed.
 func (d *DB) SetTenants(set []Settings, gone []Key) {
 	for _, s := range set {
 		d.setTenant(s)

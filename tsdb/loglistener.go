@@ -12,7 +12,7 @@ const (
 	msgRepairWAL = "Encountered WAL read error, attempting repair"
 	msgRepairWBL = "Encountered WBL read error, attempting repair"
 	msgUnlogged  = "Failed to log out of order samples into the WAL"
-	minLogLevel  = slog.LevelWarn // the TSDB logs dozens of Info messages per tenant
+	minLogLevel  = slog.LevelWarn // lower levels are dropped because the TSDB logs dozens of Info messages per tenant
 )
 
 // logEvents records the events detected in the TSDB's log messages.

@@ -36,7 +36,8 @@ func smallDisk(t *testing.T, size string) string {
 	return dir
 }
 
-// fill fills the disk until only keep bytes are free. The returned function frees the space again.
+// fill fills the disk until only the given number of bytes is free. The returned function frees the
+// space again.
 func fill(t *testing.T, dir string, keep int64) (free func()) {
 	t.Helper()
 	path := filepath.Join(dir, "ballast")
@@ -113,7 +114,7 @@ func TestFullDiskFailsAppends(t *testing.T) {
 		want = append(want, sample{base + i*1000, float64(i)})
 	}
 	mustStore(t, db, series{metric("up"), want})
-	mustStore(t, db, series{metric("up"), []sample{{base - 1, -1}}}) // opens the write-behind log
+	mustStore(t, db, series{metric("up"), []sample{{base - 1, -1}}}) // this out-of-order sample opens the write-behind log
 	want = append([]sample{{base - 1, -1}}, want...)
 	free := fill(t, disk, 0)
 

@@ -66,8 +66,8 @@ func TestRetentionWorksWhileNoManifestCanBeWritten(t *testing.T) {
 	require.Empty(t, reopenDB(t, d.config()).Status(acme).Gaps)
 }
 
-// Files change between two writes of the manifest, so the moments just before and after each write
-// are the extreme cases.
+// Simulate a kill just before and just after each write of the manifest. Files change between two
+// writes, so these moments are the extreme cases.
 func TestAKillAtAnyWriteOfTheManifestDeclaresNoGap(t *testing.T) {
 	testkit.Long(t)
 	d := busyDataDir(t)
@@ -115,7 +115,8 @@ func TestAKillAtAnyWriteOfTheManifestDeclaresNoGap(t *testing.T) {
 	}
 }
 
-// A kill may interrupt the recovery from a loss, and a quarantine, at each write of the manifest.
+// The process is killed at each manifest write while it recovers from a lost WAL segment and
+// quarantines a damaged block. The losses must still be reported after the restart.
 func TestAKillDuringTheRecoveryHidesNoLoss(t *testing.T) {
 	testkit.Long(t)
 	d := busyDataDir(t)
@@ -128,7 +129,7 @@ func TestAKillDuringTheRecoveryHidesNoLoss(t *testing.T) {
 	gapsOf := func(db *DB) []Interval {
 		gaps := db.Status(acme).Gaps
 		for i := range gaps {
-			gaps[i].Noticed = 0 // a recovery that is repeated notices the loss again
+			gaps[i].Noticed = 0 // ignore the detection time, because a repeated recovery detects the loss again
 		}
 		return gaps
 	}

@@ -25,7 +25,7 @@ func unreadableBlock(t require.TestingT, db *DB) (remove func()) {
 	id := ulid.MustNew(1, nil)
 	dir := filepath.Join(db.Path(acme), id.String())
 	chunks := filepath.Join(dir, blockdir.ChunksName)
-	require.NoError(t, errors.Join(os.Mkdir(dir, 0o700), os.Symlink(chunks, chunks), // a symlink loop
+	require.NoError(t, errors.Join(os.Mkdir(dir, 0o700), os.Symlink(chunks, chunks), // a symlink loop makes the chunks directory unreadable
 		durable.WriteJSON(filepath.Join(dir, blockdir.MetaName), promtsdb.BlockMeta{ULID: id, MaxTime: 1, Version: 1})))
 	return func() {
 		require.NoError(t, os.RemoveAll(dir))
@@ -39,7 +39,7 @@ func cutLateOnly(t testing.TB, e *engine) error {
 	return e.cutOutOfOrder(t.Context())
 }
 
-// killed opens a copy of the DB's files, as if the process had just been killed.
+// The killed helper opens a copy of the DB's files, as if the process had just been killed.
 func killed(t *testing.T, db *DB) *DB {
 	t.Helper()
 	dir := t.TempDir()
@@ -47,7 +47,8 @@ func killed(t *testing.T, db *DB) *DB {
 	return reopenDB(t, Config{Dir: dir, MinFree: -1, Now: db.cfg.Now})
 }
 
-// tryLate writes a sample that may be refused, and adds it to want if it was stored.
+// tryLate writes an out-of-order sample that may be refused, and adds it to the expected samples if
+// it was stored.
 func tryLate(t *testing.T, db *DB, s sample, want []sample) []sample {
 	t.Helper()
 	out := []Outcome{99}
@@ -107,7 +108,7 @@ func TestAnEngineThatCannotCutLateSamplesIsGivenUp(t *testing.T) {
 	require.NoError(t, db.Open(t.Context()))
 	base := start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
-	db.mapAll() // creates a head chunk file
+	db.mapAll() // m-mapping the full chunks creates a head chunk file
 
 	// Write more chunks than fit in the chunk file's write buffer.
 	var live, late []series
@@ -169,8 +170,9 @@ func TestLateSamplesAfterARestartAreCutLikeOthers(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, want...)
 }
 
-// While the clock was briefly ahead, windows were compacted up to that time. Samples that arrive
-// after the correction are out of order for the TSDB, and must still be compacted on schedule.
+// While the clock was briefly ahead, the head was compacted up to that future time. Samples that
+// arrive after the correction are out of order for the TSDB, and must still be compacted on
+// schedule.
 func TestSamplesAreCutAfterTheClockWasAhead(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)

@@ -32,7 +32,7 @@ const (
 type outOfOrder struct {
 	open    atomic.Bool   // whether out-of-order ingestion is enabled; changed under the writing lock
 	window  int64         // out-of-order window in milliseconds; applies once enabled
-	cutDone chan struct{} // closed when the latest out-of-order compaction has written its blocks; nil before the first
+	cutDone chan struct{} // closed when the latest out-of-order compaction has written its blocks; nil before the first such compaction
 	// cutPending is true from the start of an out-of-order compaction until such a compaction has
 	// written its blocks. No out-of-order sample may be appended during that time (see
 	// cutOutOfOrder).
@@ -48,15 +48,15 @@ func (o *outOfOrder) width() int64 {
 	return o.window
 }
 
-// rejects reports whether out-of-order appends are currently blocked.
+// The rejects method reports whether out-of-order appends are currently blocked.
 func (o *outOfOrder) rejects() bool { return o.cutPending.Load() || o.cutRuns() }
 
 // cutRuns reports whether the out-of-order head is being compacted.
 func (o *outOfOrder) cutRuns() bool { return o.cutDone != nil && !isClosed(o.cutDone) }
 
-// allowOOO widens the out-of-order window to include the timestamp oldest, until the engine is
-// closed. The coordinator has already checked the samples' age, so the window extends back to any
-// sample, even if the tenant's newest sample is far in the future.
+// allowOOO widens the out-of-order window to include the given timestamp, until the TSDB is closed.
+// The node that received the write has already checked the samples' age, so the window extends back
+// to any sample, even if the tenant's newest sample is far in the future.
 //
 // The write-behind log (WBL) is opened for the first sample that needs it. Most tenants never need
 // it, and it costs an idle tenant 115 KiB. The caller holds the writing lock, no appender is open,
@@ -99,7 +99,7 @@ func oooLogSize(dir string) (size int64, err error) {
 // compacted early. All replicas of a tenant receive the same samples, so each uses a different
 // threshold to stagger the compactions.
 func (e *engine) oooLogIsLarge() bool {
-	size, err := oooLogSize(e.dir) // the next compaction reports any error
+	size, err := oooLogSize(e.dir) // an error is ignored here because the next compaction reports it
 	return err == nil && e.ooo.open.Load() && float64(size) > float64(e.cfg.MaxOOOLogBytes)*(1-e.offset/4)
 }
 
@@ -109,7 +109,8 @@ var (
 )
 
 // lateSamples are sorted out-of-order samples that wait for a compaction of the out-of-order head.
-// Other writes continue in the meantime, so the samples are read back again afterwards.
+// Other writes continue in the meantime, so the samples are checked against the stored data again
+// afterwards.
 type lateSamples struct {
 	samples []deferredSample
 	cut     <-chan struct{} // closed when the compaction ends; nil if no samples are waiting

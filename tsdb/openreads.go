@@ -37,7 +37,7 @@ type openReads struct {
 	heads    map[*headQuerier]struct{}
 	blocks   map[ulid.ULID]int      // number of readers per block
 	archived map[ulid.ULID]struct{} // blocks archived since the last reload, which the TSDB still lists
-	newest   map[ulid.ULID]int64    // newest sample time per out-of-order block, see wroteLate
+	newest   map[ulid.ULID]int64    // timestamp of the newest sample in each out-of-order block (see wroteLate)
 }
 
 func newOpenReads() *openReads {
@@ -97,8 +97,9 @@ func (r *openReads) leaveBlock(id ulid.ULID) {
 	}
 }
 
-// archiveUnread calls archive if the block has no readers, and reports whether the block was
-// archived. At all times, queries find the block either in the TSDB or in the archive.
+// archiveUnread calls the given function to move a block to the archive, unless the block has
+// readers, and reports whether the block was moved. At all times, queries find the block either in
+// the TSDB or in the archive.
 func (r *openReads) archiveUnread(id ulid.ULID, archive func() error) (bool, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -112,9 +113,9 @@ func (r *openReads) archiveUnread(id ulid.ULID, archive func() error) (bool, err
 	return true, nil
 }
 
-// wroteLate records that the given out-of-order blocks have no samples after newest. Their metadata
-// covers entire windows, including the current window, so every further out-of-order sample would
-// otherwise be looked up in them.
+// wroteLate records that the given out-of-order blocks have no samples after the given time. Their
+// metadata covers whole block time ranges, including the current one, so every further out-of-order
+// sample would otherwise be looked up in them.
 func (r *openReads) wroteLate(ids []ulid.ULID, newest int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,8 +124,8 @@ func (r *openReads) wroteLate(ids []ulid.ULID, newest int64) {
 	}
 }
 
-// reloaded is called with the TSDB's blocks after a reload, at which point the TSDB no longer lists
-// previously archived blocks.
+// The reloaded method is called after the TSDB has reloaded its blocks. It forgets the blocks that
+// were moved to the archive, which the TSDB no longer lists.
 func (r *openReads) reloaded(all []*promtsdb.Block) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -139,8 +140,8 @@ const maxReadWait = time.Minute
 
 var errReadEnded = errors.New("query canceled because it delayed a head compaction for too long: retry, and read the response faster")
 
-// limit cancels head queries that delay a compaction for too long. written is closed when the
-// compaction starts waiting for queries, and done is closed when the compaction ends.
+// The limit method cancels head queries that delay a compaction for too long. The written channel
+// is closed when the compaction starts waiting for queries, and the done channel when it ends.
 func (r *openReads) limit(written, done <-chan struct{}, most time.Duration) {
 	select {
 	case <-written:
@@ -170,7 +171,7 @@ func (r *openReads) endBefore(at time.Time) {
 	}
 	r.mu.Unlock()
 	for _, q := range late {
-		_ = q.end(errReadEnded) // read-only, so a close error loses no data
+		_ = q.end(errReadEnded) // the querier only reads, so a close error loses no data
 	}
 }
 
@@ -184,7 +185,7 @@ type headQuerier struct {
 	mint, maxt int64
 
 	mu    sync.Mutex // held while the head is being read
-	ended error      // set once the querier is closed or canceled
+	ended error      // error that further reads return once the querier is closed or canceled
 }
 
 var errClosedRead = errors.New("the querier is closed")

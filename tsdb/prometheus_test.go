@@ -27,7 +27,8 @@ import (
 // The tests in this file check behavior of the Prometheus TSDB that its API does not promise.
 // docs/upgrade-prometheus.md lists all such assumptions.
 
-// openPrometheus opens a Prometheus TSDB in dir with this package's options, modified by change.
+// openPrometheus opens a Prometheus TSDB in dir with this package's options, modified by the given
+// function.
 func openPrometheus(t *testing.T, dir string, change func(*promtsdb.Options)) *promtsdb.DB {
 	t.Helper()
 	cfg := Config{}.withDefaults()
@@ -92,9 +93,9 @@ func TestPrometheusPanicInClose(t *testing.T) {
 	require.NoError(t, db.Open(t.Context()))
 	base := start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
-	db.mapAll() // creates a head chunk file
+	db.mapAll() // m-mapping the full chunks creates a head chunk file
 	repair := breakLog(t, filepath.Join(db.Path(acme), chunksName))
-	mustStore(t, db, noisy(base+4_000, 800)...) // more chunks than fit in the file's write buffer
+	mustStore(t, db, noisy(base+4_000, 800)...) // write more chunks than fit in the chunk file's write buffer
 	want := held(t, db, acme)
 
 	require.ErrorContains(t, db.Close(), "close TSDB: ")
@@ -117,7 +118,7 @@ func TestPrometheusCallbackOrder(t *testing.T) {
 	dir, base := t.TempDir(), start.UnixMilli()
 	db := openPrometheus(t, dir, func(*promtsdb.Options) {})
 	naively(t, db, storage.AOptions{}, noisy(base, 400)[0])
-	require.NoError(t, db.Close()) // the TSDB never removes the chunk file that it is writing
+	require.NoError(t, db.Close()) // close the TSDB first, because it never removes the chunk file that it is writing
 
 	var atCallback map[string]int64
 	db = openPrometheus(t, dir, func(o *promtsdb.Options) {
@@ -128,7 +129,7 @@ func TestPrometheusCallbackOrder(t *testing.T) {
 		})
 	})
 	end := base + 2*time.Hour.Milliseconds()
-	naively(t, db, storage.AOptions{}, noisy(end, 1)[0]) // keeps the series in the head
+	naively(t, db, storage.AOptions{}, noisy(end, 1)[0]) // a newer sample keeps the series in the head after the compaction
 	before := fileSizes(t, dir)
 	atCallback = nil
 
@@ -216,7 +217,7 @@ func TestPrometheusMinValidTime(t *testing.T) {
 // dropOldChunks relies on recognizing out-of-order chunks in the head chunk files, and on the TSDB
 // rebuilding all chunks from the WAL and the WBL, although the WBL has markers for the removed ones.
 func TestPrometheusRebuildsHeadChunks(t *testing.T) {
-	const each = 500 // samples in order and out of order; both fill several chunks
+	const each = 500 // number of in-order samples, and also of out-of-order samples; enough to fill several chunks
 	dir, cfg := t.TempDir(), Config{}.withDefaults()
 	o := engineOptions(&cfg)
 	withLateSamples(o)

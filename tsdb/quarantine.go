@@ -21,8 +21,9 @@ import (
 )
 
 // A DamagedBlock is a quarantined block: its directory has been renamed, and its time range is a
-// gap of this store. Deleting the directory does not close the gap. The gap closes when an intact
-// block is restored or the samples are fetched from other replicas.
+// gap, in which this store counts as missing samples. Deleting the directory does not close the
+// gap. The gap closes when an intact block is restored or the samples are fetched from other
+// replicas.
 type DamagedBlock struct {
 	Interval `json:"-"`
 	Block    ulid.ULID `json:"block"`
@@ -32,7 +33,7 @@ type DamagedBlock struct {
 	// Deleted is true if the operator has deleted the quarantine directory.
 	Deleted bool `json:"deleted,omitempty"`
 	// Replaced is true if the block's samples were fetched from other replicas, so that its time
-	// range is no longer a gap.
+	// range no longer counts as missing samples.
 	Replaced bool `json:"replaced,omitempty"`
 	// FetchedFrom is the time from which the block's samples have been fetched again, or 0 if none
 	// have. A completely unreadable block has a long time range, which is repaired in parts, newest
@@ -41,8 +42,8 @@ type DamagedBlock struct {
 	Tenant      string `json:"-"`
 }
 
-// written returns the period in which the block's still missing samples were written. It extends to
-// the block's creation time, because old samples may have arrived late.
+// The written method returns the period during which the damaged block's unrepaired samples were
+// ingested. It extends to the block's creation time, because old samples may have arrived late.
 func (b DamagedBlock) written() Interval {
 	g := b.Interval
 	if g.Maxt = max(b.Maxt, int64(b.Block.Time())); b.FetchedFrom > 0 {
@@ -51,8 +52,8 @@ func (b DamagedBlock) written() Interval {
 	return g
 }
 
-// filled returns b updated for a repair that fetched the samples of the given interval, except for
-// the ranges in left.
+// The filled method returns the damaged block's record updated for a repair. The repair fetched the
+// samples of the given interval, except for the listed time ranges that are still incomplete.
 func (b DamagedBlock) filled(in Interval, left []Interval) DamagedBlock {
 	missing := b.written()
 	open := slices.ContainsFunc(left, func(l Interval) bool { _, ok := missing.part(l); return ok && !l.Fetched })
@@ -66,7 +67,8 @@ func (b DamagedBlock) filled(in Interval, left []Interval) DamagedBlock {
 	return b
 }
 
-// place returns the block's original directory, to which an operator may restore it.
+// The place method returns the damaged block's original directory, to which an operator may restore
+// it.
 func (b DamagedBlock) place() string {
 	before, _, _ := strings.Cut(b.Folder, blockdir.DamagedSuffix)
 	return before

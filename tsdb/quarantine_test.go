@@ -31,7 +31,7 @@ func changeFile(name string, change func([]byte) []byte) func(dir string) error 
 	}
 }
 
-// damages lists the ways in which power failures, disks and operators can corrupt a block.
+// The damages map lists the ways in which power failures, disks and operators can corrupt a block.
 var damages = map[string]func(dir string) error{
 	"empty index":         changeFile(blockdir.IndexName, func([]byte) []byte { return nil }),
 	"cut index":           changeFile(blockdir.IndexName, func(b []byte) []byte { return b[:len(b)/2] }),
@@ -48,7 +48,7 @@ var damages = map[string]func(dir string) error{
 	"empty folder":        func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) },
 }
 
-// readUp returns the values of the test tenant's series up.
+// readUp returns the values of the test tenant's series "up".
 func readUp(t testing.TB, db *DB) (values []float64, err error) {
 	t.Helper()
 	q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64)
@@ -73,7 +73,7 @@ func readUp(t testing.TB, db *DB) (values []float64, err error) {
 	return values, set.Err()
 }
 
-// sixWindows writes the values 0 to 5 of the series up to six blocks and closes the DB. The last
+// sixWindows writes the values 0 to 5 of the series "up" to six blocks and closes the DB. The last
 // block is in the TSDB's directory, and the rest are archived.
 func sixWindows(t testing.TB, c *clock) (Config, []sample, []blockdir.Block) {
 	t.Helper()
@@ -106,7 +106,7 @@ func TestADamagedBlockIsSetAsideAlone(t *testing.T) {
 				mustStore(t, db, series{metric("up"), []sample{{c.now().UnixMilli(), 6}}})
 				want := []float64{0, 1, 2, 3, 4, 5, 6}
 				want = slices.Delete(want, at, at+1)
-				testkit.Until(t, "the other blocks are read", func() bool { // the query that finds a checksum mismatch fails
+				testkit.Until(t, "the other blocks are read", func() bool { // retry, because the query that discovers a checksum mismatch fails
 					got, err := readUp(t, db)
 					return err == nil && slices.Equal(got, want)
 				})
@@ -229,7 +229,7 @@ func TestADamagedBlockCanBePutBackOrDeleted(t *testing.T) {
 			require.NoError(t, os.RemoveAll(db.DamagedBlocks()[0].Folder))
 			db.retainAll(t.Context())
 			require.Empty(t, db.DamagedBlocks())
-			requireGapAt(t, db, samples[at].t) // deleting the block does not close its gap
+			requireGapAt(t, db, samples[at].t) // the damaged block's samples still count as missing after it is deleted
 			db.SetTenants([]Settings{{Key: acme, Retention: time.Minute}}, nil)
 			c.advance(time.Hour)
 			db.retainAll(t.Context())

@@ -13,8 +13,8 @@ import (
 type Quota struct {
 	// Series is the cluster-wide limit. Zero means no limit.
 	Series int64
-	// Slots is the set of slots in which this store counts series. If it is nil, the store does not
-	// enforce the limit.
+	// Slots is the set of slots whose series this store counts to estimate the cluster-wide number.
+	// If it is nil, the store does not enforce the limit.
 	Slots *SlotSet
 }
 
@@ -26,8 +26,8 @@ type SlotSet struct {
 	counted int // number of slots in the set
 }
 
-// NewSlotSet returns the set of slots for which counts returns true. slots is the total number of
-// slots, a power of two up to 65,536.
+// NewSlotSet returns the set of slots for which the given function returns true. The first argument
+// is the total number of slots, a power of two up to 65,536.
 func NewSlotSet(slots int, counts func(slot int) bool) *SlotSet {
 	p := &SlotSet{bits: make([]uint64, (slots+63)/64), slots: slots}
 	for i := range slots {
@@ -63,7 +63,8 @@ func (q Quota) limit(replicated bool) float64 {
 	return most
 }
 
-// applies reports whether a limit is set and this store can estimate the number of series.
+// The applies method reports whether a series limit is set and this store can estimate the tenant's
+// number of series.
 func (q Quota) applies() bool { return q.Series > 0 && q.Slots != nil && q.Slots.counted > 0 }
 
 // QuotaUse holds a tenant's estimated series count and its limit.
@@ -99,8 +100,8 @@ func (p *pass) overQuota() bool {
 	return q.applies() && q.Slots.has(e.counter.keyOf(p.hash)) && float64(e.counter.countIn(q.Slots)) >= q.limit(p.replicated)
 }
 
-// recount resumes counting an uncounted series if the quota allows it. Otherwise it refuses all
-// samples of the series and returns false.
+// recount makes a series that was excluded from the tenant's series limit (see DB.Uncount) count
+// again, if the limit allows it. Otherwise it refuses all samples of the series and returns false.
 func (p *pass) recount(share Share, ref storage.SeriesRef) bool {
 	if !p.overQuota() {
 		p.engine.counter.recount(ref)

@@ -72,7 +72,7 @@ func TestThreeReplicasNeverTakeMoreThanTheyPromise(t *testing.T) {
 	var dbs []*DB
 	for range 3 {
 		db := quotaDB(t, &q)
-		mustStore(t, db) // open the tenant before the next DB records its goroutine baseline
+		mustStore(t, db) // open the tenant now, or the next DB's leak check would report its goroutines
 		dbs = append(dbs, db)
 	}
 	all := hosts(600, start.UnixMilli(), 1)
@@ -131,7 +131,8 @@ func TestAnUncountedSeriesMakesPlaceForAnother(t *testing.T) {
 		require.NoError(t, db.Uncount(t.Context(), acme, shareOf(hosts(3, at, 1)...)))
 	}
 	expect(t, write(t, db, false, extra(0, at), extra(1, at)), Stored, Stored)
-	// Only one of the three uncounted series fits within the limit again.
+	// Three series were excluded from the series count, and only one of them fits within the limit
+	// again.
 	expect(t, write(t, db, false, hosts(10, at+1, 2)...), append([]Outcome{Stored, SeriesLimit, SeriesLimit}, repeatOutcome(Stored, 7)...)...)
 	expect(t, write(t, db, false, extra(2, at)), SeriesLimit)
 	expectHeld(t, db, host(1), sample{at, 1}) // a refused series keeps its stored samples
@@ -168,7 +169,7 @@ func TestTheLimitIsEstimatedFromSomeSlots(t *testing.T) {
 		slot := int(place(hash) & 511)
 		switch {
 		case slot%5 >= 3:
-			foreign++ // series in other slots are neither counted nor refused
+			foreign++ // series outside the counted slots are neither counted nor refused
 			if out[i] != Stored {
 				t.Fatalf("series of slot %d, which tells nothing, is %v", slot, out[i])
 			}

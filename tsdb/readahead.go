@@ -27,35 +27,35 @@ type readAheadKey struct{}
 // refunds its borrowed memory after the last series. If the Select ends early, the lender must
 // reclaim the memory itself.
 //
-// unwanted may be nil. It is called only for series that are read ahead, while they are in the CPU
-// cache.
+// The unwanted callback may be nil. It is called only for series that are read ahead, while they
+// are in the CPU cache.
 func WithReadAhead(ctx context.Context, from Lender, unwanted Unwanted) context.Context {
 	return context.WithValue(ctx, readAheadKey{}, readAhead{lender: from, unwanted: unwanted})
 }
 
-// readAhead prefetches a window of a storedSet's upcoming series in reference order, which matches
-// their creation order and thus their layout in memory. In label order, consecutive series are on
-// different memory pages and take more than twice as long to read.
+// readAhead prefetches a batch (a window) of a query's upcoming head series in reference order,
+// which matches their creation order and thus their layout in memory. In label order, consecutive
+// series are on different memory pages and take more than twice as long to read.
 type readAhead struct {
-	lender     Lender // nil disables read-ahead
+	lender     Lender // source of memory for prefetching; nil disables read-ahead
 	unwanted   Unwanted
 	withChunks bool
-	size       int // number of series per window
-	left       int // number of series not yet assigned to a window
+	size       int // number of series prefetched in one batch
+	left       int // number of selected series that have not been prefetched yet
 
-	window   []storedSeries // series of the current window that have not been returned yet
+	window   []storedSeries // prefetched series that have not been returned yet
 	borrowed int64
-	order    []uint64 // packed reference and window position of each series
+	order    []uint64 // sort keys that combine each series' reference with its position in the batch
 }
 
 const (
-	// A window covers 1/windowShare of the selected series, so that it contains runs of series that
-	// were created together.
+	// One prefetched batch covers 1/windowShare of the selected series, so that it contains runs of
+	// series that were created together.
 	windowShare = 4
 	minWindow   = 1 << 10
-	placeBits   = 17 // series references use at most 40 bits
+	placeBits   = 17 // bits of a sort key for the position in the batch; the series reference needs at most 40
 	maxWindow   = 1 << placeBits
-	// windowSeriesBytes is the average memory budget per series in a window. If series are larger,
+	// windowSeriesBytes is the average memory budget per prefetched series. If series are larger,
 	// only some are read ahead; for large series the lookup time matters less.
 	windowSeriesBytes = 512
 	// Memory overhead of a prefetched series and chunk, excluding the chunk's data.
@@ -93,8 +93,8 @@ func (r *readAhead) next(s *storedSet) *storedSeries {
 	return first
 }
 
-// fill prefetches a window of the next n series. If the chunks of a series cannot be read, the
-// error is reported later, when they are iterated.
+// fill prefetches the next n series. If the chunks of a series cannot be read, the error is
+// reported later, when they are iterated.
 func (r *readAhead) fill(s *storedSet, n int) {
 	r.window, r.order = make([]storedSeries, 0, n), slices.Grow(r.order[:0], n)
 	for len(r.window) < n && s.refs.Next() {

@@ -34,8 +34,8 @@ func (l *lender) Borrow(n int64) bool {
 
 func (l *lender) Refund(n int64) { l.lent -= n }
 
-// selected formats each series that a Select returns, with its labels and its samples in the
-// queried range.
+// The selected helper formats each series that a Select returns, with its labels and its samples in
+// the queried range.
 func selected(ctx context.Context, t *testing.T, db *DB, hints storage.SelectHints) (all []string) {
 	t.Helper()
 	q, err := db.ChunkQuerier(acme, hints.Start, hints.End)
@@ -76,7 +76,7 @@ func TestReadingAheadGivesWhatTheTSDBGives(t *testing.T) {
 		case i%7 == 0:
 			count = 1 // this series has no samples in the queried range
 		case i%13 == 0 && i%4 > 0:
-			count = 250 // exceeds the read-ahead memory budget for this metric
+			count = 250 // this many samples exceed the read-ahead memory budget for this metric
 		}
 		for k := range int64(count) {
 			s.samples = append(s.samples, sample{base + 10*k, random.Float64()})

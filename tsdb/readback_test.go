@@ -17,7 +17,7 @@ import (
 // a missing sample in between is stored.
 func TestRepeatsAreComparedWhereverTheSamplesAre(t *testing.T) {
 	testkit.Long(t)
-	const n, step = 260, 10_000 // more than two full chunks in 43 minutes
+	const n, step = 260, 10_000 // these samples span 43 minutes and fill more than two chunks
 	base := start.UnixMilli()
 	live := func(at int64) sample { return sample{at, float64(at % 1009)} }
 	var inOrder, late, missing, other []sample
@@ -27,8 +27,8 @@ func TestRepeatsAreComparedWhereverTheSamplesAre(t *testing.T) {
 		missing = append(missing, live(base+k*step+6000))
 		other = append(other, sample{base + k*step + 6000, -1})
 	}
-	// The labels of up are a subset of another series' labels, and that series sorts first in a
-	// block.
+	// The labels of the series "up" are a subset of another series' labels, and that series sorts
+	// first in a block.
 	up, longer := metric("up"), append(appendPair(nil, "A", "x"), metric("up")...)
 	for name, move := range map[string]func(*testing.T, *DB, *clock){
 		"head":            func(*testing.T, *DB, *clock) {},
@@ -112,7 +112,8 @@ func TestALateSampleFindsItsSeriesUnderAnotherReference(t *testing.T) {
 	expect(t, out, Conflict)
 }
 
-// The read-back repeatedly uses postings lists that many series share, which exercises their cache.
+// Looking up retried samples in a block repeatedly reads postings lists that many series share,
+// which exercises the postings cache.
 func TestRepeatsOfManySeriesAreFoundInABlock(t *testing.T) {
 	db := openDB(t)
 	s, _ := scrape(longPostings/4 + 100)
@@ -126,7 +127,8 @@ func TestRepeatsOfManySeriesAreFoundInABlock(t *testing.T) {
 	require.Zero(t, db.LateSamples())
 }
 
-// First attempts may store two values for one timestamp. Retrying either value is not a conflict.
+// Writes that are not retries may store two different values for one timestamp. Retrying either
+// value is not a conflict.
 func TestBothOfTwoValuesAreKnown(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}, {base + 1, 1}}})
@@ -154,8 +156,8 @@ func TestAnExpiredSampleIsStoredAgain(t *testing.T) {
 	}
 }
 
-// A compaction moves samples to a block after the read-back reads the head and before it reads the
-// blocks.
+// A retried sample is looked up first in the head and then in the blocks. It must be found even if
+// a compaction moves it to a block between the two steps.
 func TestTheHeadIsReadBeforeTheBlocks(t *testing.T) {
 	endCut := func() {}
 	db, at := openDB(t, func(c *Config) { c.headRead = func() { endCut() } }), start.UnixMilli()
@@ -176,7 +178,7 @@ func TestTheHeadIsReadBeforeTheBlocks(t *testing.T) {
 	require.Len(t, e.db.Blocks(), 1)
 }
 
-// Compactions move samples to blocks while retries are being read back.
+// Compactions move samples to blocks while retried samples are being compared with the stored ones.
 func TestRepeatsAreComparedDuringCuts(t *testing.T) {
 	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()

@@ -27,7 +27,7 @@ func (d *DB) ReadSeries(ctx context.Context, key Key, series [][]byte, mint, max
 	}
 	defer t.release(e)
 	select {
-	case e.writing <- struct{}{}: // hold the write lock, as an append's read-back does
+	case e.writing <- struct{}{}: // hold the write lock, as an append does when it looks up stored samples
 	case <-wait.Done():
 		return fmt.Errorf("read series: wait for the tenant's writes: %w", wait.Err())
 	}

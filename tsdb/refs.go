@@ -17,13 +17,13 @@ import (
 // The engine's writing lock guards the table.
 type refTable struct {
 	seed  maphash.Seed
-	slots []refSlot // the length is a power of two
+	slots []refSlot // hash table entries; their number is a power of two
 	used  int
 }
 
 type refSlot struct {
 	id  seriesID
-	ref storage.SeriesRef // 0 marks a free slot
+	ref storage.SeriesRef // series reference, or 0 if this hash table entry is free
 }
 
 // seriesID identifies a series in a refTable.
@@ -90,7 +90,8 @@ func (r *refTable) grow() {
 	}
 }
 
-// bound clears the table if it holds far more series than the head does.
+// The bound method clears the cache of series references if it holds far more series than the head
+// does.
 func (r *refTable) bound(series uint64) {
 	if uint64(r.used) > 2*series+spareRefs {
 		r.slots, r.used = nil, 0

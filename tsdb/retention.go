@@ -19,7 +19,7 @@ import (
 // retainAll runs one retention round: it checks for missing files, archives blocks that the TSDBs
 // no longer need, deletes expired blocks, and closes idle TSDBs.
 func (d *DB) retainAll(ctx context.Context) {
-	_ = d.cfg.disk.probe() // closeIdle uses the result: a TSDB is closed only if it can be reopened
+	_ = d.cfg.disk.probe() // refresh the disk check, because an idle TSDB is closed only if it can be reopened
 	var failed failures
 	defer func() { failed.log(d.cfg.Log, "retention failed") }()
 	blocks := d.shareOfBlocks(blocksPerRound)
@@ -55,8 +55,8 @@ func (t *tenant) retain() error {
 	return t.files.expireArchived(over)
 }
 
-// expired returns a predicate that reports whether a block is past the tenant's retention and, if a
-// bucket is configured, safely uploaded.
+// The expired method returns a predicate that reports whether a block is past the tenant's
+// retention and, if a bucket is configured, safely uploaded.
 func (t *tenant) expired() func(blockSpan) bool {
 	t.mu.Lock()
 	s := t.settings
@@ -91,9 +91,9 @@ func (c *Config) shipped(key Key, id ulid.ULID) bool {
 // archived anyway.
 const waitingBlocks = 3
 
-// finished returns the blocks in a tenant's directory that its TSDB no longer needs. The newest
-// block compacted from the head always stays: WAL replay skips samples before the end of that
-// block, and would otherwise cause them to be compacted again.
+// The finished method returns the blocks in a tenant's directory that its TSDB no longer needs. The
+// newest block compacted from the head always stays: WAL replay skips samples before the end of
+// that block, and would otherwise cause them to be compacted again.
 func (c *Config) finished(key Key, all []promtsdb.BlockMeta) (out []blockSpan) {
 	all = slices.Clone(all)
 	slices.SortFunc(all, func(a, b promtsdb.BlockMeta) int { return a.ULID.Compare(b.ULID) })
@@ -114,14 +114,14 @@ func (c *Config) finished(key Key, all []promtsdb.BlockMeta) (out []blockSpan) {
 func spanOf(m promtsdb.BlockMeta) blockSpan { return blockSpan{m.ULID, m.MinTime, m.MaxTime} }
 
 // fromHead reports whether a block came from a regular head compaction, and thus ends where the
-// head was truncated. Blocks of out-of-order samples and of moved series end at their window
-// boundary, regardless of head truncation.
+// head was truncated. Blocks of out-of-order samples and of evicted series end at a multiple of the
+// block duration, regardless of head truncation.
 func fromHead(m promtsdb.BlockMeta) bool {
 	return !m.Compaction.FromOutOfOrder() && !m.Compaction.FromSelectedSeries() && !m.Compaction.FromStaleSeries()
 }
 
-// finished returns the blocks that may be archived now. While archiving is disabled, it returns
-// only expired blocks, which are then deleted from the archive.
+// The finished method returns the blocks that may be moved to the archive directory now. While
+// archiving is disabled, it returns only expired blocks, which are then deleted from the archive.
 func (e *engine) finished(all []promtsdb.BlockMeta) []blockSpan {
 	out := e.cfg.finished(e.key, all)
 	if e.cfg.mayArchive() {
@@ -134,7 +134,7 @@ func (e *engine) finished(all []promtsdb.BlockMeta) []blockSpan {
 // archiveFinished archives the blocks that the TSDB does not need.
 func (e *engine) archiveFinished() error {
 	if len(e.finished(e.db.BlockMetas())) == 0 || !e.cutting.TryLock() {
-		return nil // if a compaction is running, the next round archives the blocks
+		return nil // if a compaction is running, the next retention pass archives the blocks
 	}
 	defer e.cutting.Unlock()
 	// The TSDB calls BlocksToDelete only when it reloads its blocks. Compacting an empty range
@@ -199,7 +199,8 @@ func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 	return nil
 }
 
-// EndingBefore counts the tenant's blocks whose samples are all before end, in Unix milliseconds.
+// EndingBefore returns the number and size of the tenant's blocks whose samples are all before the
+// given time, in Unix milliseconds.
 func (u Usage) EndingBefore(key Key, end int64) (use BlockUse) {
 	t, err := u.d.findAny(key)
 	if err != nil {
@@ -251,7 +252,7 @@ func (d *DB) updateUnshippedExpiry() {
 }
 
 // oldestUnshipped returns the earliest possible timestamp of a sample that is not in the bucket, or
-// limit if that is earlier.
+// the limit argument if that is earlier.
 func (t *tenant) oldestUnshipped(limit int64) int64 {
 	// Samples move from the head to a block and then to the archive, so checking in this order
 	// misses no sample.

@@ -16,7 +16,7 @@ type scratch struct {
 	refs     []storage.SeriesRef // cached reference of each series, or 0
 	seen     seenTable
 	waiting  []deferredSample // samples that wait for the commit of earlier samples in the share
-	rejected []deferredSample // samples that the first appender refused
+	rejected []deferredSample // samples that the TSDB refused on the first attempt to append them
 }
 
 const maxPooledEntries = 1 << 15 // maximum number of entries in a pooled buffer; larger buffers are discarded
@@ -35,8 +35,8 @@ func (s *scratch) release() {
 	scratches.Put(s)
 }
 
-// A deferredSample is a sample that the first appender did not append. Its labels are a copy, so
-// the TSDB may retain them.
+// A deferredSample is a sample that the first attempt did not append, and that is checked or
+// appended again later. Its labels are a copy, so the TSDB may retain them.
 type deferredSample struct {
 	labels string
 	hash   uint64
@@ -45,13 +45,13 @@ type deferredSample struct {
 	t      int64
 	start  int64 // start timestamp of the series, or 0 if it has none
 	sampleValue
-	newest     bool // refused because the series' newest sample has this timestamp and a different value
-	fetched    bool // the series' newest sample in a fetched block has this timestamp
-	tooOld     bool // refused for being outside the out-of-order window
-	held       bool // the read-back found the same value
-	differs    bool // the read-back found a different value
-	startIsNew bool // the read-back found no sample since the start timestamp
-	refused    bool // refused by the most recent appender because of its timestamp
+	newest     bool // whether the sample was refused because the series' newest sample has the same timestamp and a different value
+	fetched    bool // whether the series' newest sample in a block fetched from another replica has the same timestamp
+	tooOld     bool // whether the sample was refused for being outside the out-of-order window
+	held       bool // whether the same value is already stored for this timestamp
+	differs    bool // whether a different value is already stored for this timestamp
+	startIsNew bool // whether the series has no stored sample between its start timestamp and this sample
+	refused    bool // whether the latest attempt to append the sample failed because of its timestamp
 }
 
 // sortDeferred sorts samples by series, then by timestamp, then by their position in the share.
@@ -74,7 +74,7 @@ func (s *deferredSample) compareSeries(o *deferredSample) int {
 // seenTable tracks the series that have samples in the open appender. It is a hash table of indexes
 // into a slice, which keeps it small enough for the CPU cache.
 type seenTable struct {
-	index   []uint32 // index into entries plus 1; 0 marks a free bucket
+	index   []uint32 // hash buckets, each holding an index into the entries slice plus 1, or 0 if free
 	entries []seenEntry
 }
 
@@ -116,8 +116,8 @@ func (s *seenTable) put(ref storage.SeriesRef, t int64, bits uint64) {
 	s.index[s.place(ref)] = uint32(len(s.entries))
 }
 
-// place returns the hash bucket that holds the series, or the free bucket where it would be
-// inserted.
+// The place method returns the hash bucket that holds the series, or the free bucket where it would
+// be inserted.
 func (s *seenTable) place(ref storage.SeriesRef) uint64 {
 	mask := uint64(len(s.index) - 1)
 	for at := uint64(ref) * 0x9e3779b97f4a7c15 >> 32 & mask; ; at = (at + 1) & mask {

@@ -22,8 +22,8 @@ import (
 )
 
 // This test applies all tenant operations in random order. After each step, every sample reported
-// as Stored must be readable and no gap may be recorded. MUSTER_SEQUENCES sets the number of
-// sequences, and -rapid.seed reproduces a failure.
+// as Stored must be readable and no loss of samples may be reported. MUSTER_SEQUENCES sets the
+// number of sequences, and -rapid.seed reproduces a failure.
 func TestStoredSamplesStayInAnySequenceOfOperations(t *testing.T) {
 	testkit.Long(t)
 	checks := fmt.Sprint(testkit.Cases(3, 8))
@@ -69,8 +69,8 @@ type sequence struct {
 	dir    string
 	dirs   []string
 	db     *DB
-	saving func()                       // called around each write of the manifest
-	stored map[string]map[int64]float64 // series → time → value
+	saving func()                       // hook that is called before and after each write of the manifest
+	stored map[string]map[int64]float64 // stored values by series name and timestamp
 }
 
 func (r *sequence) newDir() string {

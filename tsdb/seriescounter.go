@@ -22,9 +22,9 @@ type seriesCounter struct {
 	mu       sync.Mutex
 	slots    map[uint16]int32 // series count per slot; empty slots are omitted
 	lastPart *SlotSet         // slot set most recently passed to countIn
-	inPart   int64            // cached number of series in lastPart
-	// uncounted maps the head series that are excluded from the quota to their ring keys (see
-	// DB.Uncount). uncountedLen is the size of the map.
+	inPart   int64            // cached number of series in the slot set most recently passed to countIn
+	// The uncounted map holds the ring keys of the head series that do not count towards the
+	// tenant's series limit (see DB.Uncount). uncountedLen is the size of the map.
 	uncounted    map[storage.SeriesRef]uint64
 	uncountedLen atomic.Int64
 }
@@ -121,8 +121,8 @@ func (c *seriesCounter) countOnce(p *SlotSet) int64 {
 	return c.scan(p)
 }
 
-// counts reports whether a series with the given ring key is in the slot set and counts towards the
-// quota.
+// The counts method reports whether a series with the given ring key is in the slot set and counts
+// towards the tenant's series limit.
 func (c *seriesCounter) counts(ref storage.SeriesRef, key uint64, p *SlotSet) bool {
 	return p.has(key) && !c.isUncounted(ref)
 }
@@ -163,7 +163,8 @@ func (c *seriesCounter) isUncounted(ref storage.SeriesRef) bool {
 	return known
 }
 
-// forgetUncounted removes a series from the set of uncounted series. The caller holds mu.
+// forgetUncounted removes a series from the set of series that are excluded from the quota. The
+// caller holds mu.
 func (c *seriesCounter) forgetUncounted(ref storage.SeriesRef) (key uint64, known bool) {
 	if key, known = c.uncounted[ref]; known {
 		delete(c.uncounted, ref)

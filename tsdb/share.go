@@ -34,12 +34,12 @@ type Outcome uint8
 const (
 	Stored       Outcome = iota // the sample is in the WAL and readable, from this or an earlier write
 	Conflict                    // a different value is stored for the same timestamp
-	TooOld                      // too old for this replica to store; another replica must have the sample
+	TooOld                      // the sample is too old for this replica to store, so another replica must have it
 	BadLabels                   // the labels are not in canonical form
 	BadHistogram                // the histogram is invalid
 	SeriesLimit                 // a new series that would exceed the tenant's limit
 	StaleSeries                 // this store does not own the series' slot; never returned by this package
-	Failed                      // not stored because of a possibly transient error
+	Failed                      // the sample was not stored because of a possibly transient error
 	outcomes                    // number of outcomes
 )
 

@@ -42,7 +42,7 @@ func TestFailedLogWriteFailsAppends(t *testing.T) {
 			}
 			if log == walName {
 				expect(t, out[:3], Failed, Failed, Failed)
-			} else { // the first appender wrote nothing to the write-behind log
+			} else { // the in-order samples are stored, because they do not use the broken write-behind log
 				expect(t, out[:3], Stored, Stored, Failed)
 			}
 			contains(t, db, want)
@@ -62,7 +62,8 @@ func TestFailedLogWriteFailsAppends(t *testing.T) {
 	}
 }
 
-// breakLog makes every write to the newest segment in dir fail, until repair is called.
+// breakLog makes every write to the newest segment in dir fail, until the returned function is
+// called.
 func breakLog(t *testing.T, dir string) (repair func()) {
 	t.Helper()
 	full, err := unix.Open("/dev/full", unix.O_RDWR, 0)
@@ -74,7 +75,7 @@ func breakLog(t *testing.T, dir string) (repair func()) {
 	if err != nil {
 		testkit.Missing(t, "/proc: "+err.Error())
 	}
-	var fds []int // collect all descriptors first, or the duplicates would be found too
+	var fds []int // list the segment's file descriptors before duplicating any, or the duplicates would be listed too
 	for _, entry := range entries {
 		target, err := os.Readlink("/proc/self/fd/" + entry.Name())
 		if err != nil || filepath.Dir(target) != dir {
@@ -105,8 +106,8 @@ func breakLog(t *testing.T, dir string) (repair func()) {
 	}
 }
 
-// contains asserts that all wanted samples are stored. Samples of failed appends may or may not be
-// present.
+// The contains helper asserts that all wanted samples are stored. Samples of failed appends may or
+// may not be present.
 func contains(t testing.TB, db *DB, want []sample) {
 	t.Helper()
 	have := map[sample]bool{}

@@ -96,8 +96,8 @@ func (p *pass) appendZero(ref storage.SeriesRef, start int64, zero sampleValue) 
 	return got
 }
 
-// appendZero appends the start-timestamp zero for a deferred sample. before is the previous sample
-// given to the appender, or nil.
+// appendZero appends a zero sample at the start timestamp of a deferred sample's series. The before
+// argument is the previous sample given to the appender, or nil.
 func (s *deferredSample) appendZero(e *engine, app storage.AppenderV2, before *deferredSample) {
 	if s.start == 0 || before != nil && before.t >= s.start && before.compareSeries(s) == 0 {
 		return
@@ -112,8 +112,8 @@ func (s *deferredSample) appendZero(e *engine, app storage.AppenderV2, before *d
 	}
 }
 
-// beginReadBack clears the results of any earlier read-back. before holds the older deferred
-// samples of the same series.
+// beginReadBack resets a sample's lookup results before it is compared with the stored samples. The
+// argument holds the older deferred samples of the same series.
 func (s *deferredSample) beginReadBack(before []deferredSample) {
 	s.held, s.differs = false, false
 	s.startIsNew = s.start != 0 && (len(before) == 0 || before[len(before)-1].t < s.start)

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 )
 
-// since writes a series of float samples with a start timestamp.
+// The since helper writes a series of float samples with a start timestamp.
 func since(t testing.TB, db *DB, repeat bool, began int64, one series) []Outcome {
 	t.Helper()
 	s := shareOf(one)
@@ -42,7 +42,7 @@ func TestASeriesIsZeroAtItsStart(t *testing.T) {
 		t.Log(name)
 		expectHeld(t, db, `{__name__="up"}`, want...)
 	}
-	// A retry changes nothing, and a restarted target has a new start timestamp.
+	// A retry changes nothing, and a restarted scrape target has a new start timestamp.
 	expect(t, since(t, db, true, at-5000, up(sample{at, 3}, sample{at + 1, 4})), Stored, Stored)
 	expect(t, since(t, db, false, at+100, up(sample{at + 200, 1})), Stored)
 	expect(t, since(t, db, true, at+100, up(sample{at + 200, 1})), Stored)
@@ -51,7 +51,7 @@ func TestASeriesIsZeroAtItsStart(t *testing.T) {
 	closeDB(t, db)
 }
 
-// One share may have a target's samples from both before and after its restart.
+// One share may have a scrape target's samples from both before and after its restart.
 func TestASeriesRestartsWithinAShare(t *testing.T) {
 	at := start.UnixMilli()
 	for name, last := range map[string]float64{"sample": 9, "stale marker": staleNaN} {
@@ -146,7 +146,7 @@ func TestAHistogramIsEmptyAtItsStart(t *testing.T) {
 			if c.zero.h == nil && c.zero.fh == nil {
 				return
 			}
-			// Samples from the target's previous run arrive late.
+			// Samples from before the scrape target's restart arrive late.
 			early := histogramsOf("h", histogramSample{at - 9000, c.first.h, c.first.fh})
 			want[at-9000], want[at-9500] = c.first, c.zero
 			share := &mixedShare{shareOf(early.series), []mixed{early}}
@@ -178,7 +178,8 @@ func TestASampleDoesNotDependOnItsStartTimestamp(t *testing.T) {
 	}
 	nothingLate(t, db)
 
-	// The zero is also skipped when out-of-order ingestion is enabled.
+	// The zero sample for a start timestamp that is too old is also skipped when out-of-order
+	// ingestion is enabled.
 	q.Series = 3
 	mustStore(t, db, series{metric("other"), []sample{{at - 1000, 1}}})
 	expect(t, since(t, db, false, old, series{metric("new"), []sample{{at, 1}}}), Stored)
@@ -186,8 +187,8 @@ func TestASampleDoesNotDependOnItsStartTimestamp(t *testing.T) {
 	expect(t, since(t, db, false, old, series{metric("newer"), []sample{{at, 1}}}), SeriesLimit)
 }
 
-// Some senders, such as the OpenTelemetry collector, use the time of the first sample as
-// the start, and may send that sample after the second.
+// Some senders, such as the OpenTelemetry collector, use the time of the first sample as the start
+// timestamp, and may send that sample after the second.
 func TestASampleDoesNotConflictWithACreatedZero(t *testing.T) {
 	at := start.UnixMilli()
 	for _, zeroes := range []bool{false, true} {

@@ -33,7 +33,8 @@ type storedSet struct {
 	err     error
 }
 
-// selectStored returns a storedSet, or nil if the Select requires the TSDB to trim or merge chunks.
+// selectStored returns a series set that reads head chunks exactly as stored, or nil if the Select
+// requires the TSDB to trim or merge chunks.
 func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *storage.SelectHints, ms []*labels.Matcher) storage.ChunkSeriesSet {
 	if hints == nil || !hints.DisableTrimming {
 		return nil
@@ -134,8 +135,8 @@ func (s *storedSet) appendChunks(all []chunks.Meta, ref storage.SeriesRef) ([]ch
 type storedSeries struct {
 	set     *storedSet
 	ref     storage.SeriesRef
-	labels  labels.Labels // empty until the series has been looked up
-	chunks  []chunks.Meta // set if the chunks were read ahead
+	labels  labels.Labels // series labels; empty until the series has been looked up
+	chunks  []chunks.Meta // chunks of the series, if they were prefetched
 	dropped bool          // whether read-ahead excluded the series from the result
 }
 

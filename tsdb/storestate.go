@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	runName  = "run.json"  // records the last fsync, the boot ID, and whether the shutdown was clean
-	gapsName = "gaps.json" // records the gaps of each tenant
+	runName  = "run.json"  // file that records the last fsync, the boot ID, and whether the shutdown was clean
+	gapsName = "gaps.json" // file that records each tenant's time ranges with missing samples
 )
 
 // runRecord is the content of run.json, in which one run of the DB leaves its state for the next.
@@ -27,45 +27,46 @@ type runRecord struct {
 	BootID string `json:"boot_id"`
 	Synced int64  `json:"synced"` // time up to which all WAL and WBL writes were fsynced, in Unix milliseconds
 	Clean  bool   `json:"clean"`  // whether the DB shut down cleanly with all data on disk
-	// Manifests is true if the run kept the manifests up to date. Older releases omit the field.
+	// Manifests is true if the process kept the tenants' file manifests up to date. Older releases
+	// omit the field.
 	Manifests bool `json:"manifests"`
 }
 
 // storeState is the state that the DB persists across restarts: the time of the last fsync, the
-// gaps left by crashes, and the damaged blocks. The WAL is written on each commit and fsynced
-// later, so a process crash loses nothing, and a machine crash loses the writes since the last
-// fsync.
+// time ranges in which crashes lost samples (gaps), and the damaged blocks. The WAL is written on
+// each commit and fsynced later, so a process crash loses nothing, and a machine crash loses the
+// writes since the last fsync.
 type storeState struct {
 	dir       string
-	manifests string // Config.ManifestDir
+	manifests string // directory of the tenants' file manifests (Config.ManifestDir)
 	bootID    string
 	now       func() time.Time
 	clean     atomic.Bool // whether the previous run shut down cleanly
 
 	saving  sync.Mutex // held while the state is changed and written to disk
-	loaded  bool       // whether the previous run's gaps were loaded; guarded by saving
-	unsaved bool       // whether the last saveGaps failed; guarded by saving
-	added   uint64     // number of gaps added since startup; guarded by saving
-	noticed int64      // highest Noticed value of any gap; guarded by saving
-	// mu guards the fields below. Writers hold both saving and mu; readers need only mu, so they
-	// never wait for the disk.
+	loaded  bool       // whether gaps.json was loaded; guarded by the saving mutex
+	unsaved bool       // whether the last write of gaps.json failed; guarded by the saving mutex
+	added   uint64     // number of sample losses recorded since startup; guarded by the saving mutex
+	noticed int64      // detection time of the latest sample loss (Interval.Noticed); guarded by the saving mutex
+	// mu guards the fields below. Writers hold both the saving mutex and mu; readers need only mu,
+	// so they never wait for the disk.
 	mu      sync.Mutex
 	run     runRecord
 	gaps    map[string][]Interval
 	damaged map[string][]DamagedBlock
 }
 
-// allTenants is the pseudo-key for gaps that apply to every tenant, including tenants unknown to
-// this store.
+// allTenants is the pseudo-key for time ranges in which every tenant is missing samples, including
+// tenants unknown to this store.
 var allTenants = Key{Tenant: "*"}
 
 func newStoreState(cfg Config) *storeState {
 	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, now: cfg.Now, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
 }
 
-// open reads the state of the previous run. If that run did not shut down cleanly and the machine
-// has rebooted since, each tenant gets a gap from the last fsync until now. The gaps are durable
-// before run.json is replaced.
+// open reads the state that the previous process left. If that process did not shut down cleanly
+// and the machine has rebooted since, each tenant is recorded as missing samples from the last
+// fsync until now. These records are durable before run.json is replaced.
 func (s *storeState) open(keys []Key, now time.Time) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -133,7 +134,8 @@ func (s *storeState) lastSync() int64 {
 	return s.run.Synced
 }
 
-// declareGap adds gaps and saves them to disk. It may be called before open.
+// declareGap records time ranges in which a tenant is missing samples, and saves them to disk. It
+// may be called before open.
 func (s *storeState) declareGap(k Key, gaps ...Interval) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -150,7 +152,8 @@ func (s *storeState) declareGap(k Key, gaps ...Interval) error {
 	return s.saveGaps()
 }
 
-// notice returns the Interval.Noticed value for a new loss. The caller holds the saving mutex.
+// notice returns a strictly increasing detection time for a new loss of samples (see
+// Interval.Noticed). The caller holds the saving mutex.
 func (s *storeState) notice() int64 {
 	s.noticed = max(s.noticed+1, s.now().UnixMilli())
 	return s.noticed
@@ -192,7 +195,7 @@ func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uin
 	rest, gaps, damaged := map[string][]Interval{}, map[string][]Interval{}, map[string][]DamagedBlock{}
 	for k, parts := range left {
 		rest[k.String()] = parts
-		gaps[k.String()] = nil // the tenant may have no gaps except the allTenants gaps
+		gaps[k.String()] = nil // visit this tenant below, even if its only gaps are the ones recorded for all tenants
 	}
 	maps.Copy(gaps, s.gaps)
 	for name, all := range gaps {
@@ -210,8 +213,8 @@ func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uin
 	for name, blocks := range s.damaged {
 		for _, b := range blocks {
 			damaged[name] = append(damaged[name], b.filled(filled, rest[name]))
-			// The block's gap may close here, but queries must still warn about samples that the
-			// other replicas lost in power failures.
+			// The damaged block may count as repaired from now on, but queries must still warn
+			// about samples that the other replicas lost in power failures.
 			for _, l := range rest[name] {
 				if part, ok := b.written().part(l); ok && l.Fetched && !b.Replaced {
 					gaps[name] = AddGap(gaps[name], part.fetched())
@@ -228,14 +231,14 @@ func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uin
 	return s.saveGaps()
 }
 
-// gapsAdded returns the number of gaps added since startup.
+// gapsAdded returns the number of sample losses recorded since startup.
 func (s *storeState) gapsAdded() uint64 {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	return s.added
 }
 
-// allGaps returns the gaps of all tenants, without duplicates.
+// allGaps returns the time ranges in which any tenant is missing samples, without duplicates.
 func (s *storeState) allGaps() []Interval {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -255,7 +258,7 @@ func (s *storeState) allGaps() []Interval {
 	return slices.SortedFunc(maps.Keys(seen), byMinTime)
 }
 
-// forget removes a tenant's gaps and damaged block records.
+// forget removes a tenant's records of missing samples and damaged blocks.
 func (s *storeState) forget(k Key) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -267,7 +270,8 @@ func (s *storeState) forget(k Key) error {
 	return s.saveGaps()
 }
 
-// gapsOf returns a tenant's gaps, including the time ranges of its damaged blocks.
+// gapsOf returns the time ranges in which a tenant is missing samples, including the ranges of its
+// damaged blocks.
 func (s *storeState) gapsOf(k Key) []Interval {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -283,9 +287,9 @@ func (s *storeState) gapsOf(k Key) []Interval {
 	return gaps
 }
 
-// powerCutSince reports whether the tenant has a power failure gap that ends at or after the given
-// time. If that is the time of the newest sample in a corrupt WAL, the power failure caused the
-// corruption.
+// powerCutSince reports whether a power failure lost samples of the tenant in a range that ends at
+// or after the given time. If that is the time of the newest sample in a corrupt WAL, the power
+// failure caused the corruption.
 func (s *storeState) powerCutSince(k Key, time int64) bool {
 	return slices.ContainsFunc(s.gapsOf(k), func(g Interval) bool { return g.PowerCut && g.Maxt >= time })
 }
@@ -293,7 +297,7 @@ func (s *storeState) powerCutSince(k Key, time int64) bool {
 func (s *storeState) damagedOf(k Key) []DamagedBlock {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.damaged[k.String()] // safe to share, because setList replaces the slice instead of modifying it
+	return s.damaged[k.String()] // the slice is safe to share, because setList replaces it instead of modifying it
 }
 
 // withDamage returns the sorted keys of the tenants that have damaged blocks.
@@ -309,7 +313,8 @@ func (s *storeState) withDamage() (keys []Key) {
 	return keys
 }
 
-// changeDamaged replaces a tenant's list of damaged blocks with the result of change, and saves it.
+// changeDamaged replaces a tenant's list of damaged blocks with the result of the given function,
+// and saves it.
 func (s *storeState) changeDamaged(k Key, change func([]DamagedBlock) []DamagedBlock) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -345,14 +350,14 @@ func (s *storeState) saveRun(r runRecord) error {
 	return nil
 }
 
-// savedGap is an entry of gaps.json. Older releases ignore the Block field and treat a damaged
-// block's time range as an ordinary gap.
+// savedGap is an entry of gaps.json: a time range with missing samples. Older releases ignore the
+// Block field and treat a damaged block's time range like any other entry.
 type savedGap struct {
 	Interval
 	Block *DamagedBlock `json:"damaged_block,omitempty"`
 }
 
-// retrySave saves the gaps again if the last attempt failed.
+// retrySave writes gaps.json again if the last attempt failed.
 func (s *storeState) retrySave() error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -375,8 +380,8 @@ func (s *storeState) saveGaps() (err error) {
 			all[k] = append(all[k], savedGap{b.Interval, &b})
 		}
 	}
-	// The second copy, in the manifest directory, survives the deletion of the directory that holds
-	// the tenants.
+	// Write gaps.json twice. The copy in the manifest directory survives the deletion of the
+	// directory that holds the tenants.
 	for _, dir := range []string{s.dir, s.manifests} {
 		if err := errors.Join(makeMissingDir(dir), durable.WriteJSON(filepath.Join(dir, gapsName), all)); err != nil {
 			return err

@@ -54,7 +54,7 @@ func TestACrashOfTheMachineDeclaresAGap(t *testing.T) {
 	c.advance(time.Hour)
 	closeDB(t, db)
 
-	// A clean shutdown adds no gap and keeps the existing gaps.
+	// A clean shutdown records no new loss of samples and keeps the earlier records.
 	cfg.BootID = "three"
 	c.advance(time.Hour)
 	synced = c.now().UnixMilli()
@@ -155,7 +155,7 @@ func TestAPowerCutThatPutTheClockBackDeclaresAGap(t *testing.T) {
 	expectGaps(t, db, Interval{Mint: c.now().UnixMilli(), Maxt: start.UnixMilli(), PowerCut: true})
 }
 
-// Releases older than the power_cut field drop that field when they rewrite the gap file.
+// Releases older than the power_cut field drop that field when they rewrite gaps.json.
 func TestGapsOfOtherReleasesAreLossesOfAnyKind(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
 	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, gapsName), []byte(`{"`+acme.String()+`":[{"mint":5,"maxt":9}]}`), 0o600))
@@ -242,7 +242,7 @@ func TestSyncReachesEverySegment(t *testing.T) {
 	e.dir = db.Path(acme)
 }
 
-// overlapped is an appender that fsyncs the WAL and m-maps chunks just before it commits.
+// The overlapped appender fsyncs the WAL and m-maps chunks just before it commits.
 type overlapped struct {
 	storage.AppenderV2
 	engine *engine
@@ -254,7 +254,7 @@ func (o overlapped) Commit() error {
 }
 
 // An fsync may miss a concurrent commit. The next fsync must cover it, or a machine crash would
-// lose samples without a gap.
+// lose samples without reporting the loss.
 func TestCommitsDuringASyncAreSyncedByTheNext(t *testing.T) {
 	db := openDB(t)
 	base := start.UnixMilli()
@@ -295,12 +295,12 @@ func TestOnlyCurrentIncarnationsAreServed(t *testing.T) {
 		}
 	}
 
-	// The new incarnation starts empty. The old directory is removed only after its incarnation is
-	// deleted and its last reader has finished.
+	// The recreated tenant starts empty. The directory of its previous incarnation is removed only
+	// after that incarnation is deleted and its last reader has finished.
 	q, err := db.ChunkQuerier(acme, 0, math.MaxInt64)
 	require.NoError(t, err)
 	db.SetTenants([]Settings{{Key: next}}, nil)
-	db.SetTenants([]Settings{{Key: acme}}, nil) // a stale update for the old incarnation
+	db.SetTenants([]Settings{{Key: acme}}, nil) // a stale update for the tenant's previous incarnation is ignored
 	if keys := db.Keys(); len(keys) != 1 || keys[0] != next {
 		t.Fatalf("keys are %v", keys)
 	}
@@ -318,7 +318,7 @@ func TestOnlyCurrentIncarnationsAreServed(t *testing.T) {
 		t.Fatalf("the reader lost its series: %v", set.Err())
 	}
 	db.SetTenants(nil, []Key{acme})
-	db.SetTenants(nil, []Key{acme}) // deleting an incarnation twice is harmless
+	db.SetTenants(nil, []Key{acme}) // deleting a tenant twice is harmless
 	if _, err := os.Stat(db.Path(acme)); err != nil {
 		t.Fatalf("removed under its reader: %v", err)
 	}

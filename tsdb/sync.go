@@ -72,9 +72,9 @@ func (e *engine) sync() error {
 	return nil
 }
 
-// clearFlag clears a flag that every commit sets, and reports whether it was set. The caller then
-// does the corresponding work. The flag stays set while an append is running, because the work may
-// miss that append's commit.
+// clearFlag clears a dirty flag that every commit sets, and reports whether it was set. The caller
+// then fsyncs the logs or m-maps the chunks. The flag stays set while an append is running, because
+// that work may miss the append's commit.
 func (e *engine) clearFlag(mark *atomic.Bool) bool {
 	set := mark.Swap(false)
 	if set && len(e.writing) > 0 {
@@ -84,8 +84,8 @@ func (e *engine) clearFlag(mark *atomic.Bool) bool {
 }
 
 // syncLogs fsyncs the WAL and WBL segments in dir, starting with the last segment that was synced
-// before, and any directory that has new segments. synced maps each log name to the number of its
-// last synced segment plus one.
+// before, and any directory that has new segments. The synced argument maps each log name to the
+// number of its last synced segment plus one.
 func syncLogs(dir string, synced map[string]int) error {
 	for _, name := range []string{walName, wblName} {
 		path := filepath.Join(dir, name)
@@ -107,7 +107,8 @@ func syncLogs(dir string, synced map[string]int) error {
 	return nil
 }
 
-// syncSegments fsyncs the segments numbered from or higher, and returns the highest segment number.
+// syncSegments fsyncs the log segments in dir, starting at the given segment number, and returns
+// the highest segment number.
 func syncSegments(dir string, from int) (last int, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -134,7 +135,7 @@ const mapEvery = 5 * time.Second
 
 // mapAll m-maps the full head chunks of all open tenants, if the disk accepts writes.
 func (d *DB) mapAll() {
-	_ = d.cfg.disk.probe() // appends use the cached probe result
+	_ = d.cfg.disk.probe() // refresh the check that the disk is writable; appends use its cached result
 	d.eachOpen((*engine).mapChunks)
 }
 

@@ -16,7 +16,7 @@ const (
 	openRetry = time.Second     // delay before retrying to open a tenant
 	readWait  = 5 * time.Second // how long a reader waits for a tenant to open
 
-	reopenSpace = 1 << 20 // disk space in bytes for the last WAL and WBL pages and new segments
+	reopenSpace = 1 << 20 // disk space in bytes needed to reopen a TSDB: to flush the WAL and WBL and start new segments
 )
 
 // A tenant holds the data of one Key: a directory, an archive of old blocks, and an engine while
@@ -41,11 +41,11 @@ type tenant struct {
 	opened     bool // whether this process has opened the tenant before
 	chunksLost bool // whether the last engine was abandoned with unwritten head chunks
 	reopening  bool // whether the engine is being replaced after a failed WAL write
-	draining   bool // the engine accepts no new users and closes after the last user
+	draining   bool // whether the TSDB is closing: it accepts no new users and closes after the last one
 	gone       bool
-	idle       bool        // no engine is open, and all samples are in blocks
+	idle       bool        // whether the TSDB is closed with all samples in blocks
 	lastBlocks []blockSpan // unarchived blocks of an idle tenant
-	lastUse    time.Time   // time of the last acquire call
+	lastUse    time.Time   // time at which the tenant was last used, for the idle timeout
 	failed     error       // error of the last attempt to open the engine
 	retryAt    time.Time
 	changed    chan struct{} // closed and replaced whenever the fields above change
@@ -76,7 +76,8 @@ func (t *tenant) acquire(ctx context.Context, create bool) (*engine, error) {
 	return t.enter(ctx, create)
 }
 
-// enter is like acquire, but does not reset the tenant's idle timer.
+// The enter method returns the tenant's TSDB, opening it if needed. Unlike acquire, it does not
+// reset the tenant's idle timer.
 func (t *tenant) enter(ctx context.Context, create bool) (*engine, error) {
 	for {
 		t.mu.Lock()
@@ -231,7 +232,7 @@ func (t *tenant) drain(ctx context.Context) error {
 		}
 	}
 	e := t.engine
-	if e == nil { // the engine was abandoned while draining
+	if e == nil { // a failed write abandoned the TSDB during the wait for its users
 		return nil
 	}
 	t.mu.Unlock()

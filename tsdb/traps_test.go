@@ -187,8 +187,8 @@ func TestOlderOtherValueOnARepeatIsConflict(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}, {base + 1, 2}}})
 	expect(t, write(t, db, true, series{metric("up"), []sample{{base, 9}}}), Conflict)
-	// On a first attempt, the new value is stored next to the old value. A 2xx response guarantees
-	// only that the timestamp has a value.
+	// If the write is not a retry, the new value is stored next to the old value. A 2xx response
+	// guarantees only that the timestamp has a value.
 	expect(t, write(t, db, false, series{metric("up"), []sample{{base, 9}}}), Stored)
 	if n := len(held(t, db, acme)[`{__name__="up"}`]); n != 2 {
 		t.Fatalf("%d samples", n)
@@ -204,15 +204,15 @@ func TestOlderAbsentSampleGoesThroughTheWindow(t *testing.T) {
 		}
 		expect(t, write(t, db, repeat, series{metric("up"), []sample{{base - 60_000, 0}}}), Stored)
 		expect(t, write(t, db, repeat, series{metric("up"), []sample{{base - 90_000, -1}}}), Stored)
-		// A sample older than half a block window is out of bounds unless out-of-order ingestion is
-		// enabled.
+		// A sample older than half the block duration is out of bounds unless out-of-order
+		// ingestion is enabled.
 		expect(t, write(t, db, repeat, series{metric("new"), []sample{{base - 65*60_000, 5}}}), Stored)
 		expectHeld(t, db, `{__name__="new"}`, sample{base - 65*60_000, 5})
 		expectHeld(t, db, `{__name__="up"}`, sample{base - 90_000, -1}, sample{base - 60_000, 0}, sample{base, 1})
 	}
 }
 
-// stuck is a share that blocks its append until goOn is closed.
+// The stuck type is a share that blocks its append until the goOn channel is closed.
 type stuck struct {
 	*share
 	began, goOn chan struct{}
@@ -224,11 +224,12 @@ func (s *stuck) Sample() (int64, float64, bool) {
 	return s.share.Sample()
 }
 
-// Settings are applied from the control state, which must never block on disk I/O.
+// Changing a tenant's settings must not wait for a running append, because applying the control
+// state must never block on disk I/O.
 func TestSettingsDoNotWaitForAppends(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}}})
-	mustStore(t, db, series{metric("up"), []sample{{base - 1, 1}}}) // enables out-of-order ingestion
+	mustStore(t, db, series{metric("up"), []sample{{base - 1, 1}}}) // this old sample enables out-of-order ingestion
 	s := &stuck{share: shareOf(series{metric("up"), []sample{{base + 1, 1}}}), began: make(chan struct{}), goOn: make(chan struct{})}
 	var under sync.WaitGroup
 	under.Go(func() {

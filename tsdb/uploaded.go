@@ -36,8 +36,9 @@ func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
 		if !waits(b) {
 			return false
 		}
-		// A fetched block that needs no upload is not in the ledger until the shipper's next scan,
-		// so check its metadata.
+		// A block fetched from another replica may already be in the bucket, but the record of
+		// uploads lists it only after the shipper's next scan. Check the block's own metadata
+		// instead.
 		fetched, err := blockdir.Read(t.archive.path(b), b.id)
 		return err != nil || !fetched.ShippedTo(bucket)
 	})

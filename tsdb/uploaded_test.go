@@ -47,7 +47,8 @@ func TestATimeIsUploadedOnlyIfAllItsSamplesAre(t *testing.T) {
 	require.True(t, db.Uploaded(acme, "b", old+1, old+5000))
 }
 
-// The ledger has no entry for a fetched block until the shipper's next scan.
+// A block fetched from another replica is missing from the record of uploads until the shipper's
+// next scan, so its own metadata must show whether its samples are in the bucket.
 func TestAFetchedBlockIsUploadedIfItsSourcesWere(t *testing.T) {
 	db := openDB(t, func(cfg *Config) { cfg.Ship = true })
 	mustStore(t, db, series{metric("m"), []sample{{time.Now().UnixMilli(), 1}}})

@@ -32,12 +32,12 @@ func (d *DB) Usage() Usage { return Usage{d} }
 type Part struct {
 	// Slots is the set of slots whose series are counted. Nil selects no series.
 	Slots *SlotSet
-	// Arrived holds, for each slot, the time in Unix milliseconds until which series were created
-	// only because the slot had just moved to this node. It is nil if no slot has moved here
-	// recently.
+	// Arrived holds, for each slot, a time in Unix milliseconds. Series created until then do not
+	// count as new, because their slot had just moved to this node. It is nil if no slot has moved
+	// here recently.
 	Arrived []int64
-	// TenantArrived is like Arrived, but applies to all slots. It is set if the tenant has moved to
-	// another ring.
+	// TenantArrived is the time in Unix milliseconds until which created series do not count as new
+	// in any slot. It is set if the tenant has moved to another ring.
 	TenantArrived int64
 }
 
@@ -50,8 +50,8 @@ func (p Part) arrived(key uint64) int64 {
 
 // TenantUse is a tenant's resource usage on this node.
 type TenantUse struct {
-	// Series is the number of series in the Part. NewSeries is how many of them were created within
-	// newSeriesAge.
+	// Series is the number of head series in the slots that this store reports on. NewSeries is how
+	// many of them were created within newSeriesAge.
 	Series, NewSeries int64
 	// MemoryBytes is the estimated memory usage.
 	MemoryBytes int64
@@ -102,9 +102,10 @@ func (u Usage) Tenant(ctx context.Context, key Key, part Part) (use TenantUse, e
 	return use, err
 }
 
-// Cardinality analyzes the tenant's series in part. Each list in the result has at most limit
-// entries, or twice as many for labels. The result is nil if the tenant is not open. A million
-// series take one second of CPU time, and the scan pauses half of the time to leave CPU for writes.
+// Cardinality analyzes the tenant's head series in the slots that the given Part selects. Each list
+// in the result has at most limit entries, or twice as many for labels. The result is nil if the
+// tenant is not open. A million series take one second of CPU time, and the scan pauses half of the
+// time to leave CPU for writes.
 func (u Usage) Cardinality(ctx context.Context, key Key, part Part, limit int) (c *census.Cardinality, err error) {
 	if part.Slots != nil {
 		u.d.ifOpen(key, func(e *engine) { c, err = e.cardinality(ctx, part, limit) })
@@ -144,7 +145,7 @@ func (e *engine) cardinality(ctx context.Context, part Part, limit int) (*census
 const seriesPerCheck = 1 << 12
 
 // walkHead calls f with the reference and label hash of each head series whose reference is greater
-// than after.
+// than the given one.
 func walkHead(ctx context.Context, ix promtsdb.IndexReader, after storage.SeriesRef, f func(ref storage.SeriesRef, hash uint64)) error {
 	name, value := index.AllPostingsKey()
 	all, err := ix.Postings(ctx, name, value)
@@ -165,7 +166,7 @@ func walkHead(ctx context.Context, ix promtsdb.IndexReader, after storage.Series
 
 // diskUse caches the last measured size of a tenant's directory.
 type diskUse struct {
-	last atomic.Pointer[directoryUse] // includes the archive; nil before the first measurement
+	last atomic.Pointer[directoryUse] // last measured size, including archived blocks; nil before the first measurement
 
 	mu sync.Mutex // held while the directory is being measured
 	// The archive may have hundreds of blocks, so it is measured again only when it has changed.
@@ -239,7 +240,7 @@ func (t *tenant) measureDisk() {
 }
 
 // measureBlocks returns the total size of the files under dir, excluding the archive, and the
-// totals of its blocks. parse extracts the ULID from a block's directory name.
+// totals of its blocks. The parse function extracts the ULID from a block's directory name.
 func (t *tenant) measureBlocks(dir string, parse func(name string) (ulid.ULID, error)) (u directoryUse) {
 	entries, _ := os.ReadDir(dir) // a missing directory counts as empty
 	for _, entry := range entries {

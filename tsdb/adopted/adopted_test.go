@@ -33,7 +33,7 @@ var (
 	start  = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 )
 
-// sample is a test sample whose timestamp t is an offset from start.
+// sample is a test sample whose timestamp t is an offset from the test's start time.
 type sample struct {
 	series string
 	t      time.Duration
@@ -48,7 +48,8 @@ func (s sample) String() string {
 	return fmt.Sprintf("%v %v", s.t, s.v)
 }
 
-// written holds the samples of three blocks: in-order, out-of-order, and future samples.
+// The written variable holds the samples of three blocks: in-order, out-of-order, and future
+// samples.
 var written = [][]sample{
 	{{series: "a", v: 1}, {series: "a", t: 5 * time.Millisecond, v: 2}, {series: "b", v: 7}, {series: "h", h: tsdbutil.GenerateTestHistogram(3)}},
 	{{series: "a", t: -5 * time.Second, v: 3}},
@@ -78,7 +79,7 @@ func writeBlocks(t *testing.T) []blockdir.Block {
 	return blocks
 }
 
-// contents returns the samples in written, grouped by series.
+// contents returns the samples of all test blocks, grouped by series.
 func contents() map[string][]string {
 	out := map[string][]string{}
 	for _, block := range []int{1, 0, 2} { // block indexes in time order
@@ -97,7 +98,8 @@ func config(t *testing.T, dir string) Config {
 	return Config{Dir: dir, Blocks: cache}
 }
 
-// openAt opens the stores in dir with the clock set to start plus now.
+// openAt opens the stores in dir, with the clock set to the given offset from the test's start
+// time.
 func openAt(t *testing.T, dir string, now time.Duration) *Stores {
 	t.Helper()
 	cfg := config(t, dir)
@@ -136,7 +138,7 @@ func writeStore(t *testing.T, dir string, seal *Seal, blocks ...blockdir.Block) 
 	}
 }
 
-// held returns all samples of the test tenant in the departed node's store.
+// The held helper returns all samples of the test tenant in the departed node's store.
 func held(t *testing.T, s *Stores) map[string][]string {
 	t.Helper()
 	q, err := s.ChunkQuerier(leaver, acme, math.MinInt64, math.MaxInt64)
@@ -172,7 +174,8 @@ func samplesOf(t *testing.T, q storage.ChunkQuerier) map[string][]string {
 
 func sameSamples(a, b map[string][]string) bool { return maps.EqualFunc(a, b, slices.Equal) }
 
-// An interrupted transfer has left a complete block, a damaged block, a partial block and no seal.
+// An interrupted transfer of a departed node's store has left a complete block, a damaged block, a
+// partial block and no seal.json.
 func TestAnUnfinishedTransferIsNotRead(t *testing.T) {
 	dir, blocks := t.TempDir(), writeBlocks(t)
 	writeStore(t, dir, nil, blocks...)
@@ -190,8 +193,8 @@ func TestAnUnfinishedTransferIsNotRead(t *testing.T) {
 	require.NoDirExists(t, filepath.Dir(folder))
 }
 
-// An interrupted rebuild has fetched the newest time range. It has also written an older block,
-// which the seal does not list yet.
+// An interrupted rebuild of a store has fetched the newest time range. It has also written an older
+// block, which seal.json does not list yet.
 func TestAnUnfinishedRebuildIsReadWithItsGaps(t *testing.T) {
 	dir, blocks := t.TempDir(), writeBlocks(t)
 	missing := []tsdb.Interval{{Maxt: start.Add(time.Hour).UnixMilli()}}
@@ -206,7 +209,8 @@ func TestAnUnfinishedRebuildIsReadWithItsGaps(t *testing.T) {
 	}
 }
 
-// sealed opens a Stores that contains one sealed store, and returns it with the store's blocks.
+// The sealed helper opens a Stores that contains one completely transferred store, and returns it
+// with the store's blocks.
 func sealed(t *testing.T, dir string) (*Stores, []blockdir.Block) {
 	t.Helper()
 	blocks := writeBlocks(t)
@@ -255,7 +259,7 @@ func TestABlockThatCannotBeReadIsAGap(t *testing.T) {
 	index := filepath.Join(a.Path(leaver, acme), blocks[0].ULID.String(), "index")
 	require.NoError(t, os.Truncate(index, 10))
 	// Simulate crash leftovers: a partly removed block, a partly transferred block, and a block
-	// that the seal does not list.
+	// that seal.json does not list.
 	for _, name := range []string{ulid.Make().String() + durable.RemovedSuffix, ulid.Make().String() + partSuffix, ulid.Make().String()} {
 		require.NoError(t, os.Mkdir(filepath.Join(a.Path(leaver, acme), name), 0o700))
 	}

@@ -16,14 +16,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// damagedBlock is an adopted block that was quarantined because its files are corrupt. Its time
-// range is a gap as long as the store's seal lists the block.
+// damagedBlock is a departed node's block that was quarantined because its files are corrupt. Its
+// samples count as missing for as long as the store's block list (seal.json) includes it.
 type damagedBlock struct {
 	key tsdb.Key
 	tsdb.DamagedBlock
 }
 
-// blockOwner handles read errors for one tenant's blocks in an adopted store.
+// blockOwner handles read errors for one tenant's blocks in a store taken over from a departed
+// node.
 type blockOwner struct {
 	*Stores
 	store StoreID
@@ -117,7 +118,7 @@ func (s *Stores) quarantine(of *store, key tsdb.Key, dir string, damage error) e
 	return nil
 }
 
-// noteDamaged records a damaged block that an earlier run has quarantined.
+// noteDamaged records a damaged block that was quarantined before this process started.
 func (s *store) noteDamaged(key tsdb.Key, folder string) {
 	cause := "checksum mismatch"
 	if _, err := blockdir.Probe(folder, blockdir.IDOf(folder)); err != nil {
@@ -145,7 +146,8 @@ func (s *Stores) reviewDamaged(id StoreID) {
 	}
 }
 
-// DamagedBlocks returns the damaged blocks of sealed stores, except for expired blocks.
+// DamagedBlocks returns the damaged, unexpired blocks of the stores that were completely
+// transferred to this node.
 func (s *Stores) DamagedBlocks() (out []tsdb.DamagedBlock) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

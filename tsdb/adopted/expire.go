@@ -12,7 +12,7 @@ import (
 
 // Expire removes the blocks that are past their tenant's retention and are not waiting for upload.
 // The callback returns a tenant's retention, measured from a block's end (0 keeps blocks forever),
-// and whether the incarnation was deleted, in which case all its blocks are removed.
+// and whether the tenant was deleted, in which case all its blocks are removed.
 func (s *Stores) Expire(retention func(tsdb.Key) (d time.Duration, ended bool)) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()
@@ -27,7 +27,7 @@ func (s *Stores) expire(id StoreID, retention func(tsdb.Key) (time.Duration, boo
 	s.reviewDamaged(id)
 	seal := s.Sealed(id)
 	if seal == nil {
-		return nil // an unfinished transfer does not expire; Drop removes all of it
+		return nil // the blocks of an incompletely transferred store do not expire; Drop removes them all
 	}
 	left, changed := seal.without(func(key tsdb.Key, b SealedBlock) bool {
 		d, ended := retention(key)
@@ -44,8 +44,9 @@ func (s *Stores) expire(id StoreID, retention func(tsdb.Key) (time.Duration, boo
 	return err
 }
 
-// applySeal applies a seal that has been written to disk, and removes the blocks that the seal does
-// not list. After a crash, Open does the same. The caller holds the changing mutex.
+// applySeal applies a store's new block list (its seal), which is already on disk, and removes the
+// blocks that are not on the list. After a crash, Open does the same. The caller holds the changing
+// mutex.
 func (s *Stores) applySeal(id StoreID, seal *Seal) (removed int, err error) {
 	var gone []blockdir.Block
 	s.mu.Lock()

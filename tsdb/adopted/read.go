@@ -12,16 +12,16 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// SealedStore identifies a store whose blocks are all on this node. Custody is the control state
-// revision at which this node became their custodian.
+// SealedStore identifies a departed node's store whose blocks are all on this node. Custody is the
+// control state revision at which this node became responsible for them.
 type SealedStore struct {
 	Store   StoreID
 	Custody uint64
 }
 
-// ChunkQuerier returns a querier over a tenant's blocks in a sealed store, for the inclusive range
-// [mint, maxt] in milliseconds. The caller must close it. The querier is empty if the store is not
-// sealed.
+// ChunkQuerier returns a querier over a tenant's blocks in a departed node's store, for the
+// inclusive range [mint, maxt] in milliseconds. The caller must close it. The querier is empty if
+// the store was not completely transferred to this node.
 func (s *Stores) ChunkQuerier(id StoreID, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	q, err := s.cfg.Blocks.ChunkQuerier(s.within(id, key, mint, maxt), mint, maxt, blockOwner{s, id, key})
 	if err != nil {
@@ -30,7 +30,8 @@ func (s *Stores) ChunkQuerier(id StoreID, key tsdb.Key, mint, maxt int64) (stora
 	return q, nil
 }
 
-// within returns the tenant's blocks in a sealed store that overlap [mint, maxt].
+// The within method returns the tenant's blocks that overlap [mint, maxt] in a completely
+// transferred store.
 func (s *Stores) within(id StoreID, key tsdb.Key, mint, maxt int64) (found []blockdir.Block) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -46,8 +47,9 @@ func (s *Stores) within(id StoreID, key tsdb.Key, mint, maxt int64) (found []blo
 	return found
 }
 
-// Status returns the status of a tenant in a store. A block that the seal lists but that cannot be
-// read is a gap. A store without a seal is reported as not replayed.
+// Status returns the status of a tenant in a departed node's store. The time range of a block that
+// seal.json lists but that cannot be read is reported as missing samples. A store without seal.json
+// is reported as not replayed.
 func (s *Stores) Status(id StoreID, key tsdb.Key) tsdb.Status {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -67,8 +69,8 @@ func (s *Stores) Status(id StoreID, key tsdb.Key) tsdb.Status {
 	return out
 }
 
-// Gaps returns the gaps of a sealed store: the gaps that apply to all tenants, and each tenant's
-// own gaps.
+// Gaps returns the time ranges in which a completely transferred store is missing samples: the
+// ranges that apply to all tenants, and each tenant's own ranges.
 func (s *Stores) Gaps(id StoreID) (all []tsdb.Interval, own map[tsdb.Key][]tsdb.Interval) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -85,7 +87,8 @@ func (s *Stores) Gaps(id StoreID) (all []tsdb.Interval, own map[tsdb.Key][]tsdb.
 	return of.seal.Fetching, own
 }
 
-// gapsOf returns a tenant's gaps from the seal, plus the time ranges of its unreadable blocks.
+// gapsOf returns the time ranges in which a tenant is missing samples: the ranges recorded in
+// seal.json, plus the ranges of its unreadable blocks.
 func (s *store) gapsOf(t SealedTenant) []tsdb.Interval {
 	gaps := slices.Clone(t.Gaps)
 	for _, b := range t.Blocks {

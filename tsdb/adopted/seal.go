@@ -15,22 +15,24 @@ import (
 const sealName = "seal.json"
 
 // gapReachMs is how far, in milliseconds, the timestamps of lost samples may lie after the end of
-// their gap. A gap covers the time of the writes, not the sample timestamps.
+// the time range recorded for the loss. That range covers the time of the writes, not the sample
+// timestamps.
 const gapReachMs = 24 * 60 * 60 * 1000
 
-// A Seal lists all blocks of an adopted store. Once the seal is on disk, this node serves queries
-// for the store.
+// A Seal lists all blocks of a store taken over from a departed node. Once the seal is on disk,
+// this node serves queries for the store.
 type Seal struct {
-	// Custody is the control state revision at which this node became the custodian of the store's
-	// blocks.
+	// Custody is the control state revision at which this node became responsible for the departed
+	// node's blocks.
 	Custody uint64         `json:"custody"`
 	Tenants []SealedTenant `json:"tenants"`
-	// Fetching holds the time ranges that an unfinished rebuild has not fetched. They are gaps for
-	// all tenants.
+	// Fetching holds the time ranges that an unfinished rebuild of the store has not fetched from
+	// other replicas. All tenants are missing samples in these ranges.
 	Fetching []tsdb.Interval `json:"fetching,omitempty"`
 }
 
-// SealedTenant lists the blocks and gaps that the store had for one tenant incarnation.
+// SealedTenant lists the store's blocks and its time ranges with missing samples for one
+// incarnation of a tenant.
 type SealedTenant struct {
 	Tenant      string        `json:"tenant"`
 	Incarnation uint64        `json:"incarnation"`
@@ -78,8 +80,8 @@ func (s *Seal) names(key tsdb.Key, id ulid.ULID) bool {
 	return slices.ContainsFunc(s.of(key).Blocks, func(b SealedBlock) bool { return b.ULID == id })
 }
 
-// without returns a copy of the seal without expired blocks and gaps, and without tenants that have
-// neither left.
+// The without method returns a copy of the store's block list without expired blocks and expired
+// records of missing samples. Tenants that have neither left are omitted.
 func (s *Seal) without(expired func(tsdb.Key, SealedBlock) bool) (left *Seal, changed bool) {
 	left = &Seal{Custody: s.Custody, Fetching: s.Fetching}
 	for _, t := range s.Tenants {
@@ -104,7 +106,7 @@ func (s *Seal) without(expired func(tsdb.Key, SealedBlock) bool) (left *Seal, ch
 	return left, changed
 }
 
-// readSeal reads the seal in dir, and returns nil if the file does not exist.
+// readSeal reads the block list (seal.json) in dir, and returns nil if the file does not exist.
 func readSeal(dir string) (*Seal, error) {
 	s := &Seal{}
 	err := durable.ReadJSON(filepath.Join(dir, sealName), s)

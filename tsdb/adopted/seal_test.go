@@ -6,8 +6,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// The seal of a store that is missing its older blocks reports the time before which samples are
-// missing.
+// If a store is missing its older blocks, its block list (Seal) reports the time before which
+// samples are missing.
 func TestASpareCopySaysWhatItLacks(t *testing.T) {
 	seal := &Seal{Tenants: []SealedTenant{
 		{Tenant: "a", Gaps: []tsdb.Interval{{Mint: 0, Maxt: 5_000}, {Mint: 7_000, Maxt: 8_000}}},

@@ -93,7 +93,7 @@ type Stores struct {
 }
 
 type store struct {
-	seal    *Seal // nil if the transfer of the store's blocks is incomplete
+	seal    *Seal // list of all the store's blocks; nil if their transfer to this node is incomplete
 	blocks  map[tsdb.Key]map[ulid.ULID]blockdir.Block
 	damaged []damagedBlock
 }
@@ -179,8 +179,9 @@ func (s *Stores) openStore(id StoreID) error {
 	return nil
 }
 
-// openBlock adds a block to the store, or deletes the remains of an incomplete block. In a store
-// without a seal it also deletes unreadable blocks, because the sending node still has them.
+// openBlock adds a block to the store, or deletes the remains of an incomplete block. If the
+// store's transfer to this node is unfinished, it also deletes unreadable blocks, because the
+// sending node still has them.
 func (s *Stores) openBlock(to *store, key tsdb.Key, dir string) error {
 	name := filepath.Base(dir)
 	id, notBlock := ulid.ParseStrict(name)
@@ -237,14 +238,16 @@ func (s *Stores) Close() error {
 	return nil
 }
 
-// StoreIDs returns the IDs of the stores that have blocks or a seal on this node.
+// StoreIDs returns the IDs of the departed nodes' stores that have blocks or a block list on this
+// node.
 func (s *Stores) StoreIDs() []StoreID {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return slices.SortedFunc(maps.Keys(s.stores), func(x, y StoreID) int { return cmp.Compare(x.String(), y.String()) })
 }
 
-// Sealed returns the seal of a store, or nil if this node does not have all of the store's blocks.
+// Sealed returns the block list (seal) of a store, or nil if this node does not have all of the
+// store's blocks.
 func (s *Stores) Sealed(id StoreID) *Seal {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -254,7 +257,7 @@ func (s *Stores) Sealed(id StoreID) *Seal {
 	return nil
 }
 
-// Keys returns the tenants that have blocks in an adopted store.
+// Keys returns the tenants that have blocks in a departed node's store.
 func (s *Stores) Keys(id StoreID) []tsdb.Key {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -270,7 +273,7 @@ func (s *Stores) Keys(id StoreID) []tsdb.Key {
 	return out
 }
 
-// Path returns the directory of a tenant's blocks in an adopted store.
+// Path returns the directory of a tenant's blocks in a departed node's store.
 func (s *Stores) Path(id StoreID, key tsdb.Key) string {
 	return filepath.Join(s.storeDir(id), key.String())
 }

@@ -9,14 +9,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// A Folder is the directory of one tenant's blocks in an adopted store.
+// A Folder is the directory of one tenant's blocks in a store taken over from a departed node.
 type Folder struct {
 	Store StoreID
 	Key   tsdb.Key
 	Dir   string
 }
 
-// FoldersToShip returns the tenant directories in sealed stores whose blocks this node must upload.
+// FoldersToShip returns the tenant directories whose blocks this node must upload, in all
+// completely transferred stores.
 func (s *Stores) FoldersToShip() (out []Folder) {
 	for _, id := range s.StoreIDs() {
 		for _, key := range s.Keys(id) {

@@ -37,8 +37,8 @@ var errBlockVersion = errors.New("unknown version")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// List returns the blocks in dir for which want returns true; other blocks are not read. parse
-// extracts the ULID from a block's directory name.
+// List returns the blocks in dir for which the want callback returns true; other blocks are not
+// read. The parse callback extracts the ULID from a block's directory name.
 func List(dir string, parse func(name string) (ulid.ULID, error), want func(ulid.ULID) bool) ([]Block, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -92,8 +92,8 @@ func Read(dir string, id ulid.ULID) (Block, error) {
 // Checksum returns the CRC-32C of b.
 func Checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 
-// Write creates a block directory, calls write to fill it, and adds meta.json. If the block has no
-// samples, meta.json is not written.
+// Write creates a block directory, calls the given function to fill it, and adds meta.json. If the
+// block has no samples, meta.json is not written.
 func Write(dir string, id ulid.ULID, write func(dir string) (promtsdb.BlockMeta, error)) (promtsdb.BlockMeta, error) {
 	if err := durable.MakeDir(dir); err != nil {
 		return promtsdb.BlockMeta{}, err

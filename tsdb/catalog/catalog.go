@@ -23,14 +23,14 @@ const (
 	maxDescriptions = 20_000         // maximum number of metadata entries per tenant
 	maxCatalogBytes = 16 << 20       // maximum size of a tenant's metadata in memory
 	maxVariants     = 8              // maximum number of metadata entries per metric family
-	refreshAfter    = 6 * time.Hour  // age at which a repeated entry is written to the file again
-	variantExpiry   = 24 * time.Hour // how much older than its family's newest entry an entry may be and still be listed
+	refreshAfter    = 6 * time.Hour  // time after which metadata that senders keep resending is written to the file again
+	variantExpiry   = 24 * time.Hour // a metadata entry is no longer listed once its metric family has an entry this much newer
 )
 
 // description is a metadata entry with the time at which it was last received.
 type description struct {
 	Metadata
-	seen int64 // Unix milliseconds
+	seen int64 // time at which the entry was last received, in Unix milliseconds
 }
 
 // A Catalog holds the metadata of a tenant's metric families, in memory and in its own append-only
@@ -61,7 +61,7 @@ func Open(dir string, now func() time.Time, log *slog.Logger) (*Catalog, error) 
 	return c, nil
 }
 
-// add stores a description in memory and reports whether it must also be written to the file.
+// add stores a metadata entry in memory and reports whether it must also be written to the file.
 func (c *Catalog) add(d description) bool {
 	list := c.families[d.Family]
 	if k := slices.IndexFunc(list, func(o description) bool { return o.Metadata == d.Metadata }); k >= 0 {
@@ -93,7 +93,7 @@ func (c *Catalog) remove(d description) {
 	c.families[d.Family] = list
 }
 
-// evict removes the least recently received descriptions if the catalog exceeds its limits. It
+// evict removes the least recently received metadata entries if the catalog exceeds its limits. It
 // frees an extra eighth of the limits, so that evictions are rare.
 func (c *Catalog) evict() {
 	if c.count <= maxDescriptions && c.bytes <= maxCatalogBytes {
@@ -165,7 +165,7 @@ func (c *Catalog) Sync() error {
 	return nil
 }
 
-// oldestFirst returns all descriptions, sorted by the time at which they were last received.
+// oldestFirst returns all metadata entries, sorted by the time at which they were last received.
 func oldestFirst(families map[string][]description) []description {
 	var all []description
 	for _, list := range families {

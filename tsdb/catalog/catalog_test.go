@@ -142,7 +142,7 @@ func TestAnOutdatedDescriptionIsReplaced(t *testing.T) {
 	wall.advance(variantExpiry)
 	keep(t, c, now)
 	expectKnown(t, c, now)
-	for i := range 3 * maxVariants { // a sender that changes the help text in every request
+	for i := range 3 * maxVariants { // simulate a sender that changes the help text in every request
 		one := family(1)
 		one.Help = strings.Repeat("x", i+1)
 		wall.advance(time.Minute)

@@ -27,7 +27,7 @@ import (
 // most of its records are obsolete.
 type catalogFile struct {
 	path string
-	size int // 0 if the file is missing, corrupt or incomplete, and must be rewritten
+	size int // file size in bytes; 0 if the file is missing, corrupt or incomplete, and must be rewritten
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -37,14 +37,15 @@ const (
 	catalogHeader   = "muster metadata 1\n"
 	recordHead      = 8
 	maxRecord       = 1 << 20
-	smallCatalog    = 64 << 10 // a smaller file is not rewritten to drop obsolete records
+	smallCatalog    = 64 << 10 // file size below which the file is not rewritten to drop obsolete records
 	maxCatalogRatio = 3        // maximum ratio of the file size to the size of its live entries
 	maxCatalogLog   = maxCatalogRatio*maxCatalogBytes + maxRecord
 )
 
 func catalogFileIn(dir string) catalogFile { return catalogFile{path: filepath.Join(dir, catalogName)} }
 
-// read calls take for each record, in order. It returns false if the file is corrupt or truncated.
+// read calls the given function for each record, in order. It returns false if the file is corrupt
+// or truncated.
 func (f *catalogFile) read(take func(description)) (whole bool, err error) {
 	info, err := os.Stat(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -84,7 +85,7 @@ func (f *catalogFile) tooLarge(more, content int) bool {
 // append appends encoded records to the file.
 func (f *catalogFile) append(records []byte) error {
 	size := f.size + len(records)
-	f.size = 0 // a failed write may leave a partial record
+	f.size = 0 // mark the file for rewriting until the write succeeds, because a failure may leave a partial record
 	file, err := os.OpenFile(f.path, os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("write metadata: %w", err)
@@ -97,7 +98,7 @@ func (f *catalogFile) append(records []byte) error {
 	return nil
 }
 
-// rewrite atomically replaces the file with the given descriptions.
+// rewrite atomically replaces the file with the given metadata entries.
 func (f *catalogFile) rewrite(all []description) error {
 	b := []byte(catalogHeader)
 	for _, d := range all {

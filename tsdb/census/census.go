@@ -150,8 +150,8 @@ func (c *Census) count(ctx context.Context, name, value string) (series, created
 	return series, created, p.Err()
 }
 
-// largestLabels returns the limit labels with the most values, followed by up to limit other labels
-// with the most bytes.
+// largestLabels returns the top N labels by number of values, followed by up to N other labels with
+// the most bytes, where N is the given limit.
 func largestLabels(all []LabelUse, limit int) []LabelUse {
 	if len(all) <= limit {
 		return all

@@ -12,7 +12,8 @@ import (
 type Distinct struct {
 	// Hashes holds the lowest hashes. It is sorted, and may be read, after a call to Count.
 	Hashes []uint64
-	// bound is the highest hash kept, or 0 while there are fewer than distinctHashes hashes.
+	// The bound field is the highest hash kept, or 0 while there are fewer than distinctHashes
+	// hashes.
 	bound uint64
 }
 
@@ -37,7 +38,7 @@ func (d *Distinct) pack() {
 	}
 }
 
-// Merge adds the strings counted by other to d.
+// Merge adds the strings counted by another sketch to d.
 func (d *Distinct) Merge(other Distinct) {
 	for _, hash := range other.Hashes {
 		d.add(hash)

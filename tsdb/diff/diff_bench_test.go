@@ -35,9 +35,9 @@ func BenchmarkDigestAndFill(b *testing.B) {
 	})
 }
 
-// BenchmarkWindowCheck measures one replica's work in the comparison of a finished block window:
-// two hours with a sample every 2.5s, in which one of every 16 series is compared. With three
-// replicas, a sample is part of six such digests.
+// BenchmarkWindowCheck measures one replica's work when replicas compare a finished block time
+// range: two hours with a sample every 2.5s, in which one of every 16 series is compared. With
+// three replicas, each sample is hashed for six such comparisons.
 func BenchmarkWindowCheck(b *testing.B) {
 	const series, steps = 4000, 2880
 	db := openDB(b, b.TempDir())

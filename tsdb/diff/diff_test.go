@@ -38,7 +38,7 @@ func openDB(t testing.TB, dir string) *tsdb.DB {
 	return db
 }
 
-// one is a test sample: a histogram if h is set, and a float otherwise.
+// The type named one is a test sample: a histogram if h is set, and a float otherwise.
 type one struct {
 	series int
 	t      int64
@@ -126,8 +126,8 @@ func fill(t testing.TB, to, from *tsdb.DB, in Minutes) (samples uint64) {
 	return samples
 }
 
-// held returns how often each sample occurs in the DB, keyed by its formatted series, timestamp and
-// value.
+// The held helper returns how often each sample occurs in the DB, keyed by its formatted series,
+// timestamp and value.
 func held(t testing.TB, db *tsdb.DB) map[string]int {
 	t.Helper()
 	q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64)
@@ -281,6 +281,6 @@ func TestAKilledFillLeavesNothing(t *testing.T) {
 	require.NoError(t, db.Close())
 	db = openDB(t, dir)
 	require.Equal(t, held(t, from), held(t, db))
-	store(t, db, []one{{series: 2, t: start.UnixMilli() + 1000}}) // a sender retries the fetched sample
+	store(t, db, []one{{series: 2, t: start.UnixMilli() + 1000}}) // a sender retries the sample that the repair has already copied
 	require.Equal(t, held(t, from), held(t, db))
 }

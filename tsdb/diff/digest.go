@@ -29,7 +29,7 @@ func Series(ctx context.Context, q storage.ChunkQuerier, in Minutes) storage.Chu
 }
 
 // DigestOf returns a digest of the samples in each of the given minutes, keyed by Unix minute. It
-// includes only the series whose label hash is accepted by chosen.
+// includes only the series whose label hash the given function accepts.
 func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
 	var samples points
 	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
@@ -64,8 +64,9 @@ func ChunkDigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, 
 	})
 }
 
-// sumSeries calls add with the hash and the chunks of each chosen series. add updates a slice with
-// one digest per minute, which starts at the first of the given minutes.
+// sumSeries computes per-minute digests. It calls the add callback with the hash and the chunks of
+// each series that the filter accepts. The callback updates a slice with one digest per minute,
+// which starts at the first of the given minutes.
 func sumSeries(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool,
 	add func(all []Digest, hash uint64, series []chunks.Meta) error,
 ) (_ map[int64]Digest, err error) {

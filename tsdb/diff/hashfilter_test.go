@@ -25,8 +25,8 @@ func seriesInABlock(t testing.TB, dir string, n int) *tsdb.DB {
 	return db
 }
 
-// selected returns the labels of all series that a Select returns, and of the subset accepted by
-// chosen.
+// The selected helper returns the labels of all series that a Select returns, and of the subset
+// whose hash the given function accepts.
 func selected(ctx context.Context, db *tsdb.DB, chosen func(uint64) bool) (all, wanted []string, err error) {
 	in := minutesFrom(start, 10)
 	mint, maxt := in.Range()
@@ -87,8 +87,8 @@ func TestAHashFilterDoesNotHideADamagedSeries(t *testing.T) {
 	}
 }
 
-// BenchmarkSlotScan reads one ninth of a block's series, as a backfill target does when one of ten
-// nodes leaves.
+// BenchmarkSlotScan reads one ninth of a block's series, as the backfill to each remaining node
+// does when one of ten nodes leaves.
 func BenchmarkSlotScan(b *testing.B) {
 	const series = 50_000
 	db, chosen := seriesInABlock(b, b.TempDir(), series), func(hash uint64) bool { return hash%9 == 0 }

@@ -63,14 +63,13 @@ func (m Minutes) touches(mint, maxt int64) bool {
 	return false
 }
 
-// covers reports whether the set contains every minute that overlaps [mint, maxt].
+// The covers method reports whether the set contains every minute that overlaps [mint, maxt].
 func (m Minutes) covers(mint, maxt int64) bool {
 	from, to := MinuteOf(mint), MinuteOf(maxt)
 	return from <= to && m.Has(from) && m.Has(to) && !slices.Contains(m.has[from-m.first:to-m.first], false)
 }
 
-// Between returns the subset from the Unix minute first to the Unix minute last, inclusive. Both
-// must be in the set.
+// Between returns the subset between two Unix minutes, inclusive. Both must be in the set.
 func (m Minutes) Between(first, last int64) Minutes {
 	return Minutes{first, m.has[first-m.first : last-m.first+1]}
 }

@@ -38,7 +38,8 @@ type Missing struct {
 }
 
 // NewMissing compares the local and the remote series set within the given minutes, which must lie
-// in one block window. merge chooses the value if the remote set has several for one timestamp.
+// in one block's time range. The merge function chooses the value if the remote set has several for
+// one timestamp.
 func NewMissing(ours, theirs storage.ChunkSeriesSet, in Minutes, merge Merge) *Missing {
 	return &Missing{ours: ours, theirs: theirs, series: subtraction{in: in, merge: merge}}
 }
@@ -62,7 +63,7 @@ type writtenSeries struct {
 
 // WriteBlock writes missing samples as a block in dir, and returns the block's metadata instead of
 // writing meta.json. If there are no samples, the content of dir should be discarded. The caller
-// must call WriteBlock again while more is true.
+// must call WriteBlock again as long as the boolean result is true.
 func (m *Missing) WriteBlock(ctx context.Context, dir string) (meta promtsdb.BlockMeta, more bool, err error) {
 	w, err := chunks.NewWriter(filepath.Join(dir, "chunks"), chunks.WithSegmentSize(segmentBytes))
 	if err != nil {

@@ -7,10 +7,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// points reads the sample timestamps of one series at a time, reusing its buffers.
+// The points type reads the sample timestamps of one series at a time, reusing its buffers.
 type points struct {
-	// all holds the sorted, deduplicated timestamps of the current series within the requested
-	// minutes.
+	// The all field holds the sorted, deduplicated timestamps of the current series within the
+	// requested minutes.
 	all []int64
 	it  chunkenc.Iterator
 }

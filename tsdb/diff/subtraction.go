@@ -14,19 +14,20 @@ import (
 // Merge returns an iterator over possibly overlapping chunks that yields one sample per timestamp.
 type Merge func([]chunks.Meta) chunkenc.Iterator
 
-// subtraction finds the missing chunks of one series at a time, reusing its buffers.
+// A subtraction finds the samples that another replica has and this replica does not, one series at
+// a time, reusing its buffers.
 type subtraction struct {
 	in    Minutes
 	merge Merge
 
 	ours, theirs []chunks.Meta
-	held         points // local timestamps; read only if a remote chunk must be decoded
+	held         points // timestamps of this replica's samples; read only if another replica's chunk must be decoded
 	heldRead     bool
 }
 
-// missing returns the samples that the remote series has and the local series does not, as sorted,
-// non-overlapping chunks. The local series may be nil. A chunk is copied without decoding if it
-// lies within the compared minutes and overlaps no other chunk.
+// The missing method returns the samples that the remote series has and the local series does not,
+// as sorted, non-overlapping chunks. The local series may be nil. A chunk is copied without
+// decoding if it lies within the compared minutes and overlaps no other chunk.
 func (s *subtraction) missing(ours, theirs storage.ChunkSeries) (out []chunks.Meta, err error) {
 	if err := s.load(ours, theirs); err != nil {
 		return nil, err
@@ -111,7 +112,7 @@ func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, er
 type missingIterator struct {
 	chunkenc.Iterator
 	in   Minutes
-	held []int64 // local timestamps, in ascending order
+	held []int64 // timestamps of the samples that this replica already has, in ascending order
 }
 
 func (l *missingIterator) Next() chunkenc.ValueType {

@@ -31,7 +31,7 @@ func WriteFile(path string, content []byte) error {
 	})
 }
 
-// Replace is like WriteFile, but streams the content through write.
+// Replace is like WriteFile, but lets the given function stream the content.
 func Replace(path string, write func(io.Writer) error) error {
 	defer lock(path)()
 	tmp, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

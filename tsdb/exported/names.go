@@ -40,7 +40,8 @@ func (n Names) Rename(b *labels.Builder) {
 	}
 }
 
-// after returns the next candidate name for a label whose given name is taken.
+// The after method returns the next name to try when a renamed label's name is taken, by adding
+// exported_ prefixes.
 func (n Names) after(name string) string {
 	name = prefix + name
 	for slices.Contains(n, name) {
@@ -53,16 +54,17 @@ func (n Names) after(name string) string {
 type Part struct {
 	// Matchers apply to the stored labels.
 	Matchers []*labels.Matcher
-	// Label is the name under which these series store the label that was passed to Split.
+	// Label is the stored name, in these series, of the label whose values Split's caller needs.
 	Label string
 }
 
-// Split translates matchers on shown labels into disjoint selections on stored labels. ms must not
-// contain matchers on the labels that muster adds. label is the name of a label whose values the
-// caller needs, or "".
+// Split translates matchers on the labels that queries show, which may have been renamed to
+// exported_<name>, into disjoint selections on stored labels. ms must not contain matchers on the
+// labels that muster adds. The label argument is the name of a label whose values the caller needs,
+// or "".
 //
-// The result is a single part with ms unchanged, unless a matcher or label may refer to a renamed
-// label.
+// The result is a single part with ms unchanged, unless a matcher or the label argument may refer
+// to a renamed label.
 func (n Names) Split(ms []*labels.Matcher, label string) []Part {
 	parts := []Part{{ms, label}}
 	for _, name := range slices.Backward(n) { // undo the renames in the reverse order of Rename
@@ -75,12 +77,13 @@ func (n Names) Split(ms []*labels.Matcher, label string) []Part {
 	return parts
 }
 
-// undo splits a part by the name to which the given label was renamed, which is the first candidate
-// name that a series does not already use.
+// undo rewrites a selection's matchers to reverse the renaming of one label. The label is shown
+// under the first exported_ name that a series does not already use, so undo returns one selection
+// for each possible name.
 func (n Names) undo(name string, p Part) []Part {
 	taken := n.mentioned(name, p)
 	var out []Part
-	var full []*labels.Matcher // matchers requiring that all earlier candidate names are taken
+	var full []*labels.Matcher // matchers requiring that the series has all the shorter exported_ names
 	for _, free := range taken {
 		one := Part{slices.Clone(full), p.Label}
 		for _, m := range p.Matchers {
@@ -99,8 +102,8 @@ func (n Names) undo(name string, p Part) []Part {
 	return append(out, Part{append(full, p.Matchers...), p.Label})
 }
 
-// mentioned returns the candidate names of a renamed label, up to the last name that the part
-// refers to.
+// The mentioned method returns the exported_ names that a label could be renamed to, up to the
+// longest one that the selection refers to.
 func (n Names) mentioned(name string, p Part) []string {
 	var all []string
 	last := 0
@@ -113,9 +116,9 @@ func (n Names) mentioned(name string, p Part) []string {
 	return all[:last]
 }
 
-// List translates stored label names into shown label names, excluding the labels that muster adds.
-// The callback reports whether any series has all the given labels. It is called only if both a
-// label and its next candidate name are in use.
+// List translates stored label names into the names that queries show, excluding the labels that
+// muster adds. The callback reports whether any series has all the given labels. It is called only
+// if both a label and its exported_ name are in use.
 func (n Names) List(stored []string, some func(names ...string) (bool, error)) ([]string, error) {
 	shown := slices.Clone(stored)
 	for _, name := range n {
@@ -172,8 +175,8 @@ func renamed(m *labels.Matcher, name string) *labels.Matcher {
 	return &out
 }
 
-// Least returns a lower bound for the names in n, their exported_ forms, and the names in more.
-// Renaming does not affect labels whose names sort before it.
+// Least returns a string that sorts at or before the names in n, their exported_ forms, and the
+// given extra names. Renaming does not affect labels whose names sort before it.
 func (n Names) Least(more ...string) string {
 	least := prefix
 	for _, name := range slices.Concat(n, more) {

@@ -48,7 +48,7 @@ func shown(n Names, ls labels.Labels) labels.Labels {
 	return b.Labels()
 }
 
-// family draws a random label name: r, t or job, with up to three exported_ prefixes.
+// The family helper draws a random label name: r, t or job, with up to three exported_ prefixes.
 func family(rt *rapid.T) string {
 	return strings.Repeat(prefix, rapid.IntRange(0, 3).Draw(rt, "depth")) + rapid.SampledFrom([]string{"r", "t", "job"}).Draw(rt, "of")
 }
@@ -70,8 +70,8 @@ func matches(ms []*labels.Matcher, ls labels.Labels) bool {
 	return !slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) })
 }
 
-// The matchers that Split returns must select the same series as the original matchers do on the
-// shown labels.
+// The matchers that Split returns for stored labels must select the same series as the original
+// matchers do on the renamed labels.
 func TestSplitFindsTheShownSeries(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.SampledFrom([]Names{{"r", "t"}, {"t"}, {"exported_t", "t"}, {"t", "exported_t"}}).Draw(rt, "names")

@@ -16,10 +16,11 @@ type Series struct {
 	Shown labels.Labels
 }
 
-// Labels returns the shown labels instead of the stored labels.
+// Labels returns the renamed labels that queries show, instead of the stored labels.
 func (s Series) Labels() labels.Labels { return s.Shown }
 
-// sorted is a series set that sorts renamed series by buffering one group of series at a time.
+// The sorted type is a series set that sorts renamed series by buffering one group of series at a
+// time.
 type sorted struct {
 	ctx  context.Context // context of the Select, which the set does not outlive
 	set  storage.ChunkSeriesSet
@@ -30,22 +31,22 @@ type sorted struct {
 
 	group []Series // sorted series that have not been returned yet
 	at    storage.ChunkSeries
-	ahead *Series // first series of the next group
-	key   []byte  // encoded label prefix shared by the group being read
+	ahead *Series // first series of the next group to sort, which has already been read
+	key   []byte  // encoded leading labels that all series of the current group share
 	other []byte
 	err   error
 }
 
-// Sorted takes a set that is sorted by stored labels, and returns its series sorted by their shown
-// labels.
+// Sorted takes a set that is sorted by stored labels, and returns its series sorted by the labels
+// that the show callback returns for them.
 //
-// show must not change labels whose names sort before from, and every series must have a stored and
-// a shown label at or after from. Series with equal labels before from then stay adjacent, so only
-// one such group is buffered, usually the series of one metric. If from is "", all series are
-// buffered and show may change any label.
+// The from argument is a label name. The show callback must not change labels that sort before that
+// name, and every series must have a stored and a shown label at or after it. Series whose earlier
+// labels are equal then stay adjacent, so only one such group is buffered, usually the series of
+// one metric. If the name is "", all series are buffered and any label may change.
 //
-// If hold is not nil, it is called with each change in the number of buffered bytes, which is
-// negative when memory is released. An error from hold ends the iteration.
+// If the hold callback is not nil, it is called with each change in the number of buffered bytes,
+// which is negative when memory is released. An error from it ends the iteration.
 func Sorted(ctx context.Context, set storage.ChunkSeriesSet, from string, show func(labels.Labels) labels.Labels, hold func(bytes int64) error) storage.ChunkSeriesSet {
 	return &sorted{ctx: ctx, set: set, from: from, show: show, hold: hold}
 }
@@ -101,7 +102,7 @@ func (s *sorted) count(bytes int64) error {
 	return s.hold(bytes)
 }
 
-// before appends an encoding of the labels whose names sort before from.
+// The before function appends an encoding of the labels whose names sort before the given name.
 func before(dst []byte, ls labels.Labels, from string) []byte {
 	ls.Range(func(l labels.Label) {
 		if l.Name < from {

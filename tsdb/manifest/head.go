@@ -99,8 +99,8 @@ func (s *scanner) list(folder, prefix string) []int {
 	return numbers
 }
 
-// expect extends want to include the file numbers found, and records the files that are missing
-// from the resulting range.
+// expect extends the expected range of file numbers to include the files found, and records the
+// files that are missing from the resulting range.
 func (s *scanner) expect(folder, format string, found []int, want Range) Range {
 	if len(found) > 0 {
 		if want.First == Truncating || want.First == want.End {

@@ -22,7 +22,7 @@ import (
 // Manifest lists the files that hold a tenant's samples.
 type Manifest struct {
 	Blocks []Block `json:"blocks,omitempty"`
-	// Head is nil while all samples are in blocks.
+	// Head lists the WAL, WBL and head chunk files. It is nil while all samples are in blocks.
 	Head *Head `json:"head,omitempty"`
 	// Lost records missing head files until the TSDB is reopened. In the meantime, placeholders and
 	// truncation can make the directories look complete.

@@ -82,9 +82,9 @@ func (l *Limits) Add(files int64) {
 	l.last.Maps += files
 }
 
-// Check returns an error if no more files may be written to dir, because its disk has at most
-// reserve bytes free or the process is near its limits. A value that cannot be determined is
-// assumed to be sufficient.
+// Check returns an error if no more files may be written to dir, because its free disk space is at
+// or below the given reserve or the process is near its limits. A value that cannot be determined
+// is assumed to be sufficient.
 func (l *Limits) Check(dir string, reserve int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err == nil && reserve > 0 && st.Bavail*uint64(st.Bsize) <= uint64(reserve) {
@@ -118,7 +118,8 @@ func (l *Limits) BlockFiles(have int64) int64 {
 	return most
 }
 
-// free returns how much of a limit is still available, excluding the reserve.
+// The free function returns how many more file descriptors or memory maps may be used, excluding
+// the reserve.
 func free(used, most int64) int64 {
 	if most <= 0 {
 		return 1 << 40
