@@ -12,12 +12,12 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// SaveArchive saves the output of write to a file with mode 0600. The archive is synced, read back
-// and verified before it is renamed to path.
+// SaveArchive saves the snapshot archive that the write callback produces to a file with mode 0600.
+// The archive is synced, read back and verified before it is renamed to path.
 func SaveArchive(path string, write func(io.Writer) error) (a *state.Archive, err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
 	if err != nil {
-		var at *fs.PathError // unwrapped because the temporary file name means nothing to the caller
+		var at *fs.PathError // strip the path from the error, because the temporary file's name means nothing to the caller
 		if errors.As(err, &at) {
 			err = at.Err
 		}

@@ -64,10 +64,10 @@ func (p *destination) due(now time.Time) bool {
 type Schedule struct {
 	dir   string
 	store SnapshotStore // snapshot storage in the bucket; nil if no bucket is configured
-	// write writes a snapshot of this node's control state.
+	// The write callback writes a snapshot of this node's control state.
 	write func(io.Writer) error
-	// cluster returns the cluster ID ("" if there is no cluster) and whether this node is the
-	// leader.
+	// The cluster callback returns the cluster ID ("" if there is no cluster) and whether this node
+	// is the leader.
 	cluster func() (id string, leads bool)
 	log     *slog.Logger
 
@@ -85,8 +85,8 @@ func NewSchedule(dir string, store SnapshotStore, write func(io.Writer) error, c
 }
 
 // Run takes snapshots when they are due, until ctx is done. A snapshot missed during downtime is
-// taken after the start. Snapshots are named and pruned by time, so none is taken while clock
-// returns the zero time.
+// taken after the start. Snapshots are named and pruned by time, so none is taken while the clock
+// callback returns the zero time, which means that the time cannot be trusted.
 func (s *Schedule) Run(ctx context.Context, clock func() time.Time) {
 	timing.Every(ctx, scheduleCheckInterval, func() {
 		if now := clock(); !now.IsZero() {
@@ -102,7 +102,7 @@ func (s *Schedule) check(ctx context.Context, now time.Time) {
 	}
 	s.snapshotIfDue(&s.local, now, func() (time.Time, error) { return newestIn(s.listLocal()) }, func() error { return s.saveLocal(now) })
 	if s.store == nil || !leads {
-		s.bucket.known = false // another leader may upload snapshots meanwhile
+		s.bucket.known = false // list the bucket again on becoming the leader, because another leader may upload snapshots meanwhile
 		return
 	}
 	s.snapshotIfDue(&s.bucket, now,
