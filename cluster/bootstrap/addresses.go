@@ -52,8 +52,9 @@ func splitEntry(entry string) (host, port string, err error) {
 const lookupTimeout = time.Second
 
 // Resolve replaces each host name by all its IP addresses. A name that does not resolve is kept and
-// counts as unreachable. Many systems resolve their own name to a loopback address; it is replaced
-// by self, because the list is also sent to other nodes.
+// counts as unreachable. Many systems resolve their own name to a loopback address; that is
+// replaced by the node's own address (the self parameter), because the list is also sent to other
+// nodes.
 func Resolve(ctx context.Context, list []string, self string) []string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

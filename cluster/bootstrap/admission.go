@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// admitTimeout limits the time to issue a join token. It is less than meetTimeout.
+	// admitTimeout limits the time to issue a join token. It is shorter than the timeout of the
+	// requesting node's call.
 	admitTimeout = 4 * time.Second
 	// tokenLifetime is how long a join token is valid, both for its first use and for retries.
 	tokenLifetime = time.Hour
@@ -40,8 +41,8 @@ type Cluster interface {
 // Admission issues join tokens to nodes that have the cluster secret.
 type Admission struct {
 	Cluster Cluster
-	// Complete returns an error unless the live nodes have every sample acknowledged since the
-	// given time.
+	// The Complete callback returns an error unless the live nodes have every sample acknowledged
+	// since the given time.
 	Complete func(ctx context.Context, since time.Time) error
 	// Started is when this node started to observe its peers.
 	Started time.Time
@@ -144,7 +145,7 @@ func (a *Admission) createToken(ctx context.Context, name string, now time.Time)
 	if err != nil {
 		return "", err
 	}
-	token, err := pki.NewToken(bundle.OldestSigner()) // all members know this CA, even during a rotation
+	token, err := pki.NewToken(bundle.OldestSigner()) // use the oldest CA that vouches for the newest, because all members know it even during a CA rotation
 	if err != nil {
 		return "", err
 	}

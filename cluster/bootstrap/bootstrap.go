@@ -53,7 +53,7 @@ type Config struct {
 	// Expect is the number of nodes that must be present before a cluster is created.
 	Expect int
 	Member Member
-	// Meet calls the node at an address.
+	// Meet sends a bootstrap request (the Meet RPC) to the node at an address.
 	Meet func(ctx context.Context, address string, r *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error)
 	Log  *slog.Logger
 }
@@ -64,7 +64,7 @@ type Bootstrap struct {
 
 	mu      sync.Mutex
 	waiting string
-	callers map[string]time.Time // time of the last Meet call from each peer address
+	callers map[string]time.Time // time of the last bootstrap request from each peer address
 }
 
 // New returns a Bootstrap. Call Run to start it.
@@ -127,14 +127,14 @@ func (b *Bootstrap) round(ctx context.Context) string {
 	}
 }
 
-// self returns the description of this node that is sent to peers.
+// The self method returns the description of this node that is sent to peers.
 func (b *Bootstrap) self(ctx context.Context, held *entry.Promise) *clusterpb.BootstrapNode {
 	out := &clusterpb.BootstrapNode{Name: b.Name, StoreId: b.StoreID[:], Address: b.Address(), Creates: b.Expect > 0}
 	if b.Member.Credentials() == nil {
 		out.Addresses = b.addresses(ctx)
 	}
 	if held != nil {
-		store, _ := hex.DecodeString(held.Store) // cannot fail, because this package encoded the ID
+		store, _ := hex.DecodeString(held.Store) // decoding cannot fail, because this package hex-encoded the store ID
 		out.Founder = &clusterpb.Founder{Name: held.Founder, StoreId: store, Address: held.Address}
 	}
 	return out
@@ -156,7 +156,8 @@ func (b *Bootstrap) addresses(ctx context.Context) []string {
 	return out
 }
 
-// recordCaller records a Meet call from a node without a cluster.
+// recordCaller remembers the address of a node that sent a bootstrap request, so that this node
+// contacts it too.
 func (b *Bootstrap) recordCaller(address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -169,7 +170,8 @@ func (b *Bootstrap) isOwn(p *entry.Promise) bool {
 	return p.Store == hex.EncodeToString(b.StoreID[:])
 }
 
-// ask calls Meet on every known address, including addresses learned from the responses.
+// ask sends a bootstrap request to every known address, including addresses learned from the
+// responses.
 func (b *Bootstrap) ask(ctx context.Context, self *clusterpb.BootstrapNode) []meetResult {
 	var answers []meetResult
 	todo := addressesOf(self)
@@ -199,7 +201,8 @@ func (b *Bootstrap) ask(ctx context.Context, self *clusterpb.BootstrapNode) []me
 	return answers
 }
 
-// addressesOf returns the addresses that a node contacts, plus the address of its founder.
+// addressesOf returns the peer addresses that a node contacts during bootstrap, plus the address of
+// the node that it expects to create the cluster.
 func addressesOf(n *clusterpb.BootstrapNode) []string {
 	out := slices.Clone(n.GetAddresses())
 	if at := n.GetFounder().GetAddress(); at != "" && !sameStore(n.GetFounder(), n) && !slices.Contains(out, at) {
@@ -221,8 +224,8 @@ func (b *Bootstrap) meet(ctx context.Context, address string, r *clusterpb.MeetR
 	return b.Meet(ctx, address, r)
 }
 
-// create makes this node the founder, requests a promise from every other node, and creates the
-// cluster if all of them agree.
+// create asks every other node to promise that it will let this node create the cluster, and
+// creates the cluster if all of them agree.
 func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) string {
 	if held == nil {
 		held = &entry.Promise{Founder: b.Name, Store: hex.EncodeToString(b.StoreID[:]), Address: b.Address()}
@@ -242,12 +245,12 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) str
 		case err != nil:
 			return fmt.Sprintf("no response from %s: %v", at, err)
 		case resp.GetRefusal() != "":
-			// Keep asking the remaining nodes: this node may be bound to a rival founder, which
-			// yields only when it is asked.
+			// Keep asking the remaining nodes: the node that refused may be waiting for a rival
+			// that also wants to create the cluster, and that rival yields only when it is asked.
 			refused = cmp.Or(refused, fmt.Sprintf("%s does not accept this node as the cluster's founder: %s", n.GetName(), resp.GetRefusal()))
 			continue
 		case resp.GetClusterId() != "", !sameStore(resp.GetNode(), n), !sameStore(resp.GetNode().GetFounder(), v.self):
-			return n.GetName() + " has changed its bootstrap state" // the next round reads the node's new state
+			return n.GetName() + " has changed its bootstrap state" // give up for now; the next bootstrap round reads that node's new state
 		}
 		for _, address := range addressesOf(resp.GetNode()) {
 			if !wasContacted(v.results, address) && address != v.self.GetAddress() {

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// meetResult is the result of a Meet call to one address.
+// meetResult is the result of a bootstrap request to one address.
 type meetResult struct {
 	address string
 	err     error
@@ -29,7 +29,7 @@ type view struct {
 type step struct {
 	join   []string // addresses of the members of an existing cluster to join
 	create bool     // whether this node should create the cluster as its founder
-	free   bool     // whether to drop this node's promise because its founder has yielded to another founder
+	free   bool     // whether to stop waiting for the node that was to create the cluster, because it has yielded to another node
 	wait   string   // reason to wait until the next round
 }
 
@@ -64,7 +64,7 @@ func decide(v view) step {
 	for _, n := range nodes {
 		awaited := slices.ContainsFunc(nodes, func(o *clusterpb.BootstrapNode) bool { return sameStore(o.GetFounder(), n) })
 		if sameStore(n.GetFounder(), n) || awaited && n.GetFounder() == nil && n.GetCreates() {
-			founder = n // n has already started founding, now or earlier; of two such nodes the first by name wins
+			founder = n // prefer a node that has already started to create the cluster; of two such nodes, the first by name wins
 			break
 		}
 		if founder == nil && n.GetCreates() {
@@ -80,7 +80,8 @@ func decide(v view) step {
 	return waitFor("%s will create the cluster", founder.GetName())
 }
 
-// stepAfterPromise chooses the next step for a node that has made a promise to another founder.
+// stepAfterPromise chooses the next bootstrap action for a node that has promised to let another
+// node create the cluster.
 func (v view) stepAfterPromise(nodes []*clusterpb.BootstrapNode, f *clusterpb.Founder) step {
 	at := slices.IndexFunc(nodes, func(n *clusterpb.BootstrapNode) bool { return sameStore(n, f) })
 	switch {
@@ -168,8 +169,8 @@ func names(nodes []*clusterpb.BootstrapNode) string {
 	return strings.Join(out, ", ")
 }
 
-// store is implemented by nodes and founders, which are identified by the ID of their data
-// directory.
+// The store interface is implemented by the bootstrap messages that identify a node by its name and
+// the ID of its data directory.
 type store interface {
 	GetName() string
 	GetStoreId() []byte
@@ -179,7 +180,8 @@ func sameStore(a, b store) bool {
 	return len(a.GetStoreId()) > 0 && bytes.Equal(a.GetStoreId(), b.GetStoreId())
 }
 
-// compareNodes compares nodes by name and store ID. The lower node takes precedence as the founder.
+// compareNodes orders nodes by name and store ID. The node that sorts first takes precedence in
+// creating the cluster.
 func compareNodes(a, b *clusterpb.BootstrapNode) int {
 	return cmp.Or(strings.Compare(a.GetName(), b.GetName()), bytes.Compare(a.GetStoreId(), b.GetStoreId()))
 }

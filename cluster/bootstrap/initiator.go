@@ -64,7 +64,7 @@ func outsiderOf(shown *x509.Certificate) *outsider {
 	return o
 }
 
-// Found is the result of Initiator.Look.
+// Found is the result of searching for an existing cluster before creating one (Initiator.Look).
 type Found struct {
 	// At is the address of a cluster member, or "" if none was found.
 	At     string
@@ -79,7 +79,7 @@ func (i *Initiator) Look(ctx context.Context) Found {
 	found := map[string]*outsider{}
 	silent := ""
 	todo := slices.Clone(self.list)
-	for n := 0; n < len(todo); n++ { // todo grows during the loop
+	for n := 0; n < len(todo); n++ { // the list grows during the loop, as peers return more addresses
 		at := todo[n]
 		if at == i.Address() { // do not dial this node's own address, which some networks cannot route back
 			found[at] = self
@@ -105,8 +105,8 @@ func (i *Initiator) Look(ctx context.Context) Found {
 	return Found{Wait: cmp.Or(silent, waitForFounder(self, found))}
 }
 
-// waitForFounder returns the reason to wait for another node to create the cluster, or "" if self
-// should create it.
+// waitForFounder returns the reason to wait for another node to create the cluster, or "" if this
+// node should create it.
 func waitForFounder(self *outsider, found map[string]*outsider) string {
 	first, at := self, ""
 	for _, address := range slices.Sorted(maps.Keys(found)) {

@@ -94,7 +94,7 @@ func TestWhatANodeThatMayCreateAClusterWaitsFor(t *testing.T) {
 	}
 	waits(first, "no response from 192.0.2.2:1, which may belong to a cluster")
 	w.proofs["192.0.2.2:1"] = nil
-	waits(first, "") // the peer was not started with --init
+	waits(first, "") // the node need not wait for a peer that was started without --init
 	second := w.initiator("n2", "192.0.2.2:1", first.List...)
 	waits(first, "")
 	waits(second, `"n1" at 192.0.2.1:1 will create the cluster`)

@@ -37,8 +37,8 @@ func (a *Admission) checkReplace(ctx context.Context, st *state.State, m *cluste
 				s.GetNode(), lost.UTC().Format(time.RFC3339))
 		}
 	}
-	// Count the silence only from this node's start, because it could not observe the member
-	// before.
+	// Count the time that the member has been unreachable only from this node's start, because this
+	// node could not observe it before.
 	if silent := min(now.Sub(a.Cluster.LastHeard(m.GetName())), now.Sub(a.Started)); silent < silence {
 		return fmt.Errorf("the previous directory may still return: it has been unreachable for %v, and %v are required", silent.Round(time.Second), silence)
 	}

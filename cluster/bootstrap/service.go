@@ -45,7 +45,7 @@ type Service struct {
 	Admission *Admission
 }
 
-// Serve serves secret/1 connections until ctx is done.
+// Serve serves bootstrap requests from nodes that have the cluster secret, until ctx is done.
 func (s *Service) Serve(ctx context.Context, d *door.Door) error {
 	server := grpc.NewServer(d.JoinServerOptions()...)
 	clusterpb.RegisterBootstrapServer(server, s)
@@ -56,8 +56,8 @@ func (s *Service) Serve(ctx context.Context, d *door.Door) error {
 	return nil
 }
 
-// Meet returns this node's bootstrap state. On request it also promises to wait for the caller as
-// the founder, or issues it a join token.
+// Meet returns this node's bootstrap state. On request it also promises to let the caller create
+// the cluster or, if this node is a member, issues the caller a join token.
 func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error) {
 	from := r.GetFrom()
 	if !state.ValidName(from.GetName()) || len(from.GetStoreId()) != len(s.StoreID) || state.CheckAddress("address", from.GetAddress(), true) != nil {
@@ -83,14 +83,15 @@ func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterp
 	return out, nil
 }
 
-// promise accepts the caller as this node's founder. It returns the reason for a refusal, or "". Of
-// two competing founders, the lower according to order wins.
+// The promise method commits this node to letting the caller create the cluster. It returns the
+// reason for a refusal, or "". If this node is creating a cluster itself, the node that sorts first
+// by name and store ID wins.
 func (s *Service) promise(ctx context.Context, from *clusterpb.BootstrapNode) string {
 	held := s.Member.Promise()
 	next := &entry.Promise{Founder: from.GetName(), Store: hex.EncodeToString(from.GetStoreId()), Address: from.GetAddress()}
 	switch {
 	case held == nil:
-	case held.Store == next.Store: // renew the promise, so that a concurrent round cannot drop it because of a stale response
+	case held.Store == next.Store: // the same node asks again: save the promise anew, so that a concurrent bootstrap round cannot drop it because of a stale response
 	case !s.isOwn(held):
 		return fmt.Sprintf("it is waiting for %s at %s. If %s is permanently lost, run `muster cluster forget-founder` on the waiting node", held.Founder, held.Address, held.Founder)
 	case compareNodes(s.self(ctx, held), from) < 0:

@@ -16,9 +16,11 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Every node lists only n5. n3 had the promises of n4 and n5 and yielded to n2, which yielded to
-// n1. While n5 waits for a slow response, n3 starts founding again and n5 renews its promise. n5
-// must not drop that promise because of n3's earlier, stale response.
+// A stale response must not make a node drop its promise to let another node create the cluster, or
+// two clusters could be created. Every node lists only n5. n4 and n5 have promised to wait for n3,
+// which has yielded to n2, which has yielded to n1. While n5 waits for a slow response, n3 starts
+// creating a cluster again and n5 renews its promise. n5 must not then act on n3's earlier
+// response.
 func TestAPromiseThatWasConfirmedIsNotGivenUpForAnOlderAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{random: rand.New(rand.NewPCG(1, 1))}
@@ -57,7 +59,7 @@ func TestAPromiseThatWasConfirmedIsNotGivenUpForAnOlderAnswer(t *testing.T) {
 		n5.service.recordCaller(n4.address())
 		slow = func() {
 			time.Sleep(100 * time.Millisecond) // let the other nodes respond to n5
-			round(n3)                          // n3 drops its promise, because its founder has yielded
+			round(n3)                          // n3 stops waiting for n2 to create the cluster, because n2 has yielded to n1
 			away = []*machine{n1, n2}
 			time.Sleep(2 * time.Second)
 			round(n3) // n3 creates a cluster

@@ -106,8 +106,8 @@ type world struct {
 	cut     string // name of the machine that is partitioned from all others; "" for none
 	// If hub is true, every machine lists only the first machine and discovers the rest through it.
 	hub bool
-	// disksFail enables disk loss. It is set only if every machine is listed, which is what makes
-	// disk loss safe.
+	// disksFail enables disk loss. It is set only if every machine is in the --join lists, because
+	// otherwise a disk loss could lead to a second cluster.
 	disksFail bool
 }
 
@@ -133,7 +133,8 @@ func (w *world) nextCluster() string {
 	return fmt.Sprintf("cluster-%d", w.created)
 }
 
-// set sets the network's message loss rate and its partitioned machine.
+// The set method sets the network's message loss rate and the machine that is partitioned from the
+// others.
 func (w *world) set(loss float64, cut string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -277,8 +278,8 @@ func (w *world) disturb() {
 	}
 }
 
-// giveUpLostFounders simulates an operator running forget-founder wherever the founder's disk is
-// lost.
+// giveUpLostFounders simulates an operator running forget-founder on every node that waits for a
+// cluster to be created by a node whose disk is lost.
 func (w *world) giveUpLostFounders() {
 	for _, m := range w.machines {
 		p := m.Promise()
@@ -342,9 +343,10 @@ func (w *world) end() {
 	time.Sleep(time.Minute) // let the machines' pending calls finish
 }
 
-// Two founders may each hold a promise that the other needs. This must not deadlock.
+// Two nodes that both try to create the cluster may each hold a peer's promise that the other
+// needs. This must not deadlock.
 func TestNodesAgreeOnAFounderWhateverTheyHavePromised(t *testing.T) {
-	const nodes, choices = 3, 4 // each node has made a promise to one of the three nodes, or to none
+	const nodes, choices = 3, 4 // each node has promised to let one of the three nodes create the cluster, or has promised nothing
 	for promises := range choices * choices * choices {
 		synctest.Test(t, func(t *testing.T) {
 			w := &world{random: rand.New(rand.NewPCG(1, 1))}
