@@ -73,7 +73,8 @@ func (c *Keeper) NoteCAKey() {
 }
 
 // settleCAKey activates the key of a new CA once this node trusts that CA, and deletes the CA key
-// if this node was removed. newest is the newest CA that this node trusts.
+// if this node was removed. The newest parameter is the fingerprint of the newest CA that this node
+// trusts.
 func (c *Keeper) settleCAKey(st *state.State, newest pki.Fingerprint) {
 	if err := c.Dir.ActivateNextCAKey(); err != nil {
 		c.Log.Error("cannot save the new CA key", "err", err)
@@ -116,11 +117,11 @@ func (c *Keeper) NewestCA() (*pki.CA, error) {
 func (c *Keeper) DistributeCAKey(ctx context.Context, e *consensus.Engine) error {
 	held := c.CAKey.Load()
 	if held == nil {
-		return nil // a voter with the key will send it; see sendCAKeyToLeader
+		return nil // this leader does not have the CA's key; a voter that has it will send it (see sendCAKeyToLeader)
 	}
 	give, take := planCAKey(*held, c.keyHolders(e))
 	if len(give)+len(take) == 0 {
-		return nil // common case; avoids loading and checking the key, which takes a millisecond
+		return nil // usually no member needs a change, so skip loading and checking the CA's key, which takes a millisecond
 	}
 	ca, err := c.NewestCA()
 	if errors.Is(err, pki.ErrNotFound) {
@@ -163,7 +164,8 @@ func planCAKey(ca pki.Fingerprint, members []keyHolder) (give, take []string) {
 	for _, m := range members {
 		switch {
 		case m.report.GetCertificateExpiresMs() == 0:
-			// A node that reports no certificate does not report the key either.
+			// Skip a member whose heartbeat has no certificate status, because it does not report
+			// whether it has the CA's key either.
 		case m.voter && !hasCAKey(m.report, ca):
 			give = append(give, m.name)
 		case !m.voter && len(m.report.GetCaKey()) > 0:

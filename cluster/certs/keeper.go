@@ -38,7 +38,7 @@ type Keeper struct {
 	Door     *door.Door
 	Raft     *consensus.Host
 	Members  *roster.Members
-	Contacts *roster.Contacts           // members' reports; available on the leader
+	Contacts *roster.Contacts           // the members' latest heartbeats; complete only on the leader
 	Healths  func() []*clusterpb.Health // health of all members; available on any node
 	Clock    *roster.Clock
 	Finder   roster.LeaderFinder
@@ -164,7 +164,7 @@ func (c *Keeper) request() ([]byte, error) {
 func (c *Keeper) TrustCommittedCAs() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	behind := c.Raft.FSM.Behind() // read before the state, which may catch up in between
+	behind := c.Raft.FSM.Behind() // check whether the state is outdated before reading it, because it may catch up between the two reads
 	creds, st := c.Door.Credentials(), c.Raft.State()
 	if creds == nil || st.Cluster() == nil || behind {
 		return

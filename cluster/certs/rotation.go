@@ -40,7 +40,7 @@ func (c *Keeper) PrepareRotation(cmd *clusterpb.Command, newKey func() (*pki.Key
 	if r == nil {
 		return nil
 	}
-	now := cmp.Or(c.Clock.Earliest(), c.Clock.Now()) // use the earliest time, because a CA that is not valid yet would lock out all members
+	now := cmp.Or(c.Clock.Earliest(), c.Clock.Now()) // ignore a recent forward clock jump, because a CA that is not valid yet would lock out all members
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	st := c.Raft.State()
@@ -54,7 +54,7 @@ func (c *Keeper) PrepareRotation(cmd *clusterpb.Command, newKey func() (*pki.Key
 	r.Again = false
 	if st.Cluster().GetCaRotation() != nil {
 		if !c.caKeyIsLost(bundle.Fingerprint()) {
-			return nil // State.Apply refuses the command with a reason
+			return nil // a rotation is already in progress, so applying the command will refuse it with a reason
 		}
 		r.Again = true
 	}

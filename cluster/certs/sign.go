@@ -44,8 +44,9 @@ func (c *Keeper) Issue(ctx context.Context, r state.CertificateRequest, propose 
 	return &state.SignedCertificate{Chain: chain, Roots: bundle.Roots(), Record: record, Answer: answer}, nil
 }
 
-// requestRecorded has a recorded client certificate signed. During a CA rotation it waits for a
-// member that has the new CA's key, which voters receive within seconds.
+// requestRecorded obtains the signature for a client certificate that is already recorded in the
+// control state. During a CA rotation it waits for a member that has the new CA's key, which voters
+// receive within seconds.
 func (c *Keeper) requestRecorded(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, error) {
 	ctx, cancel := c.Timing.Bound(ctx)
 	defer cancel()
@@ -57,10 +58,10 @@ func (c *Keeper) requestRecorded(ctx context.Context, r *clusterpb.RenewRequest)
 	}
 }
 
-// RequestSigned has a request signed with the newest CA's key, by this node or another member. If
-// no reachable member has that key, it falls back to the previous CA. For a recorded client
-// certificate it returns errOldCA instead, because the certificate would become invalid with the
-// previous CA, before its recorded expiry.
+// RequestSigned has a certificate request signed with the newest CA's key, by this node or another
+// member. If no reachable member has that key, it falls back to the previous CA. For a client
+// certificate it returns errOldCA instead, because dropping the previous CA would invalidate the
+// certificate before the expiry time recorded in the control state.
 func (c *Keeper) RequestSigned(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, error) {
 	var newest pki.Fingerprint
 	if bundle, err := committedCAs(c.Raft.State()); err == nil {
