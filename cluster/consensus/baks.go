@@ -35,7 +35,7 @@ func BakPath(dir string, now time.Time) string {
 
 // removeOldBackups removes all but the newest maxBackups backups of the Raft directory.
 func removeOldBackups(dir string) error {
-	entries, err := os.ReadDir(dir) // sorted by name, which is also by age
+	entries, err := os.ReadDir(dir) // entries are sorted by name, and backup names sort by age
 	if err != nil {
 		return fmt.Errorf("list control state backups: %w", err)
 	}

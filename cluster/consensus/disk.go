@@ -38,17 +38,17 @@ const (
 // Disk monitors the free space in Raft's directory and maintains the ballast file there.
 type Disk struct {
 	dir          string
-	BallastBytes int64 // size of the ballast file; 0 for no ballast
+	BallastBytes int64 // size of the file that reserves disk space for Raft; 0 disables it
 	// Free space thresholds. Tests with a small disk override the defaults.
 	TightBytes, FullBytes, LowBytes int64
 	// FreeBytes returns the free space in a directory's file system.
 	FreeBytes func(dir string) (int64, error)
 
-	mu sync.Mutex // serializes changes to the ballast file
+	mu sync.Mutex // serializes creating and deleting the file that reserves disk space
 }
 
-// NewDisk returns a Disk for dir. ballast is the size of the ballast file in bytes: 0 selects the
-// default, and a negative value disables it.
+// NewDisk returns a Disk for dir. The ballast parameter is the size in bytes of the file that
+// reserves disk space: 0 selects the default, and a negative value disables the file.
 func NewDisk(dir string, ballast int64) *Disk {
 	return &Disk{dir: dir, BallastBytes: max(cmp.Or(ballast, ballastBytes), 0), TightBytes: TightBytes, FullBytes: FullBytes, LowBytes: lowBytes, FreeBytes: FreeBytes}
 }
@@ -65,8 +65,9 @@ func FreeBytes(dir string) (int64, error) {
 // Path returns the path of the ballast file.
 func (d *Disk) Path() string { return filepath.Join(d.dir, "ballast") }
 
-// Left returns the free space in bytes, minus the space needed to restore the ballast. If the free
-// space cannot be determined, it is assumed to be sufficient.
+// Left returns the free disk space in bytes, minus the space needed to recreate the ballast file
+// (Raft's space reserve) if it was deleted. If the free space cannot be determined, it is assumed
+// to be sufficient.
 func (d *Disk) Left() int64 {
 	free, err := d.FreeBytes(d.dir)
 	if err != nil {
@@ -133,8 +134,8 @@ func (d *Disk) createBallast() error {
 }
 
 // Refusal returns a refusal if the leader's disk is too full for a change, and nil otherwise. A
-// change that frees disk space is accepted while any space remains for the log, including the
-// ballast's.
+// change that frees disk space is accepted as long as the Raft log has any space left, counting the
+// space gained by deleting the ballast file.
 func (d *Disk) Refusal(leader string, freesDisk bool) *clusterpb.Refusal {
 	if !d.Full() || freesDisk && d.Left()+d.Missing() >= minFreeBytes {
 		return nil
@@ -142,7 +143,8 @@ func (d *Disk) Refusal(leader string, freesDisk bool) *clusterpb.Refusal {
 	return state.LimitReached("", "%s is the leader, and %s; free up space there, for example with a shorter retention, or transfer leadership to a node with free space: muster cluster transfer-leader", leader, d.Shortage())
 }
 
-// Run calls Tend once per interval until ctx is done.
+// Run checks the free disk space once per interval, and deletes or recreates the ballast file as
+// needed, until ctx is done.
 func (d *Disk) Run(ctx context.Context, interval time.Duration, log *slog.Logger) {
 	tend := func() {
 		if err := d.Tend(); err != nil {

@@ -29,7 +29,8 @@ type Engine struct {
 	ctx       context.Context // canceled before Raft is shut down
 	end       context.CancelFunc
 	transport *transport
-	// outdated returns the reason why this node's log must not be used, or "" if it is valid.
+	// The outdated callback returns the reason why this node's Raft log must not be used, such as a
+	// rollback of its data directory, or "" if the log is valid.
 	outdated func() string
 
 	// stuck is the time, in Unix nanoseconds, since which every change has been refused because of
@@ -82,7 +83,7 @@ func (e *Engine) IsNonvoter(id raft.ServerID) bool {
 	if !slices.ContainsFunc(e.Servers(), func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Nonvoter }) {
 		return false
 	}
-	return e.Leads() && e.Raft.CommitIndex() >= e.Raft.LastIndex() // the configuration is committed if the entire log is
+	return e.Leads() && e.Raft.CommitIndex() >= e.Raft.LastIndex() // the latest Raft configuration is certainly committed if the entire log is committed
 }
 
 // Apply commits a command through this engine's log.

@@ -42,12 +42,13 @@ import (
 // from the majority's is replaced (Host.FetchAnew); the old state is served until the log has been
 // fetched again.
 type FSM struct {
-	// ctx is canceled when the node closes. Until then, a failing write of the revision record is
-	// retried and blocks the log.
+	// ctx is canceled when the node closes. Until then, a failure to write the applied revision to
+	// disk is retried, and no further log entries are applied.
 	ctx    context.Context
 	log    *slog.Logger
 	record *raftdir.Record
-	// floor is the lowest revision that may be published.
+	// floor is the lowest revision that may be published. It keeps a node that receives the log
+	// from the start from serving outdated states.
 	floor atomic.Uint64
 	// Versions are the cluster versions that this release supports. Step applies a log entry; an
 	// error from it halts the FSM.
@@ -61,21 +62,23 @@ type FSM struct {
 	configuration atomic.Pointer[raft.Configuration]
 
 	published atomic.Pointer[state.State]
-	// applied is the revision that all watchers have seen.
+	// The applied field is the newest revision for which all change callbacks have run.
 	applied atomic.Uint64
 	notify  func()
 
-	// checked is the state's hash at the last CheckState command.
+	// The checked field holds the control state's hash at the last CheckState command, which makes
+	// all nodes record their hash at the same revision.
 	checked atomic.Pointer[checkedHash]
-	// halted is the reason why the FSM has stopped applying the log, and doubted the reason why the
-	// published state is about to be replaced. Both are normally nil.
+	// The halted field is the reason why the FSM has stopped applying the log. The doubted field is
+	// the reason why the published state is about to be replaced. Both are normally nil.
 	halted, doubted atomic.Pointer[string]
 
-	// watching serializes publishing a state and registering a watcher.
+	// The watching mutex serializes publishing a state and registering a change callback.
 	watching sync.Mutex
 	watchers []func(Change)
 
-	// moving guards moved, which is closed and replaced whenever a state is published.
+	// The moving mutex guards the moved channel, which is closed and replaced whenever a state is
+	// published.
 	moving sync.Mutex
 	moved  chan struct{}
 }
@@ -119,8 +122,8 @@ func (f *FSM) Watch(w func(Change)) {
 	}
 }
 
-// Begin publishes the state that was rebuilt from disk, before Raft runs. A state below
-// the floor is not published.
+// Begin publishes the control state that was rebuilt from disk, before Raft runs. It skips a state
+// that is older than the lowest revision that this node may serve (the floor).
 func (f *FSM) Begin(st *state.State, store *raftdir.Store) {
 	f.record = store.Record
 	f.floor.Store(store.Floor)
@@ -146,8 +149,9 @@ func (f *FSM) BeginAnew(store *raftdir.Store, why string) {
 // clears the mark.
 func (f *FSM) Doubt(why string) { f.doubted.Store(&why) }
 
-// Behind reports whether the published state is below the floor, as it is when this node has just
-// joined and has not yet received a state that lists it as a member.
+// Behind reports whether the published state is older than the lowest revision that this node may
+// serve. That is the case when the node has just joined and has not yet received a state that lists
+// it as a member.
 func (f *FSM) Behind() bool { return f.State().Revision() < f.floor.Load() }
 
 // Floor returns the lowest revision that may be published.
@@ -189,8 +193,8 @@ func (f *FSM) halt(at uint64, err error) error {
 // Apply implements raft.FSM. Raft calls ApplyBatch instead.
 func (f *FSM) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry})[0] }
 
-// ApplyBatch applies entries in their order, records the last revision once,
-// and publishes each change.
+// ApplyBatch applies log entries in order, writes the last revision to disk once for the whole
+// batch, and publishes each change.
 func (f *FSM) ApplyBatch(entries []*raft.Log) []any {
 	results := make([]any, len(entries))
 	changes := make([]Change, 0, len(entries))
@@ -216,7 +220,8 @@ func (f *FSM) ApplyBatch(entries []*raft.Log) []any {
 	return results
 }
 
-// applyNext applies one command to the replay state.
+// applyNext applies one command to the state that is built from Raft's log, without publishing the
+// result.
 func (f *FSM) applyNext(entry *raft.Log) (Change, state.Result, error) {
 	if why := f.Halted(); why != "" {
 		return Change{}, state.Result{}, errors.New("halted at " + why)
@@ -234,7 +239,8 @@ func (f *FSM) applyNext(entry *raft.Log) (Change, state.Result, error) {
 	return change, result, nil
 }
 
-// advance records and publishes the changes that are newer than the published state.
+// advance publishes the changes that are newer than the published state, after writing their last
+// revision to disk.
 func (f *FSM) advance(changes []Change) error {
 	anew, least := f.Doubted() != "", max(f.State().Revision(), f.floor.Load())
 	for len(changes) > 0 && (changes[0].New.Revision() < least || !anew && changes[0].New.Revision() == f.State().Revision()) {
@@ -298,8 +304,9 @@ func (f *FSM) Publish(c Change) {
 	for _, w := range f.watchers {
 		w(c)
 	}
-	// Clear doubted before storing applied. Otherwise a waiter could see the mark at this revision
-	// and wait for a next revision that may never come.
+	// Clear the mark that the state is about to be replaced before advancing the applied revision.
+	// Otherwise a waiter could see the mark at this revision and wait for a next revision that may
+	// never come.
 	f.doubted.Store(nil)
 	f.applied.Store(c.New.Revision())
 	f.watching.Unlock()
@@ -347,8 +354,8 @@ func (f *FSM) Configuration() raft.Configuration {
 	return raft.Configuration{}
 }
 
-// Restore decodes a snapshot completely before using it. A snapshot that is older than the
-// published state replaces only the replay state.
+// Restore decodes a Raft snapshot completely before using it. A snapshot that is older than the
+// published state is not published, and only serves as the base for the following log entries.
 func (f *FSM) Restore(r io.ReadCloser) error {
 	st, err := state.ReadState(r)
 	if err != nil {

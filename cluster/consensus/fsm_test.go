@@ -19,8 +19,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The doubted mark is cleared before the revision counts as applied. A joining node waits for both,
-// and an idle cluster produces no further revision to wake it.
+// The mark that a state is about to be replaced must be cleared before the new revision counts as
+// applied. A joining node waits for both events, and an idle cluster produces no further revision
+// to wake it.
 func TestDoubtEndsBeforeARevisionCountsAsApplied(t *testing.T) {
 	d := openDisk(t, t.TempDir())
 	entries := d.log(clustertest.InitCommand(), clustertest.PutTenant("a"))

@@ -218,8 +218,8 @@ func (h *Host) Restart(old *Engine) {
 	})
 }
 
-// replace replaces the engine old with the engine that start returns, unless old was already
-// replaced.
+// replace replaces the given Raft engine with the engine that the start callback returns, unless it
+// has already been replaced.
 func (h *Host) replace(old *Engine, start func() (*Engine, error)) {
 	h.Lock()
 	defer h.Unlock()
@@ -235,8 +235,9 @@ func (h *Host) replace(old *Engine, start func() (*Engine, error)) {
 	h.Use(e)
 }
 
-// Judged records the leader's report of a divergence in this node's state ("" for none). It
-// refetches a diverged state once this node is a non-voter.
+// Judged records the leader's verdict on this node's control state: how it differs from the
+// majority's, or "" if it does not. A state that differs is fetched again once this node is a
+// non-voter.
 func (h *Host) Judged(e *Engine, why string) {
 	h.diverged.Store(&why)
 	if why == "" || h.FSM.Doubted() != "" || !h.hasNoVote(e) {
@@ -248,7 +249,7 @@ func (h *Host) Judged(e *Engine, why string) {
 // Doubt returns the reason why this node believes that its state differs from the cluster's, or "".
 func (h *Host) Doubt() string {
 	if e := h.engine.Load(); e != nil && e.Leads() {
-		return h.FSM.Doubted() // a previous leader's divergence report no longer applies
+		return h.FSM.Doubted() // this node is now the leader, so it ignores a previous leader's report that its state differs
 	}
 	return cmp.Or(h.FSM.Doubted(), h.Diverged())
 }
@@ -273,8 +274,8 @@ func (h *Host) FetchAnew(old *Engine, why string) {
 		if err := old.Close(); err != nil {
 			h.Log.Error("stopping raft failed", "err", err)
 		}
-		// Write the floor first, so that after a crash the node does not publish a state older than
-		// it has already served.
+		// First persist the current revision as the lowest that may be published, so that after a
+		// crash the node does not serve an older state than before.
 		if err := raftdir.WriteFloor(h.Dir(), h.FSM.State().Revision()); err != nil {
 			return nil, err
 		}

@@ -25,10 +25,10 @@ type readPoint struct {
 	err      error
 }
 
-// Start requests a read point without waiting for it.
+// Start requests a linearizable read point (a Raft barrier) without waiting for the result.
 func (b *ReadPoints) Start() { b.join() }
 
-// Wait returns a read point that was requested after the call started.
+// Wait returns a revision that includes every change committed before the call.
 func (b *ReadPoints) Wait(ctx context.Context) (uint64, error) {
 	r := b.join()
 	select {

@@ -11,9 +11,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// readServerNumber reads this node's Member.server from the file raft/server, because Raft needs
-// its server ID before any state is available. A missing file means 0: the node has never discarded
-// its control state.
+// readServerNumber reads the number that distinguishes this node's Raft server ID from its former
+// IDs (Member.server). It is kept in the file raft/server, because Raft needs its ID before any
+// state is available. A missing file means 0: the node has never discarded its control state.
 func readServerNumber(path string) (uint64, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -29,7 +29,8 @@ func readServerNumber(path string) (uint64, error) {
 	return number, nil
 }
 
-// SaveServerNumber saves Member.server for the next start of Raft.
+// SaveServerNumber saves the number that distinguishes this node's Raft server ID from its former
+// IDs, for the next start of Raft.
 func (h *Host) SaveServerNumber(number uint64) error {
 	if number == 0 {
 		return nil

@@ -19,15 +19,15 @@ import (
 // the leader has been silent for too long. The voters do so in turn, which avoids split votes: the
 // second voter rejects the first because it has not checked yet, and then wins the election itself.
 const (
-	suspectDivisor  = 4  // the first voter checks 1/4 of the heartbeat timeout after the timeout expires
-	turnDivisor     = 10 // successive voters check 1/10 of the heartbeat timeout apart
-	pollsPerTimeout = 20 // polls of the leader's last contact per heartbeat timeout
+	suspectDivisor  = 4  // the first voter checks for a dead leader 1/4 of the heartbeat timeout after that timeout expires
+	turnDivisor     = 10 // each further voter checks for a dead leader 1/10 of the heartbeat timeout later
+	pollsPerTimeout = 20 // how often per heartbeat timeout a follower reads the time of its last contact with the leader
 )
 
 // SuspectLeader forces Raft's leader check whenever the leader has been silent for too long. It
 // runs until ctx is done.
 func SuspectLeader(ctx context.Context, e *Engine, heartbeat time.Duration, log *slog.Logger) {
-	var checked time.Time // last leader contact for which a check was already forced
+	var checked time.Time // last leader contact after which a timeout check was forced, so that each silence causes only one
 	timing.Every(ctx, max(heartbeat/pollsPerTimeout, time.Millisecond), func() {
 		if e.Raft.State() != raft.Follower {
 			return
@@ -45,8 +45,8 @@ func SuspectLeader(ctx context.Context, e *Engine, heartbeat time.Duration, log 
 	})
 }
 
-// suspectAfter returns how long the leader must be silent before the voter with the given turn
-// forces a check.
+// suspectAfter returns how long the leader must be silent before a voter forces Raft to check for a
+// heartbeat timeout. Voters do so one after another, in the order given by the turn parameter.
 func suspectAfter(heartbeat time.Duration, turn int) time.Duration {
 	return heartbeat + heartbeat/suspectDivisor + time.Duration(turn)*heartbeat/turnDivisor
 }

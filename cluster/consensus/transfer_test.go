@@ -22,8 +22,8 @@ func TestTransfersToAHungNodeDoNotStopTheLeader(t *testing.T) {
 		a, hung := b.nodes["a"].raft, b.nodes["b"]
 		hung.disk.stall.Lock()
 		resume := sync.OnceFunc(hung.disk.stall.Unlock)
-		defer resume()      // otherwise Raft could not shut down after a test failure
-		b.apply("a", "two") // a and c form the quorum
+		defer resume()      // unblock the stalled disk at the end, or Raft could not shut down after a test failure
+		b.apply("a", "two") // this commits without the hung node, because nodes a and c form a quorum
 		for range 2 {
 			if err := b.nodes["a"].trans.transfer("b").Error(); err == nil {
 				t.Fatal("leadership went to a node that hangs")

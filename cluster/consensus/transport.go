@@ -42,8 +42,9 @@ const (
 // raft.Transport. Without WithPreVote, a rejoining node would depose a healthy leader.
 type transport struct {
 	*raft.NetworkTransport // transport for outgoing requests
-	// inbound receives requests. It is separate, because the library can close its idle
-	// connections only together with the inbound ones.
+	// inbound is the transport for incoming Raft requests. It is separate from the outgoing
+	// transport, because the Raft library cannot close idle outgoing connections without also
+	// closing the incoming ones.
 	inbound *raft.NetworkTransport
 	door    *door.Door
 	timing  timing.Timing
@@ -53,7 +54,8 @@ type transport struct {
 	transferred atomic.Pointer[time.Time]
 }
 
-// checkPeerTraffic returns an error if the local Raft server must not exchange messages with peers.
+// mayTalk is a callback that returns an error if the local Raft server must not exchange messages
+// with peers.
 type mayTalk func() error
 
 var (
@@ -62,8 +64,8 @@ var (
 	_ raft.WithClose   = (*transport)(nil)
 )
 
-// newTransport returns a transport that serves the Raft protocol on the door for the server ID
-// local.
+// newTransport returns a transport that serves the Raft protocol on the door for the given local
+// server ID.
 func newTransport(d *door.Door, local raft.ServerID, may mayTalk, log *slog.Logger) *transport {
 	over := func(l net.Listener) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{

@@ -33,7 +33,7 @@ func deposeUnnoticed(t *testing.T, plain bool) (histories []map[uint64]string, a
 	b.nodes["c"].trans.beating.Store(raft.ServerID("a"), true)
 	b.elect("b", "c")
 	testkit.Until(t, "a hears of the new term", func() bool {
-		b.nodes["b"].raft.VerifyLeader() // triggers an immediate heartbeat
+		b.nodes["b"].raft.VerifyLeader() // VerifyLeader makes node b send a heartbeat immediately
 		return b.nodes["a"].raft.CurrentTerm() == b.nodes["b"].raft.CurrentTerm()
 	})
 
@@ -41,7 +41,7 @@ func deposeUnnoticed(t *testing.T, plain bool) (histories []map[uint64]string, a
 	ghost := b.nodes["a"].raft.Apply([]byte("ghost"), 20*time.Second)
 	refused := make(chan error, 1)
 	go func() { refused <- ghost.Error() }()
-	if plain { // with the fast path, node a logs the command and its future stays pending
+	if plain { // with the Raft library's heartbeat fast path, the deposed leader logs the command and never responds
 		testkit.Until(t, "a logged the ghost", func() bool { return b.nodes["a"].raft.LastIndex() > last })
 	} else {
 		answer = <-refused
@@ -231,7 +231,7 @@ func TestTransportRefusesAnImpostor(t *testing.T) {
 		b := newRaftBed(t, "a", "b", "c")
 		b.start(time.Minute, false)
 		b.mu.Lock()
-		b.nodes["b"], b.nodes["c"] = b.nodes["c"], b.nodes["b"] // dialing b now reaches c
+		b.nodes["b"], b.nodes["c"] = b.nodes["c"], b.nodes["b"] // swap the addresses, so that dialing node b reaches node c
 		b.mu.Unlock()
 		s := stream{Listener: b.nodes["a"].door.Listener(door.ProtocolRaft), door: b.nodes["a"].door, local: "a"}
 		conn, err := s.Dial("b", 10*time.Second)
@@ -332,8 +332,8 @@ func TestUnusedConnectionsAreClosed(t *testing.T) {
 		for _, n := range b.nodes {
 			go n.trans.closeUnused(t.Context())
 		}
-		// Only the leader holds connections, at most raftPool per follower. Open counts both ends
-		// of each connection.
+		// Only the leader keeps connections, at most the pool size per follower. The simulated
+		// network counts both ends of each connection, so its count is halved.
 		check := func(followers int) {
 			t.Helper()
 			time.Sleep(3 * idleCheckInterval)
