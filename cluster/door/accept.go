@@ -68,7 +68,7 @@ func (d *Door) accept(socket net.Listener) {
 			d.refuse(raw, "", errBusy)
 			continue
 		}
-		d.running.Go(func() { // safe because the accept loop is in d.running too, so Close cannot have returned
+		d.running.Go(func() { // adding to the WaitGroup is safe: it also counts this accept loop, so Close is still waiting
 			defer func() { <-place }()
 			d.handle(raw)
 		})
@@ -250,7 +250,7 @@ type handshake struct {
 	peer     Identity
 	keyHash  []byte
 	refusal  error
-	// probed is true if the client only requested proof that this node holds its key.
+	// probed is true if the client connected only to check that this node holds its private key.
 	probed bool
 }
 

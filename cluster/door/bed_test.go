@@ -109,8 +109,8 @@ func node(name string) Identity {
 
 func (b *bed) node(name string) *pki.Credentials { return b.issue(b.ca, node(name), time.Now()) }
 
-// allowed is the fixture's MemberCheck. It accepts every node in its first incarnation that has not
-// been removed.
+// allowed is the fixture's membership check. It accepts every node that has not been removed and
+// whose certificate has the incarnation number 1.
 func (b *bed) allowed(name string, incarnation uint64, keyHash []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -11,7 +11,7 @@ type Conn struct {
 	*tls.Conn
 	buffered *bufferedConn
 	writing  sync.Mutex
-	door     *Door // nil if the connection is not registered
+	door     *Door // the door that tracks this connection; nil if none does
 	protocol string
 	peer     Identity
 	keyHash  []byte
@@ -20,7 +20,8 @@ type Conn struct {
 	once     sync.Once
 }
 
-// TargetServer returns the Raft server that the client named in DialServer, or "" for any server.
+// TargetServer returns the Raft server identity that the dialing node asked for, or "" if it
+// accepts any of this node's identities.
 func (c *Conn) TargetServer() string { return c.ConnectionState().ServerName }
 
 // Write sends b as TLS records in as few system calls as possible.

@@ -30,7 +30,7 @@ func newBufferedConn(c net.Conn) *bufferedConn {
 
 func (l *bufferedConn) Read(b []byte) (int, error) { return l.in.Read(b) }
 
-// Write buffers b while the connection is corked.
+// Write buffers b between calls to cork and uncork, and otherwise writes it directly to the socket.
 func (l *bufferedConn) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -162,7 +162,7 @@ func TestANodeThatIsAwayIsLookedForOften(t *testing.T) {
 					return
 				}
 				looks <- time.Now()
-				_ = conn.Close() // act like a proxy in front of a dead process
+				_ = conn.Close() // accept and close at once, like a proxy in front of a dead process
 			}
 		}()
 		t.Cleanup(func() { _ = l.Close(); <-done })
@@ -296,7 +296,7 @@ func TestJoinerTurnsAwayFromAnImpostor(t *testing.T) {
 	b := newBed(t)
 	other := newCA(t, "c0ffee")
 	forged := b.issue(other, node("n1"), time.Now())
-	forged.Certificate.Certificate[1] = b.ca.Certificate().Raw // presents the cluster's CA with a leaf that the CA did not sign
+	forged.Certificate.Certificate[1] = b.ca.Certificate().Raw // the forged chain has the cluster's CA, but a leaf that this CA did not sign
 	bare := b.node("n1")
 	bare.Certificate.Certificate = bare.Certificate.Certificate[:1]
 	reader := b.issue(b.ca, Identity{Cluster: "c0ffee", Role: pki.RoleReader, Name: "n1"}, time.Now())

@@ -45,17 +45,17 @@ type Config struct {
 	MaxJoins         int           // limit on open join/1 connections, counted separately with and without a certificate; default 32
 	Backlog          int           // limit on connections waiting for Accept, per protocol; default 64
 
-	Timing timing.Timing    // may lengthen the keepalive and reconnect intervals
+	Timing timing.Timing    // test timing settings, which may lengthen the keepalive and reconnect intervals
 	Now    func() time.Time // clock for checking certificate validity; default time.Now
 	Log    *slog.Logger
 	Reg    prometheus.Registerer
 }
 
 // MemberCheck returns an error if a node may not connect because the committed state does not
-// contain its name, incarnation and key hash (SHA-256). An incarnation is a revision of the control
-// state, so a lagging state cannot contain a node whose incarnation exceeds its own revision. The
-// check must accept such a node on the strength of its certificate, or it could refuse the leader
-// that it needs in order to catch up.
+// contain its name, incarnation and key hash (SHA-256). A node's incarnation is the control state
+// revision at which it joined, so a lagging state cannot contain a node whose incarnation exceeds
+// the state's own revision. The check must accept such a node based on its certificate alone, or it
+// could refuse the leader that it needs in order to catch up.
 type MemberCheck func(name string, incarnation uint64, keyHash []byte) error
 
 // Door accepts connections on the member port and dials the member ports of other nodes.
@@ -68,11 +68,11 @@ type Door struct {
 	credentials atomic.Pointer[pki.Credentials]
 	members     atomic.Pointer[MemberCheck]
 	proof       atomic.Pointer[tls.Certificate] // self-signed certificate that proves the node's key before it has credentials
-	secret      atomic.Pointer[secretAccess]    // nil if secret/1 is not served
+	secret      atomic.Pointer[secretAccess]    // credentials for nodes that authenticate with the cluster secret; nil if they are not accepted
 	held        chan struct{}                   // closed to start accepting connections; nil if Hold was not called
 
 	handshakes       chan struct{}   // semaphore for handshakes in progress
-	memberHandshakes chan struct{}   // reserve semaphore for members' hosts, used when handshakes is full
+	memberHandshakes chan struct{}   // extra handshake permits for members' hosts, used when the general permits run out
 	ctx              context.Context // canceled by Close
 	cancel           context.CancelFunc
 	running          sync.WaitGroup

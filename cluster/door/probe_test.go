@@ -17,8 +17,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// A joining node responds to key probes before it has a certificate, and only while it is waiting
-// for one.
+// A joining node has no certificate yet, but proves on request that it holds its private key. It
+// does so only while it is waiting for its certificate.
 func TestAJoinerProvesThatItIsReached(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t)
@@ -45,7 +45,7 @@ func TestAJoinerProvesThatItIsReached(t *testing.T) {
 		if err := at(other); !errors.Is(err, ErrOtherNode) {
 			t.Errorf("another joiner: %v, want ErrAnother", err)
 		}
-		// No protocol is served on a probe connection.
+		// A connection that only checks the joining node's key cannot be used for any protocol.
 		for _, protocol := range protocols {
 			if err := knock(t, d, &tls.Config{NextProtos: []string{protocol}}); err == nil {
 				t.Errorf("%s is served without a certificate", protocol)

@@ -22,7 +22,8 @@ var (
 	ErrNoSecret = errors.New("the peer does not accept a cluster secret: check its log, and that it was started with --cluster-secret-file")
 )
 
-// bindingLabel is the TLS exporter label that binds proofs to a connection (RFC 8446, 7.5).
+// bindingLabel is the TLS exporter label (RFC 8446, 7.5) that binds a proof of the cluster secret
+// to one connection.
 const bindingLabel = "EXPORTER-muster-cluster-secret"
 
 // secretAccess holds the state needed to serve secret/1 connections.
@@ -57,8 +58,9 @@ func (h *handshake) respondToSecret() (*tls.Config, error) {
 	return h.serve(ProtocolSecret, access.certificate), nil
 }
 
-// checkSecret reads the client's proofs and responds with a proof of the shared secret, or with
-// zeros if there is none. No other data is exchanged before this.
+// checkSecret reads the client's proofs that it has a cluster secret. It responds with this node's
+// proof of the secret that both share, or with zeros if they share none. No other data is exchanged
+// before this.
 func (a *secretAccess) checkSecret(ctx context.Context, conn *tls.Conn) error {
 	binding, end, err := bind(ctx, conn)
 	if err != nil {
@@ -83,8 +85,8 @@ func (a *secretAccess) checkSecret(ctx context.Context, conn *tls.Conn) error {
 	return nil
 }
 
-// bind returns the keying material that binds proofs to this connection, and applies ctx's
-// cancellation to the connection until end is called.
+// bind returns the TLS keying material that ties proofs of the cluster secret to this connection.
+// It also applies ctx's cancellation to the connection until the returned function is called.
 func bind(ctx context.Context, conn *tls.Conn) (binding []byte, end func(), err error) {
 	state := conn.ConnectionState()
 	if binding, err = state.ExportKeyingMaterial(bindingLabel, nil, pki.ProofBytes); err != nil {
