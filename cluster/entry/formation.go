@@ -43,7 +43,7 @@ type Formation struct {
 	Certs      *certs.Keeper
 	Generation *generation.Directory
 
-	promise atomic.Pointer[Promise] // written only while holding the Raft host's lock
+	promise atomic.Pointer[Promise] // this node's commitment to let a specific node create the cluster; written only under the Raft host's lock
 }
 
 // Resume restores this node's cluster membership, if any, after a start. The caller holds the Raft
@@ -80,7 +80,7 @@ func (f *Formation) start(creds *pki.Credentials) error {
 func (f *Formation) startMembership(e *consensus.Engine, creds *pki.Credentials) {
 	f.Door.SetIdentity(creds)
 	f.Certs.NoteCAKey()
-	if f.promise.Load() != nil { // the promise to a founder ends when the node has a cluster
+	if f.promise.Load() != nil { // the node now has a cluster, so drop its commitment to wait for the node that creates one
 		if err := f.savePromise(nil); err != nil {
 			f.Log.Warn("cannot remove the obsolete file promise.json", "err", err)
 		}

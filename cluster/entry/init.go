@@ -32,11 +32,12 @@ type InitRequest struct {
 	JoinTokens int
 	// TokenLife is the lifetime of the join tokens. Default 1h.
 	TokenLife time.Duration
-	// FromSnapshot restores a cluster from a snapshot archive as its next incarnation, with the
-	// archive's name, settings, rings, tenants and tokens.
+	// FromSnapshot, if set, recreates a lost cluster from a snapshot archive, with the archive's
+	// name, settings, rings, tenants and tokens. The cluster's incarnation number, which counts its
+	// recoveries, is incremented.
 	FromSnapshot *state.Archive
-	// Promise is the promise that makes this node the cluster's founder, or nil if it has made
-	// none.
+	// Promise is this node's saved commitment to be the node that creates the cluster during
+	// automatic bootstrap, or nil if it has made none.
 	Promise *Promise
 	// Actor and Source are recorded in the cluster's event list.
 	Actor, Source string
@@ -163,8 +164,8 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 	return made, cmd, nil
 }
 
-// AddTokens creates join tokens. It stores their plaintext only in res and returns their hashed
-// records.
+// AddTokens creates join tokens. It stores their plaintext only in the InitResult, and returns
+// their hashed records for the control state.
 func (res *InitResult) AddTokens(ca *pki.CA, r InitRequest, now time.Time) ([]*clusterpb.Token, error) {
 	var tokens []*clusterpb.Token
 	for range max(r.JoinTokens, 0) {

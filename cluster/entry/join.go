@@ -26,7 +26,8 @@ type JoinRequest struct {
 	Token string
 	// Address is the host:port of any member's member port.
 	Address string
-	// Replace abandons the data directory of an existing member with this node's name.
+	// Replace lets this node take the place of an existing member with the same name, whose data
+	// directory is then considered lost.
 	Replace bool
 	// Weight is this node's weight in slot placement. Zero selects the default.
 	Weight uint32
@@ -183,7 +184,7 @@ func (f *Formation) AskToJoin(ctx context.Context, r JoinRequest, token pki.Toke
 	if held != nil {
 		revision = f.Raft.State().Revision()
 	} else if creds := f.Door.Credentials(); creds != nil && r.ResetControlState {
-		cluster = creds.Identity.Cluster // the node joined earlier but never received a state
+		cluster = creds.Identity.Cluster // the node joined earlier but never received a control state, so take the cluster ID from its certificate
 	}
 	answer, err := clusterpb.NewJoinClient(conn).Join(ctx, &clusterpb.JoinRequest{
 		ClusterVersionMin: f.Raft.FSM.Versions.Oldest, ClusterVersionMax: f.Raft.FSM.Versions.Newest,

@@ -18,20 +18,23 @@ import (
 // founder, or when an operator abandons the founder. A founder first makes the promise to itself.
 // As a result, at most one node in a group creates a cluster.
 type Promise struct {
-	Founder string `json:"founder"` // founder's node name
-	Store   string `json:"store"`   // hex ID of the founder's data directory
-	Address string `json:"address"` // address of the founder's member port
+	Founder string `json:"founder"` // name of the node that will create the cluster
+	Store   string `json:"store"`   // hex ID of the data directory of the node that will create the cluster
+	Address string `json:"address"` // member port address of the node that will create the cluster
 }
 
-// ErrPromised means that this node is waiting for a founder to create the cluster.
+// ErrPromised means that this node has committed to wait for a specific node (the founder) to
+// create the cluster.
 var ErrPromised = errors.New("this node is waiting for its cluster to be created")
 
-// Promise returns this node's promise to a founder, or nil.
+// Promise returns this node's commitment to let a specific node (the founder) create the cluster,
+// or nil.
 func (f *Formation) Promise() *Promise { return f.promise.Load() }
 
-// SetPromise durably replaces the promise old, as returned by Promise, with next. A nil next clears
-// the promise. The error wraps ErrExists if the node belongs to a cluster, and ErrPromised if the
-// promise has changed meanwhile.
+// SetPromise durably replaces this node's commitment to let a specific node create the cluster. The
+// old value must be the one that Promise returned, and a nil next value clears the commitment. The
+// error wraps ErrExists if the node belongs to a cluster, and ErrPromised if the commitment has
+// changed meanwhile.
 func (f *Formation) SetPromise(old, next *Promise) error {
 	f.Raft.Lock()
 	defer f.Raft.Unlock()
@@ -44,7 +47,8 @@ func (f *Formation) SetPromise(old, next *Promise) error {
 	return f.savePromise(next)
 }
 
-// checkPromise returns an error unless held is this node's current promise.
+// checkPromise returns an error unless the given value is this node's current commitment to the
+// node that will create the cluster.
 func (f *Formation) checkPromise(held *Promise) error {
 	p := f.promise.Load()
 	if p == held {
@@ -76,7 +80,7 @@ func (f *Formation) savePromise(p *Promise) error {
 	return nil
 }
 
-// loadPromise reads the promise that this node saved before it stopped.
+// loadPromise reads from disk which node, if any, this node has agreed to let create the cluster.
 func (f *Formation) loadPromise() error {
 	p := &Promise{}
 	err := durable.ReadJSON(f.promisePath(), p)

@@ -34,10 +34,10 @@ type RecoverResult struct {
 	Rejoin []string `json:"rejoin"`
 }
 
-// Recover makes this node the only voter of the cluster's next incarnation, using its own control
-// state. It is meant for a cluster that has lost most of its voters. Sample reads and writes
-// continue meanwhile. Recover is refused if there is a leader, if the reachable voters can elect
-// one, or if another reachable node has a newer control state.
+// Recover makes this node the only voter, using its own control state, and increments the cluster's
+// incarnation number, which counts its recoveries. It is meant for a cluster that has lost most of
+// its voters. Sample reads and writes continue meanwhile. Recover is refused if there is a leader,
+// if the reachable voters can elect one, or if another reachable node has a newer control state.
 func (f *Formation) Recover(ctx context.Context, r RecoverRequest) (*RecoverResult, error) {
 	f.Raft.Lock()
 	defer f.Raft.Unlock()

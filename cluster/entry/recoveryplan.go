@@ -28,11 +28,12 @@ type Survivor struct {
 	Voter   bool   `json:"voter"`
 	// Here is true for the node that built the plan.
 	Here bool `json:"here"`
-	// Answers is true if the node is reachable. Otherwise Why holds the reason.
+	// Answers is true if the node is reachable. Otherwise the Why field holds the reason.
 	Answers bool   `json:"answers"`
 	Why     string `json:"why,omitempty"`
-	// LastTerm and LastIndex identify the node's last log entry. Revision and Incarnation are the
-	// revision and cluster incarnation in its control state.
+	// LastTerm and LastIndex identify the node's last Raft log entry. Revision is the revision of
+	// its control state, and Incarnation is the cluster's incarnation number in that state, which
+	// each recovery increments.
 	LastTerm    uint64 `json:"last_term,omitempty"`
 	LastIndex   uint64 `json:"last_index,omitempty"`
 	Revision    uint64 `json:"revision,omitempty"`
@@ -86,7 +87,8 @@ func (f *Formation) RecoveryPlan(ctx context.Context) (*RecoveryPlan, error) {
 	_, err = f.Certs.NewestCA()
 	p.NewCA = errors.Is(err, pki.ErrNotFound)
 	if why := f.Raft.FSM.Doubted(); why != "" && p.Refusal == "" {
-		// During a refetch, the log on disk is behind the state that this node has served.
+		// While the node is fetching its control state from the leader again, the log on disk is
+		// behind the state that it has served, so a recovery would lose changes.
 		p.Refusal = fmt.Sprintf("the control state of %s was being refetched (%s) and is incomplete: recover on another node, or stop this node and restore its previous state from %s or %s",
 			f.Name, why, raftdir.QuarantineDir(f.Raft.Dir()), filepath.Join(f.DataDir, "raft.bak-<time>"))
 	}
@@ -198,8 +200,9 @@ func (p *RecoveryPlan) Judge() {
 	}
 }
 
-// hasNewerLog reports whether a has a newer log than b, compared as in a Raft election. A rolled-back
-// log is never newer, whatever was appended to it since.
+// hasNewerLog reports whether the first node has a newer Raft log than the second, compared as in
+// an election. A log in a rolled-back data directory is never newer, whatever was appended to it
+// since.
 func hasNewerLog(a, b Survivor) bool {
 	if aBack, bBack := a.WentBack != "", b.WentBack != ""; a.Incarnation == b.Incarnation && aBack != bBack {
 		return bBack

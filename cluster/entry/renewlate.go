@@ -59,7 +59,8 @@ func (s *Service) RenewExpired(ctx context.Context, r *clusterpb.RenewLateReques
 }
 
 // checkExpired returns the identity in an expired certificate. The certificate must belong to a
-// node of this cluster, match the request's key, and have expired at most limit ago.
+// node of this cluster, match the request's key, and have expired no longer ago than the given
+// limit.
 func checkExpired(creds *pki.Credentials, chain []byte, req *pki.Request, now time.Time, limit time.Duration) (pki.Identity, error) {
 	leaf, id, err := creds.CAs.VerifyAtExpiry(chain, x509.ExtKeyUsageClientAuth)
 	switch {

@@ -277,7 +277,8 @@ func (s *Service) checkReachable(ctx context.Context, r *clusterpb.JoinRequest, 
 func (s *Service) awaitServerRemoved(ctx context.Context, name string) error {
 	for {
 		if s.isOnlyServer(name) {
-			// The configuration just checked may not be committed yet.
+			// The Raft configuration without the former server ID may be uncommitted, so wait for a
+			// barrier and check again.
 			if _, err := s.Cluster.Barrier(ctx); err != nil {
 				return err
 			}
@@ -358,8 +359,8 @@ func (j *refusedJoins) Has(revision uint64, token string) bool {
 	return j.revision == revision && j.tokens[token]
 }
 
-// Add records a refusal. Unknown tokens, whose ID is empty, are not recorded because their number
-// is unbounded.
+// Add records that a join with the token was refused at this revision. Unknown tokens, whose ID is
+// empty, are not recorded because their number is unbounded.
 func (j *refusedJoins) Add(revision uint64, token string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
