@@ -21,11 +21,12 @@ type Config struct {
 	// Process is the random ID of this process, as in Report.process.
 	Process uint64
 	// Fresh is how long a node counts as live after its last contact. Silence is how long the
-	// process with the newest copy of the directory must be unreachable before an older copy
-	// replaces it.
+	// process with the newest copy of the data directory must be unreachable before an older copy
+	// may take its place in the cluster.
 	Fresh, Silence time.Duration
 	Log            *slog.Logger
-	// DeclareGap durably records that samples may be missing from since until at least until.
+	// DeclareGap durably records that this node may be missing samples in the given time range. The
+	// recorded range may end later.
 	DeclareGap func(since, until time.Time) error
 	// FellBack is called when peers know a newer generation than this directory has, which means
 	// that it was rolled back.
@@ -35,35 +36,37 @@ type Config struct {
 	Refuse func(toldBy string)
 }
 
-// Directory tracks the generation of this node's data directory. The generation is a Unix time in
-// milliseconds, or higher if the clock was set back.
+// Directory tracks the generation of this node's data directory: a persisted, increasing number
+// that peers remember in order to detect a rollback. The generation is a Unix time in milliseconds,
+// or higher if the clock was set back.
 type Directory struct {
 	cfg   Config
 	began time.Time
 
 	number    atomic.Uint64 // current durable generation; 0 if it cannot be written, which disables rollback detection
-	confirmed atomic.Bool   // whether a member has confirmed the current generation
+	confirmed atomic.Bool   // whether a peer has confirmed that it recorded the data directory's current generation
 	settled   atomic.Bool
 	back      atomic.Pointer[rollback] // nil unless the directory was rolled back
 
 	mu          sync.Mutex      // guards the fields below
-	own, newest *raftdir.Record // this directory's generation, and the higher generation that peers know, if any
-	gapDeclared bool            // whether this process has declared the sample gap
+	own, newest *raftdir.Record // this data directory's generation number, and the higher number that peers have seen, if any
+	gapDeclared bool            // whether this process has recorded the time range in which it may be missing samples
 }
 
 // rollback describes a detected rollback of this data directory.
 type rollback struct {
 	why   string
-	heard time.Time // when this process last received news of the newer directory
-	// harmless is true if this node has no Raft vote and may therefore follow the log.
+	heard time.Time // when this process last learned that a newer copy of its data directory was in use
+	// The harmless field is true if this node is a non-voter, so that it may receive the Raft log
+	// despite the rollback.
 	harmless atomic.Bool
 }
 
 // New returns a Directory. It does not access the disk; see Open.
 func New(cfg Config) *Directory { return &Directory{cfg: cfg, began: time.Now()} }
 
-// Open starts the next generation. If the files cannot be written, the node runs without a
-// generation.
+// Open increments the data directory's generation number, unless a rollback is already recorded. If
+// the generation files cannot be written, the node runs without rollback detection.
 func (g *Directory) Open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -85,8 +88,8 @@ func (g *Directory) Open() {
 // Number returns the generation to report to peers, or 0 if there is none.
 func (g *Directory) Number() uint64 { return g.number.Load() }
 
-// Settled reports whether a leader has accepted this process as the node rather than as a clone of
-// it.
+// Settled reports whether a leader has accepted this process as the real node, rather than as a
+// clone that runs on a copy of its data directory.
 func (g *Directory) Settled() bool { return g.settled.Load() }
 
 // Close closes the files.
@@ -103,7 +106,8 @@ func (g *Directory) Close() error {
 	return errors.Join(errs...)
 }
 
-// Rise writes the next generation, if a member has confirmed the current generation.
+// Rise increases and persists the data directory's generation number, but only if a peer has
+// confirmed that it recorded the current number.
 func (g *Directory) Rise(now time.Time) {
 	if !g.confirmed.Load() || g.back.Load() != nil {
 		return
@@ -126,7 +130,8 @@ func (g *Directory) write(next uint64) {
 	g.number.Store(next)
 }
 
-// Hear processes the generation that a member has recorded for this directory.
+// Hear compares this data directory's generation number with the number that a peer has recorded
+// for it, in order to detect a rollback.
 func (g *Directory) Hear(k *clusterpb.KnownGeneration, by string) {
 	switch {
 	case g.number.Load() == 0 || k.GetGeneration() == 0 || !bytes.Equal(k.GetStoreId(), g.cfg.StoreID[:]):
@@ -143,14 +148,15 @@ func (g *Directory) Hear(k *clusterpb.KnownGeneration, by string) {
 func (g *Directory) isNewer(k *clusterpb.KnownGeneration) bool {
 	number := g.number.Load()
 	if k.GetProcess() == g.cfg.Process {
-		return k.GetGeneration() > number // the machine was restored together with its memory
+		return k.GetGeneration() > number // same process ID but a higher generation: the machine was restored from a snapshot that includes its memory
 	}
 	return k.GetGeneration() >= number || k.GetStarted() >= number && k.GetStartedProcess() != g.cfg.Process
 }
 
 // HearLeader is like Hear for a response from the leader, which also decides whether this process
-// is the node or a clone. The process is accepted if the leader runs an older release, which sends
-// no generation, or if this directory has no generation.
+// is the real node or a clone on a copied data directory. The process is accepted without a check
+// if the leader runs an older release, which sends no generation number, or if this directory has
+// none.
 func (g *Directory) HearLeader(k *clusterpb.KnownGeneration, by string) {
 	g.settled.Store(k == nil || k.GetProcess() == g.cfg.Process || g.number.Load() == 0)
 	g.Hear(k, by)
@@ -176,7 +182,7 @@ func (g *Directory) isOlder(k *clusterpb.KnownGeneration, by string) {
 	g.tryGap()
 	now, silence := time.Now(), time.Duration(k.GetHeardMs())*time.Millisecond
 	b, unheard := g.back.Load(), k.GetHeardMs() < 0 || !newer
-	if k.GetProcess() == g.cfg.Process { // the peer last saw this process ID, which a still running original would share
+	if k.GetProcess() == g.cfg.Process { // the peer's last contact proves nothing: after a restore with memory, the original process and this one have the same ID
 		unheard = true
 		if g.newest.Revision() > before {
 			b.heard = now
@@ -213,15 +219,15 @@ func (g *Directory) declareGap() bool {
 	return g.tryGap()
 }
 
-// tryGap declares, once per process, that samples may be missing since this directory's generation.
-// The caller holds mu.
+// tryGap records, once per process, that samples may be missing since the time at which this copy
+// of the data directory was last current. The caller holds mu.
 func (g *Directory) tryGap() bool {
 	if g.gapDeclared {
 		return true
 	}
 	since := timeOf(g.number.Load())
 	until := since
-	if g.newest != nil { // the wall clock may be behind the newest generation
+	if g.newest != nil { // extend the range to the newer copy's last known use, which may be ahead of this node's clock
 		until = timeOf(max(g.number.Load(), g.newest.Revision()))
 	}
 	if err := g.cfg.DeclareGap(since.Add(-maxCopyDuration), until); err != nil {
@@ -232,8 +238,9 @@ func (g *Directory) tryGap() bool {
 	return true
 }
 
-// generationMargin is how far, in milliseconds, the abandoned directory's generation may exceed the newest
-// generation known to live members.
+// generationMargin is added to the generation number when a rolled-back data directory replaces the
+// newer copy. It is how far, in milliseconds, that copy's number may exceed the highest number that
+// live members have seen.
 const generationMargin = 60_000
 
 // Accept abandons the newer copy of the data directory and makes this copy the current one.

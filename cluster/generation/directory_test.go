@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A node that had a generation but can no longer write one keeps running without it and is not
-// treated as a clone.
+// A node that can no longer write its data directory's generation number keeps running without
+// rollback detection, and is not mistaken for a copy of itself.
 func TestANodeWithoutAGenerationIsTheNode(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	if err := os.Mkdir(filepath.Join(dir, "generation"), 0o700); err != nil { // a directory at this path makes opening the file fail
@@ -54,7 +54,8 @@ func backDirectory(t *testing.T, silence time.Duration) *Directory {
 	return g
 }
 
-// The members that knew the newer directory were replaced while this node was down.
+// A node's data directory was rolled back, and all members that had seen the newer directory were
+// replaced while the node was down. The node must still become a full member again.
 func TestADirectoryWhoseNewerOneIsForgottenTakesItsPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := backDirectory(t, 10*time.Minute)

@@ -19,7 +19,8 @@ type Seen struct {
 	// because the previous process was still live when it first reported.
 	Started        uint64 `json:"started,omitempty"`
 	StartedProcess uint64 `json:"started_process,omitempty"`
-	// Displaced is true if another process has since stored samples in place of this process.
+	// Displaced is true if a process on an older copy of the data directory has since acted as the
+	// node, so that the recorded process may be missing samples.
 	Displaced bool `json:"displaced,omitempty"`
 
 	heard time.Time // last contact with the process; zero if none since this node started
@@ -60,7 +61,8 @@ func (m *Memory) Keep(member func(string) bool) {
 type Standing int
 
 const (
-	// Current means that the directory is at least as new as its recorded generation.
+	// Current means that the reporting node's data directory is at least as new as this node has
+	// recorded.
 	Current Standing = iota
 	// Restarted is like Current, but a different process was live a moment ago. The node has most
 	// likely restarted. If the new process is a clone, the original will soon report a newer
@@ -73,13 +75,13 @@ const (
 	Copied
 )
 
-// compare classifies a report. Reports from older releases have no generation and are always
-// Current.
+// compare reports whether the sender of a heartbeat report has a current, rolled-back or copied
+// data directory. Older releases report no generation number and always count as current.
 func (d Seen) compare(r *clusterpb.Report, now time.Time, fresh time.Duration) Standing {
 	other := r.GetProcess() != d.Process
 	runs := other && !d.heard.IsZero() && now.Sub(d.heard) <= fresh
-	// Every start increments the generation, so an equal generation from another process is a copy
-	// too.
+	// Every start increments the generation number, so another process that reports the same number
+	// must also be running on a copy of the data directory.
 	less := other && (r.GetGeneration() <= d.Generation || r.GetGeneration() <= d.Started && r.GetProcess() != d.StartedProcess)
 	switch {
 	case r.GetGeneration() == 0 || !bytes.Equal(r.GetStoreId(), d.Store):
@@ -95,8 +97,9 @@ func (d Seen) compare(r *clusterpb.Report, now time.Time, fresh time.Duration) S
 	}
 }
 
-// Learn records a member's report that a leader received at the given time. Only leaders decide
-// that a different process now is the node.
+// Learn records the data directory generation in a member's report that the leader received at the
+// given time and relayed. Only a leader may decide that a new process has taken over as that
+// member.
 func (m *Memory) Learn(r *clusterpb.Report, at time.Time, fresh time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -116,7 +119,8 @@ func (m *Memory) Judge(r *clusterpb.Report, now time.Time, fresh time.Duration, 
 	return is
 }
 
-// classifyAndRecord classifies a report and records it. The caller holds mu.
+// classifyAndRecord determines from a heartbeat report whether the sender's data directory is
+// current, and if so records its generation number. The caller holds mu.
 func (m *Memory) classifyAndRecord(r *clusterpb.Report, at time.Time, fresh time.Duration, leads bool) Standing {
 	d := m.seen[r.GetNode()]
 	is := d.compare(r, at, fresh)
@@ -177,8 +181,8 @@ func (m *Memory) Known(node string, now time.Time) *clusterpb.KnownGeneration {
 	return k
 }
 
-// Heard reports whether any process with the node's data directory was seen within the last fresh
-// interval.
+// Heard reports whether any process with the node's data directory was seen within the given
+// duration before now.
 func (m *Memory) Heard(node string, now time.Time, fresh time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
