@@ -12,19 +12,21 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Backfill target assignment waits for a running slot move, because the move's new replicas are the
-// best targets. It waits at most longMove, or stalledMove while a member is silent, because the
-// move may need that member.
+// The leader delays choosing backfill targets (the stores that receive copies of under-replicated
+// data) while slots are moving, because the slots' new replicas are the best choice. It waits at
+// most longMove, or stalledMove while a member is unresponsive, because the move may need that
+// member.
 const (
 	longMove    = 10 * time.Minute
 	stalledMove = 30 * time.Second
-	// maxCloseWait is the longest time that assignments wait for the epochs of a move's last step to be closed.
+	// maxCloseWait is the longest time that choosing backfill targets is delayed after a slot move,
+	// so that the epochs that the move ended can be closed first.
 	maxCloseWait = 3 * time.Second
 )
 
-// assignTargets assigns backfill targets to under-replicated closed epochs. It does not wait for
-// Clock.IsSure, which takes an hour after a long outage: a wrong time can at worst add an
-// unnecessary replica.
+// assignTargets chooses the stores that receive backfill copies of under-replicated past epochs. It
+// does not wait until the cluster time is trusted, which takes an hour after a long outage: a wrong
+// time can at worst add an unnecessary replica.
 func (l *Term) assignTargets(ctx context.Context) error {
 	f, now := l.gather(), l.clock.Now().UnixMilli()
 	if !f.st.Supports(state.Backfill) || awaitsJoin(f, now) {
@@ -47,9 +49,9 @@ func (l *Term) assignTargets(ctx context.Context) error {
 	return nil
 }
 
-// awaitsJoin reports whether target assignment should wait for a joining node, which may replace
-// the node whose replicas are missing. A joining node counts as silent until its first heartbeat.
-// now is in Unix milliseconds.
+// awaitsJoin reports whether choosing the stores that receive backfill copies should wait for a
+// joining node, which may replace the node whose replicas are missing. The wait is shorter until
+// the joining node has sent its first heartbeat. The now parameter is in Unix milliseconds.
 func awaitsJoin(f *Facts, now int64) bool {
 	return slices.ContainsFunc(f.st.Members(), func(m *clusterpb.Member) bool {
 		wait := longMove
@@ -60,8 +62,9 @@ func awaitsJoin(f *Facts, now int64) bool {
 	})
 }
 
-// awaitsMove reports whether the assignments of a ring wait for its move. Epochs that are closed later need
-// another assignment, for which the targets compare the same samples again. now is in Unix milliseconds.
+// awaitsMove reports whether choosing the stores that receive backfill copies should wait until a
+// ring's slots have finished moving. Otherwise each epoch that ends later would need a backfill of
+// its own, which would compare the same samples again. The now parameter is in Unix milliseconds.
 func awaitsMove(r *state.Ring, now int64, wait time.Duration) bool {
 	if move := r.Spec.GetMove(); state.IsMoveRunning(move) {
 		return now-move.GetSinceMs() < wait.Milliseconds()

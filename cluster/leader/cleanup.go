@@ -11,9 +11,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// announcements returns the newest revision that each store has announced. A store announces a
-// revision once it has no writes in flight that started under an older revision. An announcement
-// never becomes invalid.
+// announcements returns, for each store, the control state revision that its node's heartbeat
+// reports as in use. A node reports a revision only once it has no writes in flight that started
+// under an older revision, so even an old report stays true.
 func announcements(f *Facts) map[ring.Store]uint64 {
 	out := map[ring.Store]uint64{}
 	for _, m := range f.st.Members() {
@@ -43,7 +43,8 @@ func (l *Term) closeEpochs(ctx context.Context) error {
 	return nil
 }
 
-// closableEpochs returns the ring's open epochs whose end enough stores have announced.
+// closableEpochs returns the ring's past epochs that can be marked as closed to writes, because
+// enough of their stores have reported that they use a later revision of the control state.
 func closableEpochs(st *state.State, r *state.Ring, announced map[ring.Store]uint64) []*clusterpb.EpochKey {
 	var keys []*clusterpb.EpochKey
 	for _, epoch := range r.Table.Open() {
@@ -54,8 +55,8 @@ func closableEpochs(st *state.State, r *state.Ring, announced map[ring.Store]uin
 	return keys
 }
 
-// closeRoutes closes the tenants' past routes on which no new write can start. It scans the tenants
-// only while a route may be open.
+// closeRoutes marks tenants' assignments to former rings (routes) as closed once no new write can
+// start under them. It scans the tenants only while such an assignment may still be open.
 func (l *Term) closeRoutes(ctx context.Context) error {
 	if l.RoutesClosed.Swap(true) { // set the flag before scanning, so that a concurrent ring change can clear it
 		return nil
@@ -63,7 +64,7 @@ func (l *Term) closeRoutes(ctx context.Context) error {
 	f := l.gather()
 	through, waiting := f.st.ClosableRoutes(announcements(f))
 	if waiting || len(through) > 0 {
-		l.RoutesClosed.Store(false) // scan again in the next round
+		l.RoutesClosed.Store(false) // some assignments to former rings may stay open, so scan the tenants again in the next round
 	}
 	for id, to := range through {
 		err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_CloseRoutes{
@@ -76,8 +77,9 @@ func (l *Term) closeRoutes(ctx context.Context) error {
 	return nil
 }
 
-// retentionRounds is the number of round intervals between scans for expired retention delays. A
-// scan visits all tenants, so it is too expensive for every round, which follows each change.
+// retentionRounds is how many intervals of the leader's task loop pass between scans for shortened
+// retentions that are due to take effect. A scan visits all tenants, so it is too expensive to run
+// after every state change, as the other tasks do.
 const retentionRounds = 10
 
 // endDeletions permanently deletes tenants whose deletion delay has passed, and applies shortened

@@ -23,7 +23,8 @@ func refuseDuringStep(st *state.State, cmd *clusterpb.Command, now time.Time, st
 	case step < 0 && st.FreesDisk(cmd) && !cmd.GetPutTenant().GetNow() && !cmd.GetPutSettings().GetNow() && !cmd.GetDeleteTenant().GetNow():
 		harm = "the period for undoing this change could end early"
 	case step > 0 && (cmd.GetIssueCertificate() != nil || cmd.GetRevokeCertificate() != nil):
-		// These commands also forget the certificates that have expired.
+		// Issuing or revoking a certificate also drops the records of expired certificates, which a
+		// forward clock jump could make happen too early.
 		if slices.ContainsFunc(st.Cluster().GetIssued(), func(i *clusterpb.IssuedCertificate) bool {
 			return now.Add(-step).UnixMilli() < i.GetExpiresMs() && i.GetExpiresMs() <= now.UnixMilli()
 		}) {

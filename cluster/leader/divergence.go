@@ -14,8 +14,8 @@ import (
 // observedHash is the hash of a node's state at a revision.
 type observedHash struct{ revision, hash uint64 }
 
-// observations returns the state hashes in a report: at the current revision and at the last
-// CheckState command.
+// observations returns the control state hashes in a member's heartbeat: one at its current
+// revision, and one at the last CheckState command, where all members record a hash.
 func observations(r *clusterpb.Report) []observedHash {
 	var out []observedHash
 	if r.GetStateHash() != 0 {
@@ -69,17 +69,18 @@ func divergent(reports []*clusterpb.Report, voters map[string]bool) (names map[s
 // finding describes the problems with the members' control states. Each map holds a message per
 // node name.
 type finding struct {
-	// diverged lists nodes whose state differs from the majority's. disputed lists voters whose
-	// states differ while there is no majority.
+	// The diverged map lists nodes whose control state differs from the majority's. The disputed
+	// map lists voters whose states differ while no state has a majority.
 	diverged, disputed map[string]string
-	// older lists nodes whose data directory was rolled back.
+	// The older map lists nodes whose data directory was rolled back.
 	older map[string]string
 }
 
-// wrong returns the reason why a node's control state must not be trusted, or "".
+// The wrong method returns the reason why a node's control state must not be trusted, or "".
 func (f finding) wrong(node string) string { return cmp.Or(f.diverged[node], f.older[node]) }
 
-// Diverged returns the number of members whose control state is diverged or disputed.
+// Diverged returns the number of members whose control state differs from the majority's, or from
+// another voter's if there is no majority.
 func (f *Facts) Diverged() int {
 	found := f.divergence()
 	return len(found.diverged) + len(found.disputed)
@@ -136,8 +137,9 @@ func divergedVoter(f *Facts, found finding) (raft.Server, bool, error) {
 	return raft.Server{}, false, nil
 }
 
-// votersWithout splits the voters other than without into healthy voters, which are live and have a
-// correct state, and the rest. The healthy voters form a quorum if they outnumber the rest.
+// votersWithout splits the voters, except the named one, into healthy voters, which are live and
+// have a correct control state, and the rest. The healthy voters form a quorum if they outnumber
+// the rest.
 func votersWithout(f *Facts, found finding, without string) (healthy, unhealthy []string) {
 	for _, s := range f.servers {
 		name := raftdir.NodeName(s.ID)

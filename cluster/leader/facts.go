@@ -18,8 +18,8 @@ import (
 type Facts struct {
 	now    time.Time
 	timing timing.Timing
-	// node is this node's name, process the random ID of its process, and clockOffset its clock
-	// minus the median of the members' clocks.
+	// The node field is this node's name, the process field is the random ID of its process, and
+	// clockOffset is its clock minus the median of the members' clocks.
 	node        string
 	process     uint64
 	clockOffset time.Duration
@@ -29,7 +29,7 @@ type Facts struct {
 	servers []raft.Server
 	local   raft.ServerID
 	leads   bool
-	// heard is a snapshot of the members' reports to this node.
+	// The heard field is a snapshot of the latest heartbeat that each member sent to this node.
 	heard *roster.Table
 	// lastSeen returns the time of the last contact with a node, even before this process started,
 	// or the zero time.
@@ -58,10 +58,11 @@ func (o *Observer) Gather(e *consensus.Engine) *Facts {
 	}
 }
 
-// LeaveOut excludes draining and silent members from a command's slot placement.
+// LeaveOut changes a command that places slots so that draining and unresponsive members get none.
 func (f *Facts) LeaveOut(cmd *clusterpb.Command) { f.st.LeaveOut(cmd, f.Away) }
 
-// contact returns the last contact with a member, provided that it reported its current store.
+// contact returns a member's latest heartbeat, provided that it came from the store that the
+// control state lists for the member.
 func (f *Facts) contact(m *clusterpb.Member) (roster.Contact, bool) {
 	return f.heard.OfStore(m, f.st.Store(state.StoreOf(m.GetStore())).GetId())
 }

@@ -79,7 +79,8 @@ func (f testFacts) drain(name string, process uint64) {
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: name, Process: process}}})
 }
 
-// reports records a heartbeat from a member. adjust can modify the report.
+// The reports helper records a heartbeat from a member. The adjust callback can modify the
+// heartbeat's contents.
 func (f testFacts) reports(name string, adjust func(*clusterpb.Report)) {
 	m := f.st.Member(name)
 	r := &clusterpb.Report{
@@ -93,7 +94,7 @@ func (f testFacts) reports(name string, adjust func(*clusterpb.Report)) {
 	f.heard.Put(r, f.now, f.now)
 }
 
-// silent backdates a member's last contact by an hour.
+// The silent helper makes a member appear unresponsive by backdating its last contact by an hour.
 func (f testFacts) silent(name string) {
 	c := f.heard.ByNode[name]
 	c.Heard = f.now.Add(-time.Hour)
@@ -324,7 +325,8 @@ func TestEpochsStayWhileTheBucketLacksTheirSamples(t *testing.T) {
 	}
 }
 
-// A move starts only for a new cause. Nodes that join extend a move that an operator has requested.
+// A ring's slot move is restarted only for a new cause. Nodes that join during a rebalance that an
+// operator requested become part of that rebalance.
 func TestAMoveBeginsForANewReason(t *testing.T) {
 	f := newTestFacts(t)
 	ring := func() *state.Ring { return f.st.Ring(state.DefaultRing) }

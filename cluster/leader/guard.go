@@ -82,8 +82,8 @@ func checkReplace(heard *roster.Table, st *state.State, add *clusterpb.AddMember
 	}
 }
 
-// gatherFromAll gathers facts once every member is either live or silent. A new leader has to wait
-// for the first reports.
+// gatherFromAll returns a snapshot of the cluster once every member has either sent a heartbeat or
+// is known to be unresponsive. A newly elected leader has to wait for that.
 func (g *Guard) gatherFromAll(ctx context.Context, e *consensus.Engine) *Facts {
 	for {
 		f := g.Gather(e)
@@ -120,7 +120,7 @@ func refuseRemove(f *Facts, c *clusterpb.RemoveMember) *clusterpb.Refusal {
 	m := f.st.Member(c.GetName())
 	switch {
 	case m == nil:
-		return nil // State.Apply refuses the command with a reason
+		return nil // the node is not a member, so applying the command will refuse it with a reason
 	case !c.GetForce():
 		return state.Unsafe("", "a graceful removal completes automatically: start it with `muster cluster remove %s`", m.GetName())
 	case f.heard.Live(m, f.now):

@@ -43,8 +43,8 @@ func readyToActivate(f *Facts) []*clusterpb.Member {
 	return out
 }
 
-// markAbsences marks long-silent members as away, so that other members take over their slots, and
-// clears the mark on members that are back.
+// markAbsences sets the "away" mark on members that have been unresponsive for long, so that other
+// members take over their slots, and clears it on members that have returned.
 func (l *Term) markAbsences(ctx context.Context) error {
 	f := l.gather()
 	for _, m := range f.st.Members() {
@@ -163,8 +163,8 @@ func nextServer(f *Facts) (gone, missing raft.Server) {
 	return gone, missing
 }
 
-// endDepartures ends the drains of processes that have exited, and removes the members that have
-// handed over all their data.
+// endDepartures clears the draining state of members that have restarted since their drain, and
+// completes the removal of members that have handed over all their data.
 func (l *Term) endDepartures(ctx context.Context) error {
 	f := l.gather()
 	for _, m := range f.st.Members() {

@@ -11,19 +11,20 @@ import (
 )
 
 // moveBudget limits the rate at which slot moves create series on the receiving stores. A moved
-// slot's series are created in the receiver's head, and too many at once delay its writes. Steps
-// are therefore committed in batches, one per interval `every`, each within every receiver's
-// allowance for that interval. A moveBudget does not read the clock and is not safe for concurrent
-// use.
+// slot's series are created in the receiving store's TSDB head, and too many at once delay its
+// writes. Slots are therefore moved in batches, one per interval, and each store may get only a
+// limited number of new series per batch. A moveBudget does not read the clock and is not safe for
+// concurrent use.
 type moveBudget struct {
 	every time.Duration
-	// last is when this leader committed its last batch, or zero.
+	// The last field is the time at which this leader committed its last batch of slot moves, or
+	// zero.
 	last       time.Time
 	allowances map[ring.Store]allowance
 }
 
-// allowance is the number of new series that a receiver may still get, as of a point in time. It is
-// negative if the last slot exceeded the remainder.
+// allowance is the number of new series that slot moves may still create on a store, as of a point
+// in time. It is negative if the last moved slot had more series than were allowed.
 type allowance struct {
 	series float64
 	at     time.Time
@@ -33,20 +34,21 @@ func newMoveBudget(every time.Duration) *moveBudget {
 	return &moveBudget{every: every, allowances: map[ring.Store]allowance{}}
 }
 
-// Due reports whether the next batch may be committed.
+// Due reports whether the next batch of slot moves may be committed.
 func (b *moveBudget) Due(now time.Time) bool { return b.last.IsZero() || now.Sub(b.last) >= b.every }
 
-// Rest returns the time until the next batch is due.
+// Rest returns the time until the next batch of slot moves is due.
 func (b *moveBudget) Rest(now time.Time) time.Duration { return max(b.every-now.Sub(b.last), 0) }
 
-// Sent records that a batch was committed.
+// Sent records that a batch of slot moves was committed.
 func (b *moveBudget) Sent(now time.Time) { b.last = now }
 
-// maxSavedBatches caps a receiver's unused allowance, in batches. Carrying some over keeps a late
-// batch from slowing down the move.
+// maxSavedBatches limits how much of a store's unused budget for new series carries over, measured
+// in batches of slot moves. Carrying some over keeps a late batch from slowing down the move.
 const maxSavedBatches = 2
 
-// left returns how many new series a receiver may get at now. rate is in series per second.
+// The left method returns how many new series slot moves may create on a store at the given time.
+// The rate is in series per second.
 func (b *moveBudget) left(to ring.Store, rate float64, now time.Time) float64 {
 	batch := rate * b.every.Seconds()
 	a, known := b.allowances[to]
@@ -56,8 +58,8 @@ func (b *moveBudget) left(to ring.Store, rate float64, now time.Time) float64 {
 	return min(maxSavedBatches*batch, a.series+rate*max(now.Sub(a.at), 0).Seconds())
 }
 
-// stepCost holds the number of series that a step creates on the store that gains the slot. to is 0
-// if no store gains it.
+// stepCost holds the number of series that changing one replica of a slot creates on the store that
+// gains the slot. The store is 0 if the change only removes a replica.
 type stepCost struct {
 	step    ring.Step
 	to      ring.Store
@@ -65,7 +67,7 @@ type stepCost struct {
 	urgency urgency
 }
 
-// urgency is the priority of a step. Lower values go first.
+// urgency is the priority of a change to a slot's replicas. Lower values go first.
 type urgency int
 
 const (
@@ -74,12 +76,13 @@ const (
 	ordinary
 )
 
-// emptyCost is the cost of a slot without series. It is low enough that all slots of an empty
-// cluster move in one batch, even on small machines.
+// emptyCost is the number of series that is charged for moving a slot without series. It is low
+// enough that all slots of an empty cluster move in one batch, even on small machines.
 const emptyCost = 0.1
 
-// stepCosts estimates the cost of each step. Series are not counted per slot, so it uses the
-// highest average of series per slot among the slot's current replicas.
+// stepCosts estimates how many series each replica change creates on the receiving store. Series
+// are not counted per slot, so it uses the highest average of series per slot among the slot's
+// current replicas.
 func stepCosts(st *state.State, r *state.Ring, steps []ring.Step, seriesPerSlot map[ring.Store]float64, urgent map[int]bool) []stepCost {
 	costs, lasting := make([]stepCost, 0, len(steps)), st.LastingReplicas(r)
 	for _, s := range steps {
@@ -103,10 +106,10 @@ func stepCosts(st *state.State, r *state.Ring, steps []ring.Step, seriesPerSlot 
 	return costs
 }
 
-// Choose returns the steps to commit now and charges them to the receivers' allowances. Steps for
-// slots without a quorum are always chosen. If a batch is due, further steps are chosen as far as
-// the allowances permit, under-replicated slots first. batch reports whether any such further step
-// was chosen.
+// Choose returns the replica changes to commit now, and charges their series to the receiving
+// stores' budgets. Changes for slots without a write quorum are always chosen. If a batch is due,
+// further changes are chosen as far as the budgets permit, under-replicated slots first. The batch
+// result reports whether any such further change was chosen.
 func (b *moveBudget) Choose(costs []stepCost, rate float64, due bool, now time.Time) (steps []ring.Step, batch bool) {
 	slices.SortStableFunc(costs, func(a, b stepCost) int { return cmp.Compare(a.urgency, b.urgency) })
 	for _, c := range costs {

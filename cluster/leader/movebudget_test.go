@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// costs returns step costs for moving the slots in [from, to) to one store.
+// The costs helper returns the replica changes that move a range of slots to one store, each
+// creating the given number of series.
 func costs(from, to int, store ring.Store, series float64, u urgency) []stepCost {
 	var out []stepCost
 	for slot := from; slot < to; slot++ {
@@ -24,7 +25,7 @@ func TestMoveBudget(t *testing.T) {
 		due   bool
 		want  int
 		batch bool
-		first int // slot of the first expected step
+		first int // slot of the first replica change that should be chosen
 	}{
 		"nothing":                                {due: true},
 		"all that fits":                          {costs(0, 4, 7, 100, ordinary), true, 4, true, 0},
@@ -48,8 +49,8 @@ func TestMoveBudget(t *testing.T) {
 	}
 }
 
-// With irregularly timed rounds, no receiver gets more than its rate plus the saved batches, and
-// every slot eventually moves.
+// When slot moves run at irregular times, no store gets more new series than the rate limit plus
+// the budget that carries over, and every slot eventually moves.
 func TestMoveBudgetOverTime(t *testing.T) {
 	const rate, cost = 100, 60
 	b, now := newMoveBudget(5*time.Second), time.Unix(1000, 0)

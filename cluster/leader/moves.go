@@ -29,7 +29,7 @@ type slotMoves struct {
 	budget  *moveBudget
 	plans   map[planKey]targetPlan
 	active  bool // whether the last round found slots to move
-	leaving bool // whether this node is leaving and has tried to transfer leadership in this round
+	leaving bool // whether this node is draining or being removed, and has tried to transfer leadership in this round of tasks
 }
 
 func newSlotMoves(l *Term) *slotMoves {
@@ -48,25 +48,25 @@ type targetPlan struct {
 	target        []ring.Set
 }
 
-// planKey identifies a ring's cached plan: either for all of its nodes, or only for the nodes that
-// are present.
+// planKey identifies a ring's cached slot placement: either over all of its nodes, or only over the
+// nodes that are currently available.
 type planKey struct {
 	ring    uint64
 	present bool
 }
 
-// moveRound holds the state of one pass over all rings.
+// moveRound holds the state of one pass in which the leader moves the slots of all rings.
 type moveRound struct {
 	*Facts
 	healths []*clusterpb.Health
-	// absent returns the reason why a member accepts no samples.
+	// The absent callback returns the reason why a member accepts no samples, or "".
 	absent state.Absence
 
-	due  bool    // whether a batch may be committed
-	rate float64 // new series per second that each receiver may get
+	due  bool    // whether the next batch of slot moves may be committed
+	rate float64 // new series per second that slot moves may create on each store
 
-	left int  // number of steps remaining
-	sent bool // whether a batch was committed
+	left int  // number of replica changes that remain, in all rings
+	sent bool // whether this pass has committed a batch of slot moves
 }
 
 // run continues each ring's move and starts the moves that are due. Slots that cannot accept writes
@@ -110,10 +110,10 @@ func (s *slotMoves) run(ctx context.Context) error {
 // seriesPerCPU is how many new series per second and CPU a move may create on a node.
 const seriesPerCPU = 1000
 
-// moveRate returns how many new series per second each receiver may get: the configured rate,
-// capped at seriesPerCPU per CPU of the smallest live member, so that a move leaves CPU time
-// for writes. A member that runs an older release reports no CPU count and is assumed to have one
-// CPU.
+// moveRate returns how many new series per second slot moves may create on each store: the
+// configured rate, capped at seriesPerCPU per CPU of the smallest live member, so that a move
+// leaves CPU time for writes. A member that runs an older release reports no CPU count and is
+// assumed to have one CPU.
 func moveRate(setting int64, healths []*clusterpb.Health, fresh time.Duration) float64 {
 	rate := float64(setting)
 	for _, h := range healths {
@@ -124,8 +124,8 @@ func moveRate(setting int64, healths []*clusterpb.Health, fresh time.Duration) f
 	return rate
 }
 
-// nextBatch returns a channel that fires when the next batch may be committed. It returns nil if no
-// slots are moving or a batch is already due.
+// nextBatch returns a channel that fires when the next batch of slot moves may be committed. It
+// returns nil if no slots are moving or a batch is already due.
 func (s *slotMoves) nextBatch() <-chan time.Time {
 	if rest := s.budget.Rest(time.Now()); s.active && rest > 0 {
 		return time.After(rest)
@@ -179,12 +179,13 @@ func (s *slotMoves) planner(present bool) state.Planner {
 	}
 }
 
-// moveToStart returns the move to start, or nil if none is due or the running move covers it. A
-// move that an operator requested keeps that cause while nodes join or are away.
+// moveToStart returns the command that starts moving a ring's slots, or nil if no move is needed or
+// the running move already covers the need. A rebalance that an operator requested is not restarted
+// when nodes join or become unavailable.
 func moveToStart(st *state.State, r *state.Ring) *clusterpb.BeginMove {
 	move, begin := r.Spec.GetMove(), st.DueMove(r)
 	if begin == nil {
-		return nil // the running move was requested by an operator
+		return nil // no new move is needed; the running one is a rebalance that an operator requested
 	}
 	if state.IsMoveRunning(move) && (move.GetCause() == begin.GetCause() && slices.Equal(move.GetNodes(), begin.GetNodes()) ||
 		begin.GetCause() == clusterpb.MoveCause_MOVE_REPAIR && len(begin.GetNodes()) == 0 ||
@@ -194,7 +195,7 @@ func moveToStart(st *state.State, r *state.Ring) *clusterpb.BeginMove {
 	return begin
 }
 
-// endMove commits that the ring's slots have reached their target.
+// endMove commits the end of a ring's slot move, once every slot has its planned replicas.
 func (s *slotMoves) endMove(ctx context.Context, st *state.State, r *state.Ring) error {
 	members, _ := state.PlanRevisions(st, r)
 	err := s.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_EndMove{EndMove: &clusterpb.EndMove{

@@ -55,7 +55,8 @@ func (p *heartbeatSim) list() []*clusterpb.Health {
 	return out
 }
 
-// second simulates one second, in which every member that is not silent sends one heartbeat.
+// The second method simulates one second, in which every member except the named silent one sends a
+// heartbeat.
 func (p *heartbeatSim) second(silent ...string) {
 	p.t.Helper()
 	for _, h := range p.all {
@@ -80,7 +81,7 @@ func (p *heartbeatSim) second(silent ...string) {
 	}
 }
 
-// of returns the health of the member name in the view of the member by.
+// The of method returns the named member's health as another member sees it.
 func (p *heartbeatSim) of(by, name string) *clusterpb.Health {
 	p.t.Helper()
 	for _, h := range p.views[by].Members(p.now) {
@@ -172,8 +173,8 @@ func TestHeartbeatsOfManyMembersStayCheap(t *testing.T) {
 	}
 }
 
-// answers builds the responses to one second of heartbeats. Each member requests the full list as
-// often as View.Known would.
+// The answers method builds the leader's responses to one second of heartbeats. Each member
+// requests the full health list, instead of a delta, as often as a real member would.
 func (p *heartbeatSim) answers(list func() []*clusterpb.Health) {
 	for i, h := range p.all {
 		p.now = p.now.Add(time.Second / time.Duration(len(p.all)))

@@ -8,8 +8,9 @@ import (
 	"github.com/muster-metrics/muster/cluster/consensus"
 )
 
-// resignReason is a reason why a node should not lead, ordered by severity. A leader transfers leadership
-// only to a node with a less severe burden, so that transfers do not cycle.
+// resignReason is a reason why a node should not be the leader, ordered by severity. A leader
+// transfers leadership only to a node with no such reason or a less severe one, so that transfers
+// do not cycle.
 type resignReason int
 
 const (
@@ -19,9 +20,10 @@ const (
 	cannotLead                         // the node's state or clock is wrong; it is never chosen as a successor
 )
 
-// successorRequirements returns the strictest successor requirements that some node with a lesser burden meets, or
-// an error if there is no such node. A successor needs twice the free space at which it would
-// resign itself, so that a disk near the threshold does not make leadership flap.
+// successorRequirements returns the strictest requirements for the next leader that some voter
+// meets, or an error if no voter is better suited to lead than this node. A successor needs twice
+// the free disk space at which it would resign itself, so that a disk near the threshold does not
+// make leadership flap.
 func successorRequirements(f *Facts, because resignReason, d *consensus.Disk, failed *failedTransfer) (successorWanted, error) {
 	var err error
 	for _, want := range []successorWanted{
@@ -38,12 +40,12 @@ func successorRequirements(f *Facts, because resignReason, d *consensus.Disk, fa
 }
 
 // resign transfers leadership away from this node if a better candidate exists. A node that fails
-// to take over is skipped for a while (see unfit).
+// to take over is skipped for a while (see transferBackoff).
 func (l *Term) resign(ctx context.Context, because resignReason, why string) error {
 	want, err := successorRequirements(l.gather(), because, l.Disk, l.Transfers.failed.Load())
 	if err != nil {
 		l.Log.Debug("this node should resign as leader, but no other node can take over", "why", why, "err", err)
-		return nil // the next round tries again
+		return nil // stay the leader for now; the next round of tasks tries to resign again
 	}
 	if because != leaving {
 		l.Log.Error("resigning as leader", "why", why)
@@ -88,5 +90,5 @@ func (l *Term) resignIfLeaving(ctx context.Context) error {
 	if !f.leads || !l.moves.leaving {
 		return nil
 	}
-	return l.resign(ctx, leaving, "it is draining or being removed") // RemovalProgress reports a removal that is waiting for this transfer
+	return l.resign(ctx, leaving, "it is draining or being removed") // until leadership is transferred, the removal's status shows that it is waiting for this
 }

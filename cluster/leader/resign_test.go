@@ -11,8 +11,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestLeadershipComesToRest tries every combination of burdens on three nodes. From any initial
-// leader, leadership is transferred at most twice and ends on a node with the least severe burden.
+// TestLeadershipComesToRest tries every combination of reasons to resign, such as a full disk or a
+// drain, on three nodes. From any initial leader, leadership is transferred at most twice and ends
+// on a node with the least severe reason.
 func TestLeadershipComesToRest(t *testing.T) {
 	const mib = 1 << 20
 	d := &consensus.Disk{TightBytes: 256 * mib, FullBytes: 64 * mib}

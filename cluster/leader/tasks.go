@@ -32,7 +32,8 @@ type Tasks struct {
 	// Rounds is notified to trigger a round of tasks.
 	Rounds timing.Notifier
 
-	// RoutesClosed is true while no tenant has an open past route.
+	// RoutesClosed is true while every tenant's assignments to former rings are closed to writes,
+	// so that the leader need not scan the tenants for them.
 	RoutesClosed atomic.Bool
 }
 
@@ -54,10 +55,12 @@ type Term struct {
 	moves *slotMoves
 
 	finding string // result of the last control state comparison, kept to avoid repeated log lines
-	// supported is the newest cluster version that all members support, or 0 if a member is silent.
+	// The supported field is the newest cluster version that all members support, or 0 if a member
+	// is unresponsive.
 	supported      uint32
 	supportedSince time.Time
-	// retentionSearched is when the tenants were last searched for expired retention delays.
+	// retentionSearched is when the tenants were last scanned for shortened retentions that are due
+	// to take effect.
 	retentionSearched time.Time
 }
 
@@ -106,9 +109,10 @@ func (t *Tasks) Run(ctx context.Context, e *consensus.Engine) {
 	})
 }
 
-// whileLeading calls begin each time leads delivers true, and calls the returned stop function at
-// the next value. The channel may coalesce a loss and a gain of leadership into a second true. That
-// restarts the work, since another leader may have acted in between.
+// whileLeading calls the begin callback each time the channel reports that leadership was gained,
+// and calls the returned stop function at the channel's next value. The channel may coalesce a loss
+// and a gain of leadership into a second true. That restarts the work, since another leader may
+// have acted in between.
 func whileLeading(ctx context.Context, leads <-chan bool, begin func(context.Context) (stop func())) {
 	stop := func() {}
 	defer func() { stop() }()

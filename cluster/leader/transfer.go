@@ -37,11 +37,11 @@ type Transfers struct {
 
 // successorWanted holds the requirements for the next leader.
 type successorWanted struct {
-	// to is the successor's name. If it is empty, the leader chooses.
+	// The to field is the name of the next leader. If it is empty, the current leader chooses.
 	to string
 	// minFreeBytes is the minimum free disk space of the successor, in bytes.
 	minFreeBytes int64
-	// staying excludes nodes that are draining or being removed.
+	// The staying field, if true, excludes nodes that are draining or being removed.
 	staying bool
 }
 
@@ -55,8 +55,8 @@ type failedTransfer struct {
 // a hung node can block a leader permanently (hashicorp/raft#696).
 const transferBackoff = 30 * time.Second
 
-// Transfer hands leadership to the named voter, or to the best voter if to is empty. It must be
-// called on the leader.
+// Transfer hands leadership to the named voter, or to the best voter if the name is empty. It must
+// be called on the leader.
 func (t *Transfers) Transfer(ctx context.Context, to string) error {
 	e, err := t.Raft.Running()
 	if err != nil {
@@ -155,8 +155,9 @@ func (t *Transfers) transfer(ctx context.Context, e *consensus.Engine, want succ
 	return nil
 }
 
-// successor returns the live, healthy voter with the highest applied revision that meets the
-// requirements. failed is the last failed transfer, or nil.
+// successor returns the voter that should lead next: the live, healthy voter with the highest
+// applied revision that meets the requirements. The failed parameter is the last failed transfer,
+// or nil.
 func successor(f *Facts, want successorWanted, failed *failedTransfer) (raft.Server, error) {
 	found := f.divergence()
 	var best raft.Server

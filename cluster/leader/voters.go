@@ -21,18 +21,20 @@ type candidate struct {
 	Leader     bool
 	// Active is false for joining nodes, which cannot become voters.
 	Active bool
-	// Leaving members are being removed, and other members replace them as voters.
+	// Leaving is true if the member is being removed, so that another member should replace it as a
+	// voter.
 	Leaving bool
-	// Stable members have been continuously live for long enough and are caught up with the log.
+	// Stable is true if the member has been continuously live for long enough to become a voter,
+	// and is caught up with the log.
 	Stable bool
-	// Lasting members have been continuously live for so long that a two-node cluster is probably
-	// intended.
+	// Lasting is true if the member has been continuously live for so long that, in a two-node
+	// cluster, no third node is expected and it may become the second voter.
 	Lasting bool
-	// Silent members have been unreachable for so long that other members should replace them as
-	// voters.
+	// Silent is true if the member has been unreachable for so long that another member should
+	// replace it as a voter.
 	Silent bool
-	// Away members are not live at the moment, or have a rolled-back data directory, so their vote
-	// does not count.
+	// Away is true if the member's vote does not count at the moment, because it is not live or its
+	// data directory was rolled back.
 	Away bool
 }
 
@@ -44,7 +46,7 @@ type candidate struct {
 // voter until two more nodes are ready, until it leaves, or until the second node is Lasting.
 func chooseVoter(all []candidate) (promote, demote string) {
 	slices.SortFunc(all, func(a, b candidate) int { return cmp.Compare(a.Name, b.Name) })
-	zones := map[string]int{} // number of voters per zone that are neither silent nor leaving
+	zones := map[string]int{} // number of voters per zone, not counting those that are long unreachable or being removed
 	active, voters, heard, ready := 0, 0, 0, 0
 	for _, c := range all {
 		if c.ready() {
@@ -159,7 +161,7 @@ func candidates(f *Facts) []candidate {
 		settled = f.timing.StableFew
 	}
 	// A member that has not applied the latest membership change may have stopped before it, so it
-	// is not stable.
+	// must not be promoted to voter yet.
 	var changed uint64
 	for _, m := range f.st.Members() {
 		changed = max(changed, m.GetVersion())
