@@ -10,7 +10,8 @@ import (
 // Network creates listeners and outgoing connections.
 type Network interface {
 	Listen(ctx context.Context, kind, address string) (net.Listener, error)
-	// Dial connects to address. from is the member port of the dialing node, or nil.
+	// Dial connects to address. The from parameter is the address of the dialing node's member
+	// port, or nil.
 	Dial(ctx context.Context, from net.Addr, kind, address string) (net.Conn, error)
 }
 
