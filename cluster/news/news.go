@@ -27,11 +27,12 @@ const (
 type News struct {
 	mu   sync.Mutex
 	made time.Time
-	// number is the version of the latest list, and whole the version in which a member was last
-	// removed. Versions are based on timestamps, so that two leaders never use the same version.
+	// The number field is the version of the latest health list, and lastRemoval is the version in
+	// which a member was last removed. Versions are based on timestamps, so that two leaders never
+	// use the same version.
 	number, lastRemoval uint64
 	all                 []*clusterpb.Health
-	changed             []uint64 // list version in which each member's condition last changed; parallel to all
+	changed             []uint64 // for each member in the health list, the list version in which its status last changed
 	conditions          map[string]condition
 }
 
@@ -54,9 +55,9 @@ func conditionOf(h *clusterpb.Health, fresh time.Duration) condition {
 	}
 }
 
-// Tell returns the health entries for a node that has list version known: the entries that changed
-// since then and the node's own entry, or all entries if no delta can be built. The caller must not
-// modify them.
+// Tell returns the member health entries to send to a node that already has the given version of
+// the list: the entries that changed since then and the node's own entry, or all entries if no
+// delta can be built. The caller must not modify them.
 func (n *News) Tell(node string, known uint64, now time.Time, fresh time.Duration, list func() []*clusterpb.Health) (members []*clusterpb.Health, number uint64, changes bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
