@@ -49,14 +49,15 @@ func ParseBundle(text []byte) (*Bundle, error) {
 	return b, nil
 }
 
-// With returns a bundle with the CAs of more appended as the newest.
+// With returns a bundle with the CAs of another bundle appended as the newest.
 func (b *Bundle) With(more *Bundle) *Bundle {
 	return &Bundle{certs: union(b.certs, more.certs), crossSigned: union(b.crossSigned, more.crossSigned)}
 }
 
-// Rotated returns the bundle with next as its newest CA. The current CA, from, cross-signs next, so
-// that clients that know only the old CA trust certificates from both. The reverse signature is
-// omitted because it would keep a CA valid after its removal for a lost key.
+// Rotated returns the bundle with the next CA added as its newest. The current CA cross-signs the
+// next CA, so that clients that know only the old CA trust certificates from both. The new CA does
+// not sign the old one, because that would keep the old CA valid after it was removed because of a
+// lost key.
 func (b *Bundle) Rotated(from, next *CA, now time.Time) (*Bundle, error) {
 	link, err := from.crossSign(next.cert, now)
 	if err != nil {

@@ -245,7 +245,8 @@ func TestRenewalComesBetweenHalfAndFourFifths(t *testing.T) {
 	}
 }
 
-// Release eb409d8 backdated certificates by an hour.
+// Release eb409d8 set a certificate's NotBefore only an hour into the past. Short-lived
+// certificates from that release must still be renewed before they expire.
 func TestAShortCertificateOfAnEarlierReleaseIsRenewedInTime(t *testing.T) {
 	for _, life := range []time.Duration{time.Minute, time.Hour, 22 * time.Hour, 25 * time.Hour} {
 		cert := &x509.Certificate{NotBefore: noon.Add(-time.Hour), NotAfter: noon.Add(life)}

@@ -64,7 +64,7 @@ func (c *Credentials) RenewAt() time.Time { return RenewAt(c.Certificate.Leaf) }
 func RenewAt(cert *x509.Certificate) time.Time {
 	begin := cert.NotBefore.Add(backdate)
 	if !begin.Before(cert.NotAfter) {
-		begin = cert.NotBefore // short-lived certificate from release eb409d8, which backdated by only an hour
+		begin = cert.NotBefore // the certificate is short-lived and from release eb409d8, which set NotBefore only an hour into the past
 	}
 	life := cert.NotAfter.Sub(begin)
 	jitter := float64(binary.BigEndian.Uint32(Hash(string(cert.Raw)))) / math.MaxUint32

@@ -37,7 +37,7 @@ type Identity struct {
 	Role        string
 	Name        string
 	Tenant      string // tenant of a reader or writer; empty means all tenants
-	Incarnation uint64 // Member.incarnation of a node; 0 for other roles
+	Incarnation uint64 // distinguishes successive members with the same node name; 0 for other roles
 }
 
 // Validate checks that the identity can be written into a certificate.

@@ -73,9 +73,10 @@ const (
 // ProofBytes is the size of a proof of the cluster secret.
 const ProofBytes = sha256.Size
 
-// Proofs returns an HMAC of each secret for the peer of a TLS connection. binding is the
-// connection's exported keying material, so a proof cannot be replayed on another connection. The
-// result always has two proofs; a single secret is proved twice.
+// Proofs returns an HMAC of each secret, which proves to the peer of a TLS connection that this
+// node has the secret. The binding parameter is the connection's exported keying material, so a
+// proof cannot be replayed on another connection. The result always has two proofs; a single secret
+// is proved twice.
 func (s Secrets) Proofs(side Side, binding []byte) []byte {
 	return append(s.proof(0, side, binding), s.proof(len(s.keys)-1, side, binding)...)
 }

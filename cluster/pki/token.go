@@ -21,7 +21,7 @@ const (
 )
 
 const (
-	secretBytes = 24 // 192 bits
+	secretBytes = 24 // random bytes in a token's secret (192 bits)
 	minSecret   = 22 // minimum secret length in characters (128 bits)
 	maxToken    = 512
 	idBytes     = 5
@@ -156,8 +156,8 @@ func Matches(hash []byte, text string) bool {
 	return subtle.ConstantTimeCompare(hash, Hash(text)) == 1
 }
 
-// TokenFrom builds a token from the bytes that it reads from random. The same bytes yield the same
-// token, so a retried request gets the same response. A zero fingerprint yields a tenant token.
+// TokenFrom builds a token from the bytes of the given reader. The same bytes yield the same token,
+// so a retried request gets the same response. A zero CA fingerprint yields a tenant token.
 func TokenFrom(ca Fingerprint, random io.Reader) (Token, error) {
 	raw := make([]byte, idBytes+secretBytes)
 	if _, err := io.ReadFull(random, raw); err != nil {
