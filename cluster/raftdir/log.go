@@ -48,7 +48,7 @@ func (s *Store) ReplayAll(speaks state.Versions, step ApplyFunc) (*state.State, 
 	return s.replayNewest(speaks, step, last)
 }
 
-// replayNewest loads the newest snapshot and applies the log entries up to index last.
+// replayNewest loads the newest snapshot and applies the log entries up to the given index.
 func (s *Store) replayNewest(supported state.Versions, step ApplyFunc, last uint64) (*state.State, error) {
 	st, index, err := s.newestSnapshot()
 	if err == nil {
@@ -60,7 +60,8 @@ func (s *Store) replayNewest(supported state.Versions, step ApplyFunc, last uint
 	return s.replay(st, index, last, step)
 }
 
-// replay applies the commands in the log entries after index, up to last.
+// replay applies the commands in a range of log entries to a state. The range excludes its first
+// index and includes its last.
 func (s *Store) replay(st *state.State, index, last uint64, step ApplyFunc) (*state.State, error) {
 	for i := index + 1; i <= last; i++ {
 		entry, err := s.entry(i)

@@ -15,7 +15,7 @@ func NewLogger(log *slog.Logger) hclog.Logger {
 	if log == nil {
 		return hclog.NewNullLogger()
 	}
-	// The logger itself writes nowhere; everything goes to the sink.
+	// The hclog logger discards its own output; a registered sink forwards every message to slog.
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 	logger.RegisterSink(slogSink{log})
 	return logger
@@ -35,13 +35,14 @@ var levels = map[string]slog.Level{
 	"failed to make requestVote RPC":            slog.LevelDebug,
 	"failed to contact":                         slog.LevelInfo,
 	"peer has newer term, stopping replication": slog.LevelInfo, // a new leader was elected
-	"failed to send snapshot to":                slog.LevelWarn, // the Raft library retries
-	"failed to take snapshot":                   slog.LevelWarn, // the Raft library retries
-	// Routine when a new or restarted node catches up from the log or a snapshot.
+	"failed to send snapshot to":                slog.LevelWarn, // only a warning, because the Raft library retries sending the snapshot
+	"failed to take snapshot":                   slog.LevelWarn, // only a warning, because the Raft library retries taking the snapshot
+	// These messages are routine when a new or restarted node catches up from the log or a
+	// snapshot.
 	"appendEntries rejected, sending older logs": slog.LevelInfo,
 	"failed to get previous log":                 slog.LevelInfo,
 	"failed to get log":                          slog.LevelInfo,
-	// Routine at every leader change and when a cluster starts.
+	// These messages are routine at every leader change and when a cluster starts.
 	"heartbeat timeout reached, starting election":  slog.LevelInfo,
 	"Election timeout reached, restarting election": slog.LevelInfo,
 }
@@ -72,7 +73,7 @@ func loggableValue(v any) any {
 	case hclog.Format:
 		return fmt.Sprintf(fmt.Sprint(v[0]), v[1:]...)
 	case fmt.Stringer:
-		return fmt.Sprint(v) // unlike v.String(), this is safe for a nil pointer
+		return fmt.Sprint(v) // fmt.Sprint, unlike calling String directly, does not panic on a nil pointer
 	default:
 		return v
 	}

@@ -21,7 +21,7 @@ import (
 type Record struct {
 	file *os.File
 	last uint64
-	next int // index of the copy that the next write replaces
+	next int // which of the file's two copies of the revision the next write replaces
 }
 
 const (

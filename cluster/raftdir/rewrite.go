@@ -18,9 +18,9 @@ import (
 // currentTerm is the key under which Raft stores its term.
 var currentTerm = []byte("CurrentTerm")
 
-// Rewrite replaces the directory's contents with a snapshot of st, with local as the only Raft
-// server. The state's revision becomes the log index. The change takes effect atomically when the
-// snapshot is renamed into place, because all remaining log entries are older.
+// Rewrite replaces the directory's contents with a snapshot of st, in which the given server is the
+// only Raft server. The state's revision becomes the log index. The change takes effect atomically
+// when the snapshot is renamed into place, because all remaining log entries are older.
 func (s *Store) Rewrite(st *state.State, local raft.Server) error {
 	term, err := s.Logs.GetUint64(currentTerm)
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -52,7 +52,8 @@ func (s *Store) Rewrite(st *state.State, local raft.Server) error {
 	return nil
 }
 
-// Copy copies a Raft directory, except for its ballast file. The directory must not be open.
+// Copy copies a Raft directory, except for the ballast file, which only reserves disk space. The
+// directory must not be open.
 func Copy(ctx context.Context, from, to string) error {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return fmt.Errorf("back up the control state: %w", err)

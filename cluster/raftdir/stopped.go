@@ -39,7 +39,7 @@ func (r *StoppedNode) StateAt(revision uint64) (*state.State, error) {
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	st, index := state.EmptyState(), uint64(0)
-	for _, meta := range list { // sorted newest first
+	for _, meta := range list { // snapshots are listed newest first
 		older, err := r.store.readSnapshot(meta.ID)
 		if err != nil {
 			return nil, err
