@@ -23,20 +23,22 @@ type addressBook struct {
 
 	mu   sync.Mutex
 	list []peerAddress // sorted by name
-	// announced is true once this process has stamped its own address.
+	// The announced field is true once this process has given its own address a new timestamp for
+	// reporting to peers.
 	announced bool
 }
 
 type peerAddress struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
-	// Incarnation is the member's incarnation, or 0 if an older release wrote the file.
+	// Incarnation distinguishes successive members with the same name. It is 0 if an older release
+	// wrote the file.
 	Incarnation uint64 `json:"incarnation,omitempty"`
 	// Recorded is the member's committed address at the time when Address was learned. When a
 	// different address is committed, it replaces Address.
 	Recorded string `json:"recorded"`
-	// Stamp orders the node's address announcements. It is 0 if the node has not announced an
-	// address.
+	// Stamp is a timestamp that orders the addresses that the node has reported for itself. It is 0
+	// if the node has reported none.
 	Stamp int64 `json:"stamp,omitempty"`
 }
 
@@ -77,8 +79,8 @@ func (b *addressBook) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(b.list, name, func(q peerAddress, name string) int { return strings.Compare(q.Name, name) })
 }
 
-// Follow updates the list to contain exactly the given members. An announced address is kept until
-// a different address is committed for the node.
+// Follow updates the address list to contain exactly the given members. An address that a node
+// reported for itself is kept until a different address is committed for the node.
 func (b *addressBook) Follow(members []*clusterpb.Member) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -97,9 +99,9 @@ func (b *addressBook) Follow(members []*clusterpb.Member) error {
 	return b.save(list)
 }
 
-// Learn records announced addresses, whether received directly or relayed by peers. The
-// announcement with the higher stamp wins. Announcements about this node or about unlisted nodes
-// are ignored.
+// Learn records the addresses that nodes have reported for themselves, whether received directly or
+// relayed by peers. The address with the later timestamp wins. Addresses of this node and of
+// unknown nodes are ignored.
 func (b *addressBook) Learn(self string, announced []*clusterpb.Announcement) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -123,8 +125,9 @@ func (b *addressBook) Learn(self string, announced []*clusterpb.Announcement) er
 	return b.save(list)
 }
 
-// Announce returns the stamp of this node's address. The stamp increases when the address changes
-// and at every start, because another process may have replaced the node meanwhile.
+// Announce returns the timestamp that this node sends with its address, so that peers keep the
+// latest one. The timestamp increases when the address changes and at every start, because another
+// process may have acted as the node meanwhile.
 func (b *addressBook) Announce(self, address string, now time.Time) (int64, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -141,7 +144,8 @@ func (b *addressBook) Announce(self, address string, now time.Time) (int64, erro
 	return list[i].Stamp, b.save(list)
 }
 
-// Announcements returns all announced addresses, for relaying to peers.
+// Announcements returns all addresses that nodes have reported for themselves, for relaying to
+// peers.
 func (b *addressBook) Announcements() []*clusterpb.Announcement {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -35,11 +35,11 @@ type Clock struct {
 
 	mu       sync.Mutex
 	last     clockReading  // latest reading of the cluster time
-	offset   time.Duration // wall clock minus cluster time, measured at last.at
+	offset   time.Duration // this node's wall clock minus the cluster time, as of the latest reading
 	agreed   bool          // whether a majority of the members' clocks were close to the latest reading
 	revision uint64        // revision in the leader's latest heartbeat response
-	settled  clockReading  // reading of the settled time; zero until the members' clocks have agreed once
-	step     time.Duration // cluster time minus settled time; 0 if there is no recent clock jump
+	settled  clockReading  // cluster time without recent, still untrusted jumps; zero until the members' clocks have agreed once
+	step     time.Duration // size of a recent, still untrusted jump of the cluster time; 0 if there is none
 	stepAt   time.Time     // when the current clock jump was first seen
 }
 
@@ -53,7 +53,7 @@ func (c *Clock) Now() time.Time {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last.at.IsZero() || now.Sub(c.last.at) > c.Timing.ClockStep { // the monotonic clock stops while a machine sleeps
+	if c.last.at.IsZero() || now.Sub(c.last.at) > c.Timing.ClockStep { // without a recent heartbeat, use the wall clock, because the monotonic clock stops while a machine sleeps
 		return c.Own().Add(-c.offset).Round(0)
 	}
 	return c.last.advanced(now)
@@ -62,8 +62,9 @@ func (c *Clock) Now() time.Time {
 // Offset returns this node's wall clock minus the cluster time.
 func (c *Clock) Offset() time.Duration { return c.Own().Sub(c.Now()).Round(time.Millisecond) }
 
-// Earliest returns a time that has certainly passed. It is the cluster time unless that has
-// recently jumped forward, and the zero time if it is unknown.
+// Earliest returns a lower bound of the true current time: the cluster time minus any recent
+// forward jump, which could be a clock error. It returns the zero time if the cluster time is
+// unknown.
 func (c *Clock) Earliest() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -153,8 +154,8 @@ type savedClock struct {
 	SettledMs int64 `json:"settled_ms"`
 }
 
-// Load reads the settled time that the previous process saved. The node's downtime then counts as a
-// forward jump of the clock.
+// Load reads the last trusted cluster time that the previous process saved. The node's downtime
+// then counts as a forward jump of the clock.
 func (c *Clock) Load(path string, log *slog.Logger) {
 	var saved savedClock
 	if err := durable.ReadJSON(path, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -167,8 +168,8 @@ func (c *Clock) Load(path string, log *slog.Logger) {
 	}
 }
 
-// SaveRegularly saves the settled time until ctx is done, often enough that a quick restart does
-// not count as a clock jump.
+// SaveRegularly saves the last trusted cluster time to disk until ctx is done, often enough that a
+// quick restart does not count as a clock jump.
 func (c *Clock) SaveRegularly(ctx context.Context, path string, log *slog.Logger) {
 	var saved time.Time
 	timing.Every(ctx, c.Timing.Report, func() {

@@ -19,7 +19,8 @@ const threeDays = 72 * time.Hour
 
 var noLog = slog.New(slog.DiscardHandler)
 
-// newClock returns a clock whose wall clock is ahead by *ahead.
+// newClock returns a Clock, and a pointer through which the test sets how far its wall clock is
+// ahead.
 func newClock(t *testing.T) (c *Clock, ahead *time.Duration) {
 	ahead = new(time.Duration)
 	return &Clock{

@@ -31,8 +31,9 @@ type Table struct {
 	Began time.Time
 }
 
-// Put records a report that arrived at now, when this node's wall clock read clock. It reports
-// whether the member is new or its applied or announced revision has changed.
+// Put records a member's heartbeat report, given its arrival time on the monotonic clock and on
+// this node's wall clock. It reports whether the member is new, or has changed the revision that it
+// has applied or uses for writes.
 func (h *Table) Put(r *clusterpb.Report, now, clock time.Time) bool {
 	c, known := h.ByNode[r.GetNode()]
 	news := !known || c.Report.GetApplied() != r.GetApplied() || c.Report.GetAnnounced() != r.GetAnnounced()
@@ -55,7 +56,8 @@ func (h *Table) Silent(m *clusterpb.Member, now time.Time) bool {
 	return now.Sub(h.Began) >= 2*h.Fresh
 }
 
-// Of returns the last contact with the current incarnation of a member.
+// Of returns the latest heartbeat from a member, ignoring heartbeats from an earlier member with
+// the same name.
 func (h *Table) Of(m *clusterpb.Member) (Contact, bool) {
 	c, ok := h.ByNode[m.GetName()]
 	return c, ok && c.Report.GetIncarnation() == m.GetIncarnation()

@@ -39,7 +39,7 @@ func (m *Members) AnswerGreeting(ctx context.Context, r *clusterpb.GreetRequest)
 		return answer, nil //nolint:nilerr // the answer tells a node that is not let in only whether it was dismissed
 	}
 	known, now := append(slices.Clone(r.GetKnown()), r.GetCaller()), time.Now()
-	if m.Sightings.Directories.Heard(id.Name, now, m.Timing.Fresh) { // the node is already live, so the caller may be a clone of it
+	if m.Sightings.Directories.Heard(id.Name, now, m.Timing.Fresh) { // the node is already live, so ignore the caller's address: it may be running on a copy of the node's data directory
 		known = slices.DeleteFunc(known, func(a *clusterpb.Announcement) bool { return a.GetNode() == id.Name })
 	}
 	m.Learn(known)

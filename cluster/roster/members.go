@@ -43,11 +43,12 @@ func (m *Members) Open(hints []string) error {
 	return m.status.Load()
 }
 
-// AddressOf returns the address of a node's member port. It prefers the node's latest announcement,
-// then the control state, then the address saved before this node started. If this node has been
-// dismissed, it returns no addresses, because the node must not contact its former peers.
+// AddressOf returns the address of a node's member port. It prefers the address that the node last
+// reported, then the control state, then the address saved before this node started. If this node
+// is no longer a member, it returns no addresses, because the node must not contact its former
+// peers.
 func (m *Members) AddressOf(name string) (string, bool) {
-	behind := m.Raft.FSM.Behind() // read before the state, which may catch up in between
+	behind := m.Raft.FSM.Behind() // check whether the state is outdated before reading it, because it may catch up between the two reads
 	st := m.Raft.State()
 	member := st.Member(name)
 	if m.Dismissal() != nil || st.Cluster() != nil && !behind && member == nil {
@@ -77,8 +78,8 @@ func (m *Members) Names() []string {
 // Hint sets an address at which a member may be listening.
 func (m *Members) Hint(address string) { m.hints.Store(&[]string{address}) }
 
-// Joined records the members listed in a join response, and clears any earlier dismissal of this
-// node.
+// Joined records the members listed in a join response, and clears any record that this node was
+// removed from a cluster.
 func (m *Members) Joined(members []*clusterpb.Member) error {
 	return errors.Join(m.status.Forget(), m.addresses.Follow(members))
 }
@@ -97,14 +98,14 @@ func (m *Members) Follow(st *state.State) {
 	m.Door.Recheck()
 }
 
-// Learn records addresses that nodes have announced.
+// Learn records the addresses that nodes have reported for themselves.
 func (m *Members) Learn(list []*clusterpb.Announcement) {
 	if err := m.addresses.Learn(m.Name, list); err != nil {
 		m.Log.Warn("cannot save member addresses", "err", err)
 	}
 }
 
-// Announcement returns this node's address announcement for its peers.
+// Announcement returns this node's current address with a timestamp, for sending to its peers.
 func (m *Members) Announcement() *clusterpb.Announcement {
 	stamp, err := m.addresses.Announce(m.Name, m.Advertise(), time.Now())
 	if err != nil {

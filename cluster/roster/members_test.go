@@ -53,7 +53,7 @@ func TestPeersSurviveARestart(t *testing.T) {
 	}
 	for _, a := range [][]*clusterpb.Announcement{
 		announced("b", "b:2", 7), announced("b", "b:0", 6), announced("b", "not an address", 9),
-		announced("a", "a:0", 8), announced("c", "c:1", 9), // both are ignored: a is the local node, and c is not a member
+		announced("a", "a:0", 8), announced("c", "c:1", 9), // both addresses are ignored: node a is the local node, and node c is not a member
 	} {
 		if err := p.Learn("a", a); err != nil {
 			t.Fatal(err)

@@ -7,13 +7,13 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 )
 
-// seekRounds is the number of report intervals between attempts to contact a silent member while
-// there is a leader. Such a member is usually just down.
+// seekRounds is the number of heartbeat intervals between attempts to contact an unresponsive
+// member while there is a leader. Such a member is usually just down.
 const seekRounds = 5
 
-// Seek greets the silent members in turn at their last known addresses until ctx is done. While
-// there is no leader, this discovers changed addresses. In any case it reveals whether the members
-// refuse this node because it was removed.
+// Seek sends a Greet RPC to each unresponsive member in turn, at its last known address, until ctx
+// is done. While there is no leader, this discovers changed addresses. It also reveals whether the
+// members refuse this node because it was removed.
 func (m *Members) Seek(ctx context.Context, leader func() (string, bool)) {
 	skipped, next := 0, 0
 	timing.Every(ctx, m.Timing.Report, func() {

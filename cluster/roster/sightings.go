@@ -27,7 +27,8 @@ type Sightings struct {
 	seen   map[string]time.Time
 	failed map[string]string // latest connection error for each node since it was last seen
 	leader time.Time
-	// Directories records the generations of the members' data directories.
+	// Directories records the generation number of each member's data directory, in order to detect
+	// rollbacks and copies.
 	Directories generation.Memory
 	changed     timing.Notifier // signals a change that should be saved immediately
 }
@@ -117,7 +118,8 @@ type seenFile struct {
 	Directories map[string]generation.Seen `json:"directories,omitempty"`
 }
 
-// Load reads the saved sightings. A missing or corrupt file counts as empty.
+// Load reads the saved last-contact times and data directory generations. A missing or corrupt file
+// counts as empty.
 func (s *Sightings) Load(path string) {
 	var f seenFile
 	if durable.ReadJSON(path, &f) != nil {
@@ -150,7 +152,8 @@ func (s *Sightings) Save(path string) error {
 	return nil
 }
 
-// SaveRegularly saves the sightings every minute, after important changes, and when ctx is done.
+// SaveRegularly saves the last-contact times and data directory generations every minute, after
+// important changes, and when ctx is done.
 func (s *Sightings) SaveRegularly(ctx context.Context, path string, log *slog.Logger) {
 	tick := time.NewTicker(saveSightingsEvery)
 	defer tick.Stop()

@@ -59,8 +59,9 @@ func (s *membershipStatus) Load() error {
 	return nil
 }
 
-// Keep records e unless the node is already dismissed, and reports whether it did. An error means
-// that saving failed; the node is dismissed regardless.
+// Keep records why this node is no longer a member, unless a reason is already recorded, and
+// reports whether it did. An error means that saving to disk failed; the node counts as removed
+// regardless.
 func (s *membershipStatus) Keep(e *state.DismissedError) (first bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,8 +18,8 @@ type View struct {
 	members []*clusterpb.Health
 	heard   time.Time
 	leader  string
-	// list is the version of the leader's health list, and whole is when the last full list
-	// arrived.
+	// The list field is the version of the leader's list of member health, and lastFullList is when
+	// that list last arrived in full rather than as a delta.
 	list         uint64
 	lastFullList time.Time
 	Fresh        time.Duration
