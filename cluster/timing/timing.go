@@ -38,9 +38,9 @@ type Timing struct {
 	Wait time.Duration
 	// Stable is how long a node must be continuously live before it becomes a voter. Default 10s.
 	Stable time.Duration
-	// StableFew replaces Stable in clusters of up to three nodes, which tolerate no failure until
-	// all three vote. By default a node becomes a voter as soon as it has caught up with the Raft
-	// log.
+	// StableFew replaces Stable, the time that a node must be live before it becomes a voter, in
+	// clusters of up to three nodes, which tolerate no failure until all three vote. By default
+	// such a node becomes a voter as soon as it has caught up with the Raft log.
 	StableFew time.Duration
 	// Pair is how long the second node of a two-node cluster must be continuously live before it
 	// becomes a voter, after which every change needs both nodes. The default of 1h is the lifetime
@@ -51,9 +51,9 @@ type Timing struct {
 	Spare time.Duration
 	// Expire is how often the leader drops expired entries from the control state. Default 1h.
 	Expire time.Duration
-	// Batch is how often the leader moves a batch of slots, sized by the receivers' budgets of new
-	// series. A receiver creates all series of a batch at once, so batches should be small. Default
-	// 500ms.
+	// Batch is how often the leader moves a batch of slots to other stores. A store creates the
+	// series of all slots that it gains in a batch at once, so batches should be small and
+	// frequent. Default 500ms.
 	Batch time.Duration
 	// Upgrade is how long all members must support a newer cluster version before it is activated.
 	// Default 1m.
