@@ -11,8 +11,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// WriteSnapshot writes an archive of the cluster's latest state. If local is set, it writes this
-// node's current state instead, which needs no leader, and marks the header accordingly.
+// WriteSnapshot writes an archive of the cluster's latest control state. If the local parameter is
+// true, it writes this node's current state instead, which needs no leader, and marks the archive's
+// header accordingly.
 func (n *Node) WriteSnapshot(ctx context.Context, w io.Writer, local bool) (state.ArchiveHeader, error) {
 	e, err := n.raft.Running()
 	if err != nil {
@@ -51,8 +52,8 @@ type RestoreResult struct {
 	Answer *clusterpb.ProposeResponse
 }
 
-// restoreAttempts is the maximum number of restore attempts. A concurrent change can invalidate an
-// attempt's plan.
+// restoreAttempts is the maximum number of attempts to restore an archive. A retry is needed when a
+// concurrent change of the control state invalidates the computed difference.
 const restoreAttempts = 3
 
 // Restore restores an archive's tenants, ring definitions, settings and user tokens in one change.

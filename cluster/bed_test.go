@@ -43,7 +43,7 @@ const requestTimeout = 60 * time.Second
 type bed struct {
 	t     *testing.T
 	nodes []*bedNode
-	// timing is used for nodes that are added later.
+	// timing holds the timeouts and intervals for nodes that are added later.
 	timing timing.Timing
 	// adjust, if set, modifies the i-th node before it is opened.
 	adjust func(n *Node, i int)
@@ -66,7 +66,8 @@ type bedNode struct {
 	door *door.Door
 	grpc *grpc.Server
 	run  chan struct{}
-	// last is the newest revision that the node's watcher has seen, including before restarts.
+	// The last field is the newest control state revision that the node has published, including
+	// before restarts.
 	last      atomic.Uint64
 	backwards atomic.Bool
 }
@@ -167,7 +168,7 @@ func (n *bedNode) tryStart() error {
 	served := n.last.Swap(0)
 	n.node.OnChange(func(c consensus.Change) {
 		if n.node.fsm.Doubted() != "" && c.New.Revision() == n.last.Load() {
-			return // a diverged state may be replaced at the same revision
+			return // a control state that differs from the cluster's may be replaced without a new revision
 		}
 		if c.New.Revision() <= n.last.Swap(c.New.Revision()) || n.node.fsm.Applied() >= c.New.Revision() {
 			n.backwards.Store(true)

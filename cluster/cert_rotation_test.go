@@ -121,7 +121,7 @@ func TestAnOldCAStaysWhileAMemberNeedsIt(t *testing.T) {
 		live.rotate(true)
 		newest := b.ca()
 		b.renewedBy(newest)
-		testkit.Eventually(t, "only n3 is awaited", func() error { // n2's new certificate shows up in its next report
+		testkit.Eventually(t, "only n3 is awaited", func() error { // wait, because the leader learns of n2's new certificate only from its next heartbeat
 			if got := live.node.MembersWithoutNewCA(); len(got) != 1 || got[0] != "n3" {
 				return fmt.Errorf("awaited are %v", got)
 			}

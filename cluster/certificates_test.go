@@ -24,7 +24,7 @@ func serialOn(n *bedNode) string {
 
 func TestCertificatesAreRenewedBeforeTheyEnd(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		b.timing.Certificate, b.timing.StableFew = 8*time.Second, time.Hour // keep n2 a non-voter, so that another node must sign for it
+		b.timing.Certificate, b.timing.StableFew = 8*time.Second, time.Hour // keep n2 a non-voter without the CA's key, so that another node must sign its certificate
 		nodes := b.cluster(2, entry.InitRequest{})
 		first := map[string]string{}
 		for _, n := range nodes {
@@ -212,8 +212,8 @@ func TestIssuedCertificatesFollowTheirRecord(t *testing.T) {
 		if made.Record.GetCreatedBy() != "alice" {
 			t.Errorf("record %v", made.Record)
 		}
-		// A request is not signed if its certificate is not recorded, or is recorded for another
-		// key.
+		// A certificate signing request is refused if the control state has no record of the
+		// certificate, or records it for another key.
 		other, err := pki.NewKey()
 		if err != nil {
 			t.Fatal(err)

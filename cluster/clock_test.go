@@ -164,8 +164,9 @@ func TestNoNodeDeletesOrSignsByAWrongClock(t *testing.T) {
 			if from := wrong.node.Credentials().Certificate.Leaf.NotBefore; from.After(time.Now()) {
 				t.Errorf("the certificate of %s is valid from %v", wrong.name, from)
 			}
-			// The corrected report arrives late, as on a busy machine. Until it does, a jump of the next
-			// clock would let the leader count two wrong clocks of three.
+			// Delay the heartbeat with the corrected clock, as on a busy machine. The test must
+			// wait for it before it makes the next node's clock jump, or the leader would see two
+			// wrong clocks of three.
 			wrong.mute(5 * b.timing.Report)
 			ahead[i].Store(0)
 			testkit.Eventually(t, "the leader has heard the corrected clock", func() error {

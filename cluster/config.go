@@ -32,8 +32,9 @@ type Config struct {
 	// Door is the member port. It must be listening when Open is called. The node does not close
 	// it.
 	Door *door.Door
-	// Local reports on this node's data. If it is nil, the node has no data and announces each
-	// revision as soon as it has applied it.
+	// Local is the component that stores this node's samples. If it is nil, the node has no
+	// samples, and its heartbeats report each control state revision as in use as soon as it is
+	// applied.
 	Local Local
 	// Clock is this node's wall clock, which is compared with the other members' clocks. Default
 	// time.Now.
@@ -44,23 +45,25 @@ type Config struct {
 	// Snapshots stores snapshots outside of this machine. If it is nil, they are kept only in
 	// Dir/snapshots.
 	Snapshots backup.SnapshotStore
-	// Ballast is the space to reserve on Raft's disk, in bytes. The default is 64 MiB; a negative
-	// value disables it.
+	// Ballast is the size in bytes of a file that reserves space on Raft's disk and is deleted when
+	// the disk fills up. The default is 64 MiB; a negative value disables the file.
 	Ballast int64
 	Timing  timing.Timing
 }
 
-// Local is the part of this process that stores samples.
+// Local is the interface to the component of this process that stores samples.
 type Local interface {
-	// Report fills in the announced revision, the series and sample counts, disk usage and
-	// readiness. It must not block.
+	// Report fills in the storage fields of a heartbeat report: the control state revision that is
+	// in use (Announced), the series and sample counts, disk usage and readiness. It must not
+	// block.
 	Report(r *clusterpb.Report)
 }
 
-// GapDeclarer is a Local that can record a time range in which it may be missing samples.
+// GapDeclarer is an optional interface of the sample storage (Local) for recording a time range in
+// which this node may be missing samples.
 type GapDeclarer interface {
-	// DeclareGap durably records a gap from since until now, or until the time until if that is
-	// later.
+	// DeclareGap durably records that samples may be missing in a time range. The range starts at
+	// the since parameter and ends at the until parameter or now, whichever is later.
 	DeclareGap(since, until time.Time) error
 }
 

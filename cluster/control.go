@@ -85,8 +85,8 @@ func (c *control) Barrier(ctx context.Context, _ *clusterpb.BarrierRequest) (*cl
 	return &clusterpb.BarrierResponse{Revision: rev}, nil
 }
 
-// Heartbeat handles a member's report. A follower's response has no clock reading, and names the
-// leader if it is known.
+// Heartbeat handles the status report in a member's heartbeat. If this node is a follower, the
+// response has no clock reading, and names the leader if it is known.
 func (c *control) Heartbeat(ctx context.Context, r *clusterpb.HeartbeatRequest) (*clusterpb.HeartbeatResponse, error) {
 	id, e, err := c.caller(ctx)
 	if err != nil {

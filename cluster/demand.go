@@ -9,22 +9,25 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Sharer is a Local that enforces a fraction of each tenant's rate limit, in proportion to this
-// node's fraction of the tenant's traffic (its demand). Its Report method lists the node's demand
-// by tenant incarnation.
+// Sharer is an optional interface of the sample storage (Local) for enforcing a fraction of each
+// tenant's rate limit, in proportion to this node's fraction of the tenant's incoming samples per
+// second (its demand). Its Report method lists the node's demand per tenant, identified by the
+// tenant's incarnation number.
 type Sharer interface {
-	// SetParts sets this node's fraction of the demand, between 0 and 1, for each tenant that it
-	// has reported. rest applies to all other tenants.
+	// SetParts sets, for each tenant in this node's heartbeat, the node's fraction (0 to 1) of the
+	// tenant's cluster-wide sample rate. The rest parameter is the fraction for all other tenants.
 	SetParts(of map[uint64]float64, rest float64)
 }
 
-// Lender is a Local that leases rate limit tokens. Each token allows one sample within a tenant's
-// samples-per-second limit. Its Report method lists the node's token requests.
+// Lender is an optional interface of the sample storage (Local) for leasing rate limit tokens from
+// the leader. Each token allows one sample within a tenant's samples-per-second limit. Its Report
+// method lists the node's token requests.
 type Lender interface {
-	// Lease returns one lease per request of a node, in order. It is called only on the leader.
+	// Lease grants a node's requests for rate limit tokens and returns one lease per request, in
+	// order. It is called only on the leader.
 	Lease(node string, requests []*clusterpb.TokenRequest) []*clusterpb.TokenLease
-	// SetLeases delivers the leases that the leader granted for the requests that this node sent at
-	// the given time.
+	// SetLeases delivers the rate limit tokens that the leader granted for the requests that this
+	// node sent at the given time.
 	SetLeases(requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time)
 }
 
@@ -34,12 +37,13 @@ type demand struct {
 	fresh, every time.Duration
 
 	mu       sync.Mutex
-	reported map[string]reportedDemand // latest reported demand by node name
-	sum      map[uint64]uint64         // total demand by tenant, over all recent reports
+	reported map[string]reportedDemand // each node's latest per-tenant sample rates, by node name
+	sum      map[uint64]uint64         // samples per second by tenant, summed over all recent heartbeats
 	summed   time.Time
 }
 
-// reportedDemand holds the demand fields of one report.
+// reportedDemand holds the per-tenant sample rates and rate limit token requests from one
+// heartbeat.
 type reportedDemand struct {
 	at              time.Time
 	tenants, counts []uint64
@@ -50,8 +54,9 @@ func newDemand(t timing.Timing) *demand {
 	return &demand{fresh: t.Fresh, every: t.Report / 2, reported: map[string]reportedDemand{}}
 }
 
-// Take records a report's demand fields and removes them from the report, because they grow with
-// the number of tenants and reports are relayed to every node.
+// Take records the per-tenant sample rates in a heartbeat report and returns them with its token
+// requests. It removes both from the report, because they grow with the number of tenants and
+// reports are relayed to every node.
 func (d *demand) Take(r *clusterpb.Report, now time.Time) reportedDemand {
 	n := min(len(r.GetDemandTenants()), len(r.GetDemandSamples()))
 	t := reportedDemand{now, r.GetDemandTenants()[:n], r.GetDemandSamples()[:n], r.GetTokenRequests()}
@@ -91,12 +96,13 @@ func (d *demand) add(now time.Time) {
 	}
 }
 
-// shareDemand passes this node's fraction of each tenant's demand to local. own is the demand that
-// this node reported, all the cluster-wide demand from the leader, and members the cluster size.
+// shareDemand passes this node's fraction of each tenant's sample rate to the local rate limiter.
+// The own parameter holds the rates that this node reported, the all parameter holds the
+// cluster-wide rates from the leader, and the members parameter is the cluster size.
 func shareDemand(local Local, own reportedDemand, all []uint64, members int) {
 	s, ok := local.(Sharer)
 	if !ok || len(all) != len(own.tenants) {
-		return // a leader that runs an older release reports no demand
+		return // a leader that runs an older release sends no cluster-wide sample rates
 	}
 	of := make(map[uint64]float64, len(all))
 	for i, tenant := range own.tenants {
@@ -105,8 +111,8 @@ func shareDemand(local Local, own reportedDemand, all []uint64, members int) {
 	s.SetParts(of, 1/float64(max(members, 1)))
 }
 
-// leaseTokens grants a node's token requests on the leader. It returns false if this node or the
-// cluster version does not support leases.
+// leaseTokens runs on the leader and grants a node's requests for rate limit tokens. It returns
+// false if this node or the cluster version does not support token leases.
 func leaseTokens(local Local, st *state.State, node string, requests []*clusterpb.TokenRequest) ([]*clusterpb.TokenLease, bool) {
 	l, ok := local.(Lender)
 	if !ok || !st.Supports(state.SampleRateLeases) {
@@ -115,8 +121,8 @@ func leaseTokens(local Local, st *state.State, node string, requests []*clusterp
 	return l.Lease(node, requests), true
 }
 
-// takeLeases passes the leader's leases to the component that requested them. A leader that runs an
-// older release returns no leases.
+// takeLeases passes the rate limit tokens that the leader granted to the local rate limiter. A
+// leader that runs an older release grants none.
 func takeLeases(local Local, requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
 	if l, ok := local.(Lender); ok && len(answers) == len(requests) {
 		l.SetLeases(requests, answers, asked)

@@ -21,8 +21,8 @@ func drain(name string) *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: name}}}
 }
 
-// empty reports on behalf of a departing node that all its data is in the bucket. It retries until
-// the state accepts the command.
+// The empty helper reports, on behalf of a node that is being removed, that all its data is in the
+// bucket. It retries until the command is accepted.
 func (b *bed) empty(name string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, name+" is emptied", func() error {
@@ -41,7 +41,7 @@ func (b *bed) empty(name string) {
 	})
 }
 
-// gone waits until no running node lists the named node as a member or a Raft server.
+// The gone helper waits until no running node lists the named node as a member or a Raft server.
 func (b *bed) gone(name string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, name+" is gone", func() error {
@@ -230,7 +230,8 @@ func TestADrainIsRefusedWhileAnotherNodeIsSilent(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			// A leader elected after the node stopped has never had contact with it.
+			// Accept both messages, because a leader elected after the node stopped has never had
+			// contact with it.
 			m := answer.GetRefusal().GetMessage()
 			if strings.Contains(m, silent.name+" has not responded for") || strings.Contains(m, silent.name+" has not responded to the leader") {
 				return nil

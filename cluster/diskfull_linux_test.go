@@ -100,8 +100,8 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		}
 		try("before")
 
-		// Below the threshold, changes are refused with a message that names the node and the
-		// sizes.
+		// With free disk space below the threshold, changes are refused with a message that names
+		// the node and the free and required space.
 		fillDisk(t, dir, 3*mib)
 		if r := try("refused"); r == nil || !strings.Contains(r.GetMessage(), "n1 leads") || !strings.Contains(r.GetMessage(), "4.0 MiB wanted") {
 			t.Errorf("on a nearly full disk: %v", r)
@@ -109,7 +109,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		if !ballast() || len(n.node.Problems()) != 0 {
 			t.Errorf("the ballast is given up too early: %v", n.node.Problems())
 		}
-		// When the disk is full, the ballast file is deleted to free space for Raft.
+		// When the disk is full, the file that reserves space is deleted so that Raft can write.
 		fillDisk(t, dir, 0)
 		testkit.Eventually(t, "the ballast is given up", func() error {
 			if !ballast() && len(n.node.Problems()) == 1 {
@@ -122,7 +122,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		}
 		n.restart() // a restart makes Raft write its term and vote
 		b.leader()
-		// Fill the space freed by the ballast too, so that log entries cannot be stored.
+		// Fill the reserved space that was just freed too, so that Raft cannot store log entries.
 		fillDisk(t, dir, 0)
 		e := n.node.raft.Engine()
 		text, err := state.EncodeCommand(clustertest.PutTenant("in-vain-" + strings.Repeat("x", 60)))
@@ -131,7 +131,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		}
 		for range 20 {
 			if err := e.Raft.Apply(slices.Concat(text, make([]byte, mib)), time.Second).Error(); err != nil {
-				break // the entry could not be stored
+				break // the disk is now too full to store a Raft log entry
 			}
 		}
 		n.restart()
@@ -197,7 +197,7 @@ func TestAFullDiskOfOneNodeDoesNotStopTheCluster(t *testing.T) {
 			return errors.New("n1 leads")
 		})
 		n.followsOnly()
-		for i := range 50 { // more entries than fit in the full node's log
+		for i := range 50 { // commit more entries than the node with the full disk can store
 			b.nodes[1].propose(clustertest.PutTenant(fmt.Sprintf("t%d", i)))
 		}
 		if err := os.Remove(filepath.Join(dir, "filler")); err != nil {

@@ -36,8 +36,8 @@ func (s *spoil) adjust(n *Node, i int) {
 	}
 }
 
-// spoiled starts a cluster of three voters. It returns the cluster's spoil flags and a function
-// that maps a node to its index.
+// spoiled starts a cluster of three voters. It returns one flag per node that makes the node apply
+// its next command incorrectly, and a function that maps a node to its index.
 func spoiled(b *bed) (*spoil, func(*bedNode) int) {
 	s := &spoil{}
 	b.adjust = s.adjust
@@ -85,7 +85,8 @@ func TestAFollowerThatDivergesFetchesItsState(t *testing.T) {
 			n.propose(clustertest.PutTenant("by-" + n.name))
 		}
 		b.agree()
-		// After a restart, the follower uses the refetched state.
+		// After a restart, the follower still uses the correct state that it fetched from the
+		// leader.
 		follower.restart()
 		b.healed(follower)
 	})

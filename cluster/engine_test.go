@@ -69,7 +69,7 @@ func TestRaftIsRestartedInTheProcess(t *testing.T) {
 		if st := leader.node.State(); st.Revision() < before.Revision() {
 			t.Errorf("the state went back from %d to %d", before.Revision(), st.Revision())
 		}
-		leader.node.raft.Restart(e) // e has already been replaced, so this is a no-op
+		leader.node.raft.Restart(e) // this Raft instance has already been replaced, so restarting it again is a no-op
 		for i, n := range b.nodes {
 			n.propose(clustertest.PutTenant(fmt.Sprintf("t%d", i)))
 		}
@@ -246,7 +246,7 @@ func TestADivergedNodeIsReportedAsNotReady(t *testing.T) {
 			// A concurrent change repairs the state, so corrupt it again on every attempt.
 			bad, _ := older.Apply(leader.node.State().Revision(), &clusterpb.Command{TimeMs: 1, Change: &clusterpb.Command_CheckState{CheckState: &clusterpb.CheckState{}}})
 			if follower.node.State().Revision() == bad.Revision() {
-				follower.node.fsm.Doubt("the test replaces it") // the mark is cleared when the state is published
+				follower.node.fsm.Doubt("the test replaces it") // mark the state as about to be replaced; publishing the corrupt state clears the mark
 				follower.node.fsm.Publish(consensus.Change{Old: older, New: bad})
 			}
 			if strings.Contains(shown(), "differs from the majority") {

@@ -18,7 +18,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// samplesSince is a Local that records the start times of declared sample gaps.
+// samplesSince is a fake sample storage that records the start of each time range that the node
+// declares as missing samples.
 type samplesSince struct {
 	mu   sync.Mutex
 	gaps []time.Time
@@ -56,13 +57,14 @@ func threeVoters(b *bed) (n1, n2, n3 *bedNode) {
 	return n1, n2, n3
 }
 
-// remembered returns the generation that n has recorded for another member's data directory.
+// remembered returns the generation (the counter that reveals rollbacks) that n has recorded for
+// another member's data directory.
 func (n *bedNode) remembered(of *bedNode) uint64 {
 	return n.node.sightings.Directories.Known(of.name, time.Now()).GetGeneration()
 }
 
-// copied copies the node's data directory and waits until the given peers have recorded a newer
-// generation than the copy's.
+// copied copies the node's data directory and waits until the given peers have seen a newer version
+// of the directory, so that they would detect a rollback to the copy.
 func (n *bedNode) copied(others ...*bedNode) string {
 	n.bed.t.Helper()
 	dir, then := clustertest.CopyDir(n.bed.t, n.dir), n.node.generation.Number()
@@ -131,8 +133,9 @@ func (n *bedNode) isBack() error {
 	return nil
 }
 
-// A node with a rolled-back directory is reported, declares a sample gap and loses its vote. Once
-// the newer directory has been unreachable for long enough, the node becomes a full member again.
+// A node whose data directory was rolled back is reported, records that it may be missing samples,
+// and loses its vote. Once no process has used the newer directory for long enough, the node
+// becomes a full member again.
 func TestADirectoryThatWentBackIsNamedAndCaughtUp(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Silence = 8 * time.Second
@@ -196,8 +199,8 @@ func TestTheVoteOfAnOldLogDoesNotCount(t *testing.T) {
 	})
 }
 
-// A clone that starts while its original is running is refused, and stays refused when the original
-// is down.
+// A clone (a process on a copy of a node's data directory) that starts while the original node is
+// running is refused, and stays refused when the original is down.
 func TestACopyBesideItsOriginalIsRefused(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n1, n2, n3 := threeVoters(b)
@@ -221,8 +224,9 @@ func TestACopyBesideItsOriginalIsRefused(t *testing.T) {
 	})
 }
 
-// A clone that starts while its original is down acts as the node, and yields when the original
-// returns. The original declares a gap for the samples that the clone acknowledged.
+// A clone (a process on a copy of a node's data directory) that starts while the original is down
+// acts as the node, and yields when the original returns. The original then records that it is
+// missing the samples that the clone acknowledged.
 func TestACopyGivesWayToItsOriginal(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		samples := &samplesSince{}

@@ -40,8 +40,8 @@ type heartbeats struct {
 	work timing.Notifier // notified to trigger a round of the leader's tasks
 }
 
-// RequestHeartbeat triggers an immediate heartbeat. Call it when Local.Report has a newer announced
-// revision.
+// RequestHeartbeat triggers an immediate heartbeat. Call it when the sample storage has started to
+// use a newer control state revision, so that the leader learns of it without delay.
 func (n *Node) RequestHeartbeat() { n.reporting.Notify() }
 
 // Health returns the health of all members. On the leader it is current, on a follower it comes
@@ -65,7 +65,7 @@ func (n *Node) Health() []*clusterpb.Health {
 
 // run sends heartbeats until ctx ends.
 func (h *heartbeats) run(ctx context.Context, e *consensus.Engine) {
-	h.askVoters(ctx, e) // the voters may know that this node's log and vote were rolled back
+	h.askVoters(ctx, e) // ask before Raft starts talking: the voters may know that this node's data directory was rolled back
 	h.raft.AllowTalk()
 	tick := time.NewTicker(h.cfg.Timing.Report)
 	defer tick.Stop()
@@ -118,7 +118,8 @@ func (h *heartbeats) askVoters(ctx context.Context, e *consensus.Engine) {
 	asked.Wait()
 }
 
-// reportLocally processes the leader's own report, in place of a heartbeat.
+// reportLocally records the leader's own status report directly, because the leader sends no
+// heartbeat to itself.
 func (h *heartbeats) reportLocally(e *consensus.Engine) {
 	now := time.Now()
 	h.members.Sightings.SawLeader(now)
@@ -164,7 +165,7 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 	}
 	now := time.Now()
 	members := h.view.Take(answer, now)
-	fromLeader := answer.GetClockMs() != 0 // only the leader sets the clock; followers relay cached health
+	fromLeader := answer.GetClockMs() != 0 // only the leader's response has a clock reading; followers relay cached health
 	if fromLeader {
 		h.clock.Hear(answer, now, now.Sub(began))
 		h.generation.HearLeader(answer.GetKnown(), node)
@@ -197,7 +198,8 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 	}
 }
 
-// reportedDivergence returns the divergence that the leader reports for this node's control state, or "".
+// reportedDivergence returns the leader's description of how this node's control state differs from
+// the majority's, or "" if it does not differ.
 func (h *heartbeats) reportedDivergence(answer *clusterpb.HeartbeatResponse) string {
 	why := ""
 	for _, m := range answer.GetMembers() {
@@ -233,7 +235,7 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 	if is == generation.Copied {
 		return &clusterpb.HeartbeatResponse{Revision: h.raft.FSM.Applied(), Known: directory}
 	}
-	if is == generation.Restarted { // ignore the address: if this is a clone, it would divert all peers from the original
+	if is == generation.Restarted { // ignore the new process's address: if it runs on a copied data directory, it would divert all peers from the original node
 		r.Address, r.AddressStamp = "", 0
 	}
 	h.members.Sightings.Saw(r.GetNode(), now)
@@ -264,7 +266,8 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 	return response
 }
 
-// knownGeneration returns the recorded generation of a member's data directory, for the heartbeat response.
+// knownGeneration returns the newest generation (a counter that reveals rollbacks) that this node
+// has seen for a member's data directory, for the heartbeat response.
 func (h *heartbeats) knownGeneration(e *consensus.Engine, r *clusterpb.Report, now time.Time) *clusterpb.KnownGeneration {
 	k := h.members.Sightings.Directories.Known(r.GetNode(), now)
 	if k != nil && r.GetGuards().GetWentBack() != "" {
@@ -274,7 +277,8 @@ func (h *heartbeats) knownGeneration(e *consensus.Engine, r *clusterpb.Report, n
 	return k
 }
 
-// announcementIn extracts the address announcement from a report.
+// announcementIn returns the sender's current address and the address's timestamp from a heartbeat
+// report.
 func announcementIn(r *clusterpb.Report) *clusterpb.Announcement {
 	return &clusterpb.Announcement{Node: r.GetNode(), Incarnation: r.GetIncarnation(), Address: r.GetAddress(), Stamp: r.GetAddressStamp()}
 }

@@ -37,7 +37,8 @@ func TestSlotsFollowTheNodesThatJoin(t *testing.T) {
 	}
 }
 
-// moveWatch checks every change of a slot's replicas against the rules for moves.
+// moveWatch watches the control state and checks that every change of a slot's replicas obeys the
+// rules for moving slots between stores.
 type moveWatch struct {
 	steps int
 	wrong string

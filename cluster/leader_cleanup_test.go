@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The leader closes a tenant's past route every time the tenant moves, and a new leader finishes
-// this work for its predecessor.
+// Every time a tenant moves to another ring, the leader marks the tenant's assignment to the former
+// ring as closed. A new leader finishes this work for its predecessor.
 func TestTheLeaderClosesRoutes(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{})

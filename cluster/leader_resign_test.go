@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAnUndeletedTenantsFormerRouteIsClosed undeletes a tenant that now belongs to another ring,
-// after the leader has found all routes closed.
+// A deleted tenant is restored, and now belongs to another ring. The leader must close the tenant's
+// assignment to the former ring, even though its earlier scan found no assignment left to close.
 func TestAnUndeletedTenantsFormerRouteIsClosed(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n := b.cluster(1, entry.InitRequest{ReplicationFactor: 1})[0]

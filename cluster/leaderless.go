@@ -26,8 +26,8 @@ type Voter struct {
 	// Since is the time of the last contact, even if it was before this node started. It is zero if
 	// there was none.
 	Since time.Time
-	// Error is the latest connection error since that contact, or "" if no connection was
-	// attempted.
+	// Error is the latest error in connecting to the voter since the last contact, or "" if no
+	// connection was attempted.
 	Error string
 	// WentBack describes a rollback of the voter's data directory. If it is set, the vote does not
 	// count although the node is running.
@@ -145,8 +145,8 @@ func (n *Node) noLeader() error {
 	return err
 }
 
-// absentWith returns an Absence for the members that accept no samples: the missing voters, and
-// members that are silent or refuse samples.
+// absentWith returns a function that reports why a member accepts no samples: it is one of the
+// missing voters, does not respond, or refuses samples.
 func absentWith(missing []Voter, healths []*clusterpb.Health, fresh time.Duration, st *state.State) state.Absence {
 	why := map[string]string{}
 	absent := health.NotHeardFor(healths, fresh).OrElse(health.RefusingSamples(healths))
@@ -178,7 +178,8 @@ func (n *Node) MissesRevocations() string {
 	return ""
 }
 
-// wentBack returns the rollback description from another member's latest report, or "".
+// wentBack returns the description of a data directory rollback in another member's latest
+// heartbeat, or "" if there is none.
 func (n *Node) wentBack(name string) string {
 	if c, ok := n.contacts.Copy().Of(n.State().Member(name)); ok {
 		return c.Report.GetGuards().GetWentBack()
@@ -239,7 +240,7 @@ func connectionErrorText(node string, err error) string {
 	if _, dial, ok := strings.Cut(text, "Error while dialing: "); ok {
 		dial = strings.TrimSuffix(dial, `"`)
 		if _, cause, ok := strings.Cut(dial, ": "); ok && strings.HasPrefix(dial, "dial "+node+" at ") {
-			return cause // omit the address, which is reported separately
+			return cause // omit the node's address from the error text, because it is reported separately
 		}
 		return dial
 	}

@@ -215,7 +215,7 @@ func TestARemovedNodeIsRefusedByName(t *testing.T) {
 		if _, err := victim.node.Barrier(victim.ctx()); err == nil || err.Error() != said {
 			t.Errorf("a read on it: %v", err)
 		}
-		// The removed node stays dismissed after a restart, even if it cannot reach any peer.
+		// The removed node remembers its removal after a restart, even if it cannot reach any peer.
 		for _, n := range others {
 			n.stop()
 		}
@@ -384,8 +384,8 @@ func TestAnEmptyDirectoryReplacesANode(t *testing.T) {
 				t.Errorf("raft still counts %s", s.ID)
 			}
 		}
-		// The old data directory returns at another address. It learns that it was replaced and
-		// stays dismissed.
+		// A node starts on the old data directory at another address. It learns that it was
+		// replaced and stays out of the cluster.
 		lost.stop()
 		lost.dir, lost.store, lost.address = old, oldStore, b.address(200)
 		lost.last.Store(0)

@@ -100,7 +100,7 @@ func New(cfg Config) (*Node, error) {
 		cfg:       cfg.withDefaults(),
 		reporting: timing.NewNotifier(),
 		rounds:    timing.NewNotifier(),
-		process:   rand.Uint64() | 1, // never 0, which means that no process is known
+		process:   rand.Uint64() | 1, // never 0, because the process ID 0 means "unknown"
 	}
 	n.log = n.cfg.Log
 	n.ctx, n.end = context.WithCancel(context.Background())
@@ -213,7 +213,7 @@ func (n *Node) startLoops(e *consensus.Engine) {
 	e.Go(func(ctx context.Context) { n.heartbeats.run(ctx, e) })
 	e.Go(func(ctx context.Context) {
 		timing.Every(ctx, t.Report, func() {
-			if len(n.State().Members()) > 1 { // in a single-node cluster, no peer would record the generation
+			if len(n.State().Members()) > 1 { // the generation counter reveals a rollback only if a peer records it, so a single node does not advance it
 				n.generation.Rise(time.Now())
 			}
 		})
@@ -288,8 +288,8 @@ func (n *Node) Close() error {
 // OnChange.
 func (n *Node) OnChange(f func(consensus.Change)) { n.fsm.Watch(f) }
 
-// follow is the node's own state watcher. It propagates CA and membership changes to the node's
-// components.
+// follow is called for each control state change. It propagates CA and membership changes to the
+// node's components.
 func (n *Node) follow(c consensus.Change) {
 	if c.Old.Cluster() == nil || !bytes.Equal(c.Old.Cluster().GetCaCertificates(), c.New.Cluster().GetCaCertificates()) {
 		n.certs.Recheck.Notify()

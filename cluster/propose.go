@@ -30,16 +30,17 @@ type proposals struct {
 	barriers *consensus.ReadPoints
 	gather   func(*consensus.Engine) *leader.Facts
 	guard    *leader.Guard
-	// reportLocally processes the leader's own report, in place of a heartbeat.
+	// reportHere records the leader's own status report directly, because the leader sends no
+	// heartbeat to itself.
 	reportHere func(*consensus.Engine)
 	members    *roster.Members
 	certs      *certs.Keeper
-	// noLeader returns an error that lists the missing voters. hopeless reports whether waiting for
-	// a leader is pointless.
+	// noLeader returns an error that lists the missing voters. cannotElect reports whether too few
+	// voters are reachable, so that waiting for a leader is pointless.
 	noLeader    func() error
 	cannotElect func() bool
-	// settled reports whether a leader has accepted this process as the node rather than as a
-	// clone.
+	// The settled callback reports whether a leader has accepted this process as the real node,
+	// rather than as a clone that runs on a copy of its data directory.
 	settled func() bool
 }
 
@@ -55,8 +56,9 @@ func (n *Node) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.
 	return n.proposals.Propose(ctx, cmd)
 }
 
-// AcceptLate makes reads, for the next day, account for samples whose timestamps are up to late
-// older than their write. It returns once this node has applied the change.
+// AcceptLate commits a change that makes queries, for the next day, allow for samples that are
+// written late: up to the given duration after their timestamp. It returns once this node has
+// applied the change.
 func (n *Node) AcceptLate(ctx context.Context, late time.Duration) error {
 	if st := n.State(); !st.Supports(state.LateSamples) {
 		return fmt.Errorf("late samples require cluster version %d, the cluster is at version %d", state.LateSamples, st.Version())
@@ -157,7 +159,8 @@ func (p *proposals) lead(ctx context.Context, e *consensus.Engine, cmd *clusterp
 	if res.Refusal != nil {
 		return answer, nil
 	}
-	// Append a barrier, from which followers learn immediately that the change is committed.
+	// Append a Raft barrier entry, from which followers learn immediately that the change is
+	// committed.
 	p.barriers.Start()
 	p.reportHere(e)
 	wait, cancel := context.WithTimeout(ctx, p.cfg.Timing.Wait)
@@ -241,7 +244,7 @@ func (p *proposals) forward(ctx context.Context, e *consensus.Engine, cmd *clust
 func (p *proposals) keepAddress(ctx context.Context) {
 	timing.Every(ctx, p.cfg.Timing.Report, func() {
 		if !p.settled() {
-			return // a possible clone must not commit its address
+			return // a process that may be running on a copy of another node's data directory must not commit its address
 		}
 		cmd := addressChange(p.cfg.member(), p.raft.State().Member(p.cfg.Name))
 		if cmd == nil {
@@ -259,8 +262,8 @@ func (p *proposals) keepAddress(ctx context.Context) {
 	})
 }
 
-// addressChange returns a command that updates the committed member m to the addresses in now, or
-// nil if they already match.
+// addressChange returns a command that updates the committed member entry m to the node's current
+// addresses, or nil if they already match.
 func addressChange(now, m *clusterpb.Member) *clusterpb.Command {
 	if m == nil {
 		return nil
@@ -294,7 +297,7 @@ func addressChange(now, m *clusterpb.Member) *clusterpb.Command {
 func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 	ctx, cancel := p.cfg.Timing.Bound(ctx)
 	defer cancel()
-	var doubted error // error from the last attempt, if the state had diverged
+	var doubted error // error from the last attempt, if this node's control state differed from the cluster's
 	for {
 		rev, err := p.barriers.Wait(ctx)
 		switch {
@@ -302,8 +305,8 @@ func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 			if err := p.raft.FSM.WaitApplied(ctx, rev); err != nil {
 				return 0, err
 			}
-			// A diverged state must not serve reads even at the right revision, so wait until it
-			// has been replaced.
+			// A control state that differs from the cluster's must not serve reads even at the
+			// right revision, so wait until it has been replaced.
 			why := p.raft.Doubt()
 			if why == "" {
 				return p.raft.FSM.Applied(), nil
@@ -329,7 +332,8 @@ func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 	}
 }
 
-// readPoint obtains one read point, locally or from the leader.
+// readPoint returns the revision that a linearizable read must wait for (like Raft's read index). A
+// follower requests it from the leader.
 func (p *proposals) readPoint() (uint64, error) {
 	ctx, cancel := context.WithTimeout(p.raft.Ctx, p.cfg.Timing.Wait)
 	defer cancel()

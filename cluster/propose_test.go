@@ -42,7 +42,7 @@ func TestARepeatedRequestGetsItsFirstAnswer(t *testing.T) {
 // The follower retries with the next leader, and the change is applied exactly once.
 func TestAChangeDoesNotWaitForALeaderThatHangs(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		b.timing.Ask = time.Hour // so that only a leader change ends the call
+		b.timing.Ask = time.Hour // use a long request timeout, so that only a leader change can end the forwarded call
 		b.cluster(3, entry.InitRequest{})
 		b.voters(3)
 		old := b.leader()
@@ -54,7 +54,8 @@ func TestAChangeDoesNotWaitForALeaderThatHangs(t *testing.T) {
 		}
 		asked, next := others[0], others[1]
 
-		// A watcher that does not return delays every later change.
+		// Hang the leader with a state change callback that blocks, which delays every later
+		// change.
 		hung, release := atomic.Bool{}, make(chan struct{})
 		old.node.OnChange(func(c consensus.Change) {
 			if c.New.Tenant("one") != nil {

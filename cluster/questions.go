@@ -23,8 +23,9 @@ func (n *Node) ClockOffset() time.Duration { return n.clock.Offset() }
 // change with it, so that times in the state do not depend on the leader's own clock.
 func (n *Node) Time() time.Time { return n.clock.Now() }
 
-// EarliestTime returns a time that has certainly passed, or the zero time. Samples that have not
-// expired by this time must still be repaired and handed over.
+// EarliestTime returns a lower bound of the true current time that allows for wrong clocks, or the
+// zero time if none is known. Samples that are still within retention at that time must be repaired
+// and copied to their new stores.
 func (n *Node) EarliestTime() time.Time { return n.clock.Earliest() }
 
 // DeletionTime returns the time that must be used for deleting expired data. While the cluster time
@@ -57,9 +58,10 @@ func (n *Node) LastHeard(name string) time.Time {
 	return last
 }
 
-// AddressOf returns the address of a node's member port. It prefers the node's latest announcement,
-// then the control state, then the address saved before this node started. If this node has been
-// dismissed, it returns no addresses, because the node must not contact its former peers.
+// AddressOf returns the address of a node's member port. It prefers the address that the node last
+// reported, then the control state, then the address saved before this node started. If this node
+// is no longer a member, it returns no addresses, because the node must not contact its former
+// peers.
 func (n *Node) AddressOf(name string) (string, bool) { return n.members.AddressOf(name) }
 
 // RenewCertificate obtains a new certificate for this node's existing key.

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// heard records the revisions that a node publishes after it starts.
+// The heard type records the control state revisions that a node publishes after it starts.
 type heard struct {
 	mu        sync.Mutex
 	revisions []uint64
@@ -29,8 +29,8 @@ func (h *heard) hear(c consensus.Change) {
 	h.revisions = append(h.revisions, c.New.Revision())
 }
 
-// least returns the lowest published revision and the first change. It waits for that change,
-// because a state is readable shortly before watchers are notified.
+// The least method returns the lowest published revision and the first state change. It waits for
+// that change, because a state is readable shortly before the change callbacks run.
 func (h *heard) least(b *bed) (uint64, consensus.Change) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "a change is told of", func() error {

@@ -118,7 +118,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 		}
 		n3.propose(clustertest.PutTenant("new"))
 
-		// The new cluster incarnation survives a restart.
+		// The cluster's incarnation number, which the recovery increased, survives a restart.
 		n3.restart()
 		testkit.Eventually(t, "n3 leads after a restart", func() error {
 			if l, _ := n3.node.Leader(); l != "n3" {
@@ -190,7 +190,7 @@ func TestAVoterJoinsAgain(t *testing.T) {
 			}
 		}
 
-		// While the third node is down, the cluster needs the vote.
+		// While the third node is down, the reset is refused because the quorum needs this voter.
 		third := b.nodes[slices.IndexFunc(b.nodes, func(x *bedNode) bool { return x != n && x != leader })]
 		third.stop()
 		err := n.node.Join(n.ctx(), entry.JoinRequest{Token: leader.nodeTokenText(), Address: leader.address, ResetControlState: true})

@@ -29,10 +29,11 @@ type reporter struct {
 	generation *generation.Directory
 }
 
-// Own returns this node's current report. clock is the current reading of its wall clock.
+// Own returns this node's status report for a heartbeat. The clock parameter is the current reading
+// of the node's wall clock.
 func (p *reporter) Own(clock time.Time) *clusterpb.Report {
-	// Read the applied revision before the state. Reporting the hash of a later revision would look
-	// like divergence.
+	// Read the applied revision before the state. If the report paired it with the hash of a later
+	// state, the leader would conclude that this node's state differs from the cluster's.
 	applied := p.raft.FSM.Applied()
 	st := p.raft.State()
 	r := &clusterpb.Report{
@@ -68,7 +69,7 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 		r.Announced = 0
 		p.cfg.Local.Report(r)
 	}
-	if !st.Supports(state.SampleRateLeases) { // a leader with an older release would relay the token requests to every node
+	if !st.Supports(state.SampleRateLeases) { // a leader with an older release would relay the requests for rate limit tokens to every node
 		r.TokenRequests = nil
 	}
 	if lines := p.problems(); len(lines) > 0 && r.GetReady() {

@@ -49,7 +49,7 @@ func (n *Node) Servers() Servers {
 	for _, name := range members {
 		r.Absent = append(r.Absent, name)
 	}
-	if r.Wanted == 2 && r.Voters == 1 { // one voter is expected with two nodes; see chooseVoter in leader/voters.go
+	if r.Wanted == 2 && r.Voters == 1 { // a two-node cluster may deliberately have only one voter; see chooseVoter in leader/voters.go
 		r.Wanted = 1
 	}
 	slices.Sort(r.Absent)

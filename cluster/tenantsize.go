@@ -15,7 +15,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Measurer is a Local that can report the size of a tenant on this node.
+// Measurer is an optional interface of the sample storage (Local) for reporting the size of a
+// tenant on this node.
 type Measurer interface {
 	// TenantSize returns the number of the tenant's active series whose first replica is on this
 	// node, and the tenant's bytes on this node's disk.

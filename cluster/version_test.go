@@ -50,7 +50,7 @@ func (b *bed) logged(cmd *clusterpb.Command) {
 	})
 }
 
-// upgradeDelay is Timing.Upgrade in these tests.
+// upgradeDelay is how long the leader waits in these tests before it raises the cluster version.
 const upgradeDelay = 300 * time.Millisecond
 
 func TestTheClusterVersionRisesWhenAllMembersSupportIt(t *testing.T) {
@@ -71,7 +71,7 @@ func TestTheClusterVersionRisesWhenAllMembersSupportIt(t *testing.T) {
 			}
 			return errors.New("not yet")
 		})
-		if v := leading.node.State().Version(); v != state.NewestVersion { // the version with which the cluster was created
+		if v := leading.node.State().Version(); v != state.NewestVersion { // the cluster must still be at the version with which it was created
 			t.Fatalf("cluster version %d with a node that speaks %d", v, state.NewestVersion)
 		}
 		upgraded[0] = true
