@@ -63,7 +63,8 @@ func statusOf(err error) int {
 	}
 }
 
-// respond sends an HTTP response. media is the content type of the body; "" means plain text.
+// respond sends an HTTP response. The media argument is the content type of the body; "" means
+// plain text.
 func respond(w http.ResponseWriter, status int, media string, body []byte) {
 	h := w.Header()
 	switch {

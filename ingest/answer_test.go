@@ -126,7 +126,7 @@ func TestBodyOfUnknownEncodingIsBounded(t *testing.T) {
 		body := encode(t, writetest.Samples(100, now(), 1))
 		for want, change := range map[int]func(*http.Request){
 			http.StatusRequestEntityTooLarge: header("Content-Encoding", "snappy"),
-			http.StatusBadRequest:            header("Content-Encoding", ""), // too large to be recognized as snappy
+			http.StatusBadRequest:            header("Content-Encoding", ""), // the body is too large to be auto-detected as snappy
 		} {
 			if w := n.postRaw(body, change); w.Code != want {
 				t.Errorf("%d %q, want %d", w.Code, w.Body, want)
@@ -247,8 +247,9 @@ func TestViewThatIsBehindRefusesNothingForGood(t *testing.T) {
 	})
 }
 
-// Authentication accepted the tenant, so either this view is outdated or the tenant was suspended
-// just now. In the second case, authentication refuses the retry.
+// Authentication accepted the tenant, but the write path sees it as suspended: either its view is
+// outdated or the tenant was suspended just now. In the second case, authentication refuses the
+// retry.
 func TestSuspendedTenantGetsUnavailable(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, func(tn *view.Tenant) { tn.Suspended = true })
@@ -281,7 +282,8 @@ func TestUnknownTenantIsCreatedOnce(t *testing.T) {
 			if asked == 2 {
 				return fmt.Errorf("deleted yesterday: %w", ErrTenantRefused)
 			}
-			// The new view arrives shortly after the commit.
+			// The view that contains the new tenant arrives shortly after its creation is
+			// committed.
 			time.AfterFunc(50*time.Millisecond, func() { n.ing.SetView(b.view(n, 12, table, nil)) })
 			return nil
 		})

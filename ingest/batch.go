@@ -19,11 +19,11 @@ import (
 
 // batch is a decoded write request together with the memory that it holds.
 type batch struct {
-	from    string // the sender's address
+	from    string // network address of the request's sender
 	wire    *wire.Batch
 	frames  *pool.Buffer
 	memory  *gate.Reservation // nil if another batch holds the memory reservation
-	relabel bool              // whether the series still need relabelling, which also validates them
+	relabel bool              // whether the series still need relabelling; they are validated in that step
 	// metadata is the request's metadata that was not in the cache.
 	metadata *metadataClaims
 }
@@ -38,8 +38,8 @@ func newBatch(size int64, memory *gate.Reservation) *batch {
 	return b
 }
 
-// release frees the batch's memory and reservations after the response. Shares that are still being
-// sent hold their own references to the frames.
+// release frees the batch's memory and reservations after the response has been sent. Shares that
+// are still being sent to replicas hold their own references to the buffer of encoded series.
 func (b *batch) release() {
 	b.frames.Release()
 	if b.metadata != nil {
@@ -77,7 +77,8 @@ func (c Config) bodyLimit(ctx context.Context, t view.Tenant) int64 {
 	}
 }
 
-// decodeBatch reads and decompresses the request body, and encodes its series as frames.
+// decodeBatch reads and decompresses the request body, and converts its series to frames, the
+// encoding in which they are sent to replicas.
 func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t view.Tenant, m bodyFormat, limit int64, q *account.Request) (*batch, error) {
 	body, incoming, err := i.admission.ReadBody(r, tenant, limit)
 	if err != nil {
@@ -103,12 +104,13 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	return b, nil
 }
 
-// layoutSlack is the number of bytes by which the frames of a request may exceed their estimated
-// size before more memory must be reserved.
+// layoutSlack is the number of bytes by which the encoded series of a request may exceed their
+// estimated size before more memory must be reserved.
 const layoutSlack = 1 << 20
 
-// layOut encodes the series of a request as frames, by calling walk. size is the size of the
-// decompressed body. The batch takes over the body's memory reservation.
+// layOut builds a batch by calling the walk callback, which encodes the series of a request for the
+// replicas. The size argument is the size of the decompressed body. The batch takes over the body's
+// memory reservation.
 func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f protocol, size int64, memory *gate.Reservation, walk func(wire.Limits, *wire.Batch) error) (*batch, error) {
 	core, err := i.admission.Cores.Reserve(ctx, tenant, 1)
 	if err != nil {
@@ -119,8 +121,8 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 	v, t := by.view, by.tenant
 	b := newBatch(f.frames(size), memory)
 	lim := i.limits(v, tenant, t)
-	// Remote write 1.0 requests stay far below this limit if their samples have timestamps and
-	// values.
+	// The encoded series of a remote write 1.0 request stay far below this size limit if their
+	// samples have timestamps and values.
 	lim.Bytes = int(max(size+size, f.frames(size))) + layoutSlack
 	if f != remoteWrite1 {
 		lim.Grow = func(n int) (int, error) { return n, i.growBatch(b, n) }
@@ -136,9 +138,9 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 	if b.relabel = v.Relabels(t); b.relabel {
 		oldest, newest := lim.MinTime, lim.MaxTime
 		if lim = lim.WithoutSeriesLimits(); f == otlpMetrics {
-			lim.MinTime, lim.MaxTime = oldest, newest // bounds the samples that the OTLP converter generates
+			lim.MinTime, lim.MaxTime = oldest, newest // keeps the time limits, which bound the samples that the OTLP converter generates
 		}
-		if v.SplitLabel != "" { // a series may belong to a tenant that stores zero samples
+		if v.SplitLabel != "" { // keep all start timestamps: a series may go to a tenant that stores them as zero samples
 			lim.Starts = func(uint64, int64) bool { return true }
 		}
 	}
@@ -153,16 +155,17 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 
 // growBatch reserves n more bytes of memory for a batch.
 func (i *Ingester) growBatch(b *batch, n int) error {
-	if int64(n) > i.cfg.MaxDecodedBytes || b.memory.Size()+int64(n) > b.memory.Most() { // can never fit, so a retry would not help
+	if int64(n) > i.cfg.MaxDecodedBytes || b.memory.Size()+int64(n) > b.memory.Most() { // the request can never fit in memory, so a retry would not help
 		return admit.Refusef(http.StatusRequestEntityTooLarge, "request too large: its decoded series need more than %d bytes; send smaller requests", b.memory.Size())
 	}
 	return b.memory.Grow(int64(n))
 }
 
-// wantedStarts returns a function that reports whether a start timestamp must be sent to the
-// replicas, or nil if the tenant does not store zero samples. A start timestamp may be as old as
-// the tenant's samples, but it must be recent enough for every replica to accept it in order as the
-// first sample of a series. Otherwise only some replicas would store the zero sample.
+// wantedStarts returns a function that reports whether a series' start timestamp must be sent to
+// the replicas, which store it as a sample with the value zero. It returns nil if the tenant does
+// not store such zero samples. A start timestamp may be as old as the tenant's samples, but it must
+// be recent enough for every replica to accept it in order as the first sample of a series.
+// Otherwise only some replicas would store the zero sample.
 func (i *Ingester) wantedStarts(v *view.View, id string, t view.Tenant, now time.Time) func(hash uint64, start int64) bool {
 	if !t.ZeroSamples || v.FloatsOnly {
 		return nil
@@ -174,8 +177,8 @@ func (i *Ingester) wantedStarts(v *view.View, id string, t view.Tenant, now time
 	}
 }
 
-// limits returns the limits for a request. The age of samples is checked only here, by the
-// cluster's clock.
+// limits returns the limits that apply while a request is decoded. The age of samples is checked
+// only at this point, using the cluster's time instead of this node's clock.
 func (i *Ingester) limits(v *view.View, tenant string, t view.Tenant) wire.Limits {
 	now := v.Now(i.cfg.Now())
 	return wire.Limits{
@@ -194,8 +197,8 @@ func (i *Ingester) limits(v *view.View, tenant string, t view.Tenant) wire.Limit
 	}
 }
 
-// poisonBatch overwrites the series of a batch that returns to the pool, so that their offsets
-// point past the end of its frames.
+// poisonBatch overwrites the series entries of a released batch with out-of-range offsets, so that
+// any use after release fails visibly.
 func poisonBatch(b *wire.Batch) {
 	all := b.Series[:cap(b.Series)]
 	for k := range all {

@@ -73,8 +73,8 @@ func newBed(t testing.TB, n int, change func(*Config)) *bed {
 			t: t, name: fmt.Sprintf("n%d", i+1), store: ring.Store(i + 1), storage: newPromStorage(t),
 			conns: map[string]*grpc.ClientConn{}, bed: b,
 		}
-		// New views take effect immediately, and the long timeout keeps a busy machine from
-		// deferring writes.
+		// Changes of the slot table take effect immediately, and the long quorum timeout keeps
+		// writes from failing on a busy machine.
 		cfg := Config{PreviousViewWait: -1, QuorumTimeout: time.Minute}
 		if change != nil {
 			change(&cfg)
@@ -127,7 +127,7 @@ func (b *bed) view(n *node, rev uint64, table *ring.Table, tenants map[string]vi
 	}
 }
 
-// show sets the same view on all nodes.
+// show gives all nodes a view of the cluster with the given revision and slot table.
 func (b *bed) show(rev uint64, table *ring.Table) {
 	for _, n := range b.nodes {
 		n.ing.SetView(b.view(n, rev, table, nil))

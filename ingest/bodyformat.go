@@ -16,8 +16,8 @@ type bodyFormat struct {
 	protocol    protocol
 	compression admit.Compression
 	otlp        *otlpRequest // nil unless this is an OTLP request
-	// victoria is true for vmagent and other senders that use its protocol. They retry a request
-	// until the status is 2xx, 400, 409 or 415.
+	// The victoria field is true for vmagent and other senders that use the VictoriaMetrics
+	// protocol. They retry a request until the status is 2xx, 400, 409 or 415.
 	victoria bool
 }
 
@@ -31,8 +31,8 @@ func (m bodyFormat) status(status int) int {
 	return status
 }
 
-// final replaces 413 with 409 for vmagent, which would otherwise retry an oversized request forever
-// and block the rest of its queue.
+// final returns the HTTP status that is actually sent. It replaces 413 with 409 for vmagent, which
+// would otherwise retry an oversized request forever and block the rest of its queue.
 func (m bodyFormat) final(status int) int {
 	if m.victoria && status == http.StatusRequestEntityTooLarge {
 		return http.StatusConflict
@@ -40,7 +40,7 @@ func (m bodyFormat) final(status int) int {
 	return status
 }
 
-// protocol is the protobuf message that the decompressed body contains.
+// protocol identifies the type of protobuf message in a decompressed request body.
 type protocol uint8
 
 const (
@@ -102,7 +102,7 @@ func (f protocol) setWrittenHeaders(h http.Header, status int, r *account.Result
 	h.Set("X-Prometheus-Remote-Write-Exemplars-Written", strconv.Itoa(r.Exemplars+r.Dropped.Exemplars))
 }
 
-// walk encodes the series of a decompressed body as frames in b.
+// walk parses a decompressed remote write body and adds its series to the batch b.
 func (f protocol) walk(body []byte, lim wire.Limits, b *wire.Batch) error {
 	if f == remoteWrite2 {
 		return wire.WalkV2(body, lim, b)
@@ -110,9 +110,9 @@ func (f protocol) walk(body []byte, lim wire.Limits, b *wire.Batch) error {
 	return wire.WalkV1(body, lim, b)
 }
 
-// frames estimates the size of a body's series once they are encoded as frames. In remote write 1.0
-// each series carries its labels, so the size barely changes. In 2.0 labels are references, and in
-// OTLP a histogram is a single data point, so both grow several times.
+// frames estimates the size of a body's series once they are encoded for the replicas. In remote
+// write 1.0 each series already carries its labels, so the size barely changes. In 2.0 labels are
+// references, and in OTLP a histogram is a single data point, so both grow several times.
 func (f protocol) frames(body int64) int64 {
 	if f == remoteWrite1 {
 		return body + body/16

@@ -158,8 +158,8 @@ func TestRemoteWrite1And2WriteTheSameSeries(t *testing.T) {
 	})
 }
 
-// A remote write 2.0 body may expand to many times its size. Memory is reserved as the decoded
-// series grow.
+// A remote write 2.0 body may expand to many times its size when it is decoded. Memory is reserved
+// as the decoded series grow.
 func TestExpandedReferencesAreAdmitted(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, func(c *Config) { c.MaxDecodedBytes, c.InflightBytes = 8<<20, 8<<20 }, nil)

@@ -17,12 +17,13 @@ import (
 // Config configures an Ingester. The zero value is valid.
 type Config struct {
 	admit.Config
-	// AcceptSampleAge asks the cluster to make reads cover samples that are up to age old when they
-	// are written. It returns once the change is committed, so that View.MaxSampleAge will reflect
-	// it. If it is nil, writes with older samples are deferred.
+	// AcceptSampleAge asks the cluster to raise the maximum age that samples may have when they are
+	// written, so that queries account for such late samples. It returns once the change is
+	// committed, so that View.MaxSampleAge will reflect it. If it is nil, senders of older samples
+	// are asked to retry.
 	AcceptSampleAge func(ctx context.Context, age time.Duration) error
-	// ChooseSenders commits choices of preferred senders to the control state. If it is nil, no
-	// sender is ever preferred.
+	// ChooseSenders commits to the Raft state which sender of each HA group, such as a Prometheus
+	// pair, is preferred in deduplication. If it is nil, no sender is ever preferred.
 	ChooseSenders func(ctx context.Context, choices []*clusterpb.SenderChoice) error
 	// QuorumTimeout is how long a write waits for its quorum. Default 5s.
 	QuorumTimeout time.Duration
@@ -42,8 +43,8 @@ type Config struct {
 	// 150ms; a negative value disables the wait.
 	PreviousViewWait time.Duration
 	// RequestHeartbeat triggers an early heartbeat. It is called when this node needs rate limit
-	// tokens from the leader, or can announce a newer revision without a change of view. It may be
-	// nil.
+	// tokens from the leader, or when the revision that it reports in heartbeats
+	// (Ingester.Announced) has advanced without a call of SetView. It may be nil.
 	RequestHeartbeat func()
 	// CloseWait is how long Close waits for the local storage to start appending queued shares.
 	// Close always waits for appends that have started. Default 5s.
@@ -53,11 +54,11 @@ type Config struct {
 	InOrderWindow time.Duration
 	// PeerStreams is the number of streams to each peer. Default one per CPU, at most 4.
 	PeerStreams int
-	// Missed records the times of samples that did not reach a store. The default is a private
-	// record that is never read.
+	// Missed records the timestamps of samples that did not reach a store, so that they can be
+	// repaired later. The default is a private record that is never read.
 	Missed *quorum.Missed
-	// Refused is called with the Unix minutes in which this node has refused samples that other
-	// replicas may have stored. It may be nil.
+	// Refused is called with the timestamps, in Unix minutes, of samples that this node has refused
+	// but that other replicas may have stored. It may be nil.
 	Refused func(tenant string, minutes []int64)
 	// Tracer traces writes from the request to the storage of each replica. It may be nil.
 	Tracer trace.Tracer

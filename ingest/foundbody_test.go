@@ -65,7 +65,7 @@ func TestRefusedTimesAreInTheAnswer(t *testing.T) {
 		for sent, want := range map[int64]string{
 			at.Unix():      " at 1970-01-21T12:23:20Z (1772600767 ms)",
 			at.UnixMicro(): " at 58141-",
-			at.UnixNano():  "-", // the year has eight digits
+			at.UnixNano():  "-", // nanoseconds parsed as milliseconds give a year with eight digits
 			0:              " at 1970-01-01T00:00:00Z (0 ms)",
 		} {
 			text := n.mustPost(writetest.Samples(2, sent, 1), http.StatusBadRequest)

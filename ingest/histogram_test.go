@@ -101,8 +101,8 @@ func TestHistogramsReachAQuorum(t *testing.T) {
 	}
 }
 
-// While a member runs an older release, histogram frames must not be sent. The float samples of the
-// request are still stored.
+// While a member runs an older release without native histograms, they must not be sent to
+// replicas. The float samples of the request are still stored.
 func TestHistogramsAreRefusedWhileAMemberDoesNotSupportThem(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -148,7 +148,7 @@ func TestWrittenHistogramsHeaderCountsThoseWithAQuorum(t *testing.T) {
 		if _, err := fmt.Sscan(writtenOf(w), &f, &h, &e); err != nil || w.Code != http.StatusServiceUnavailable || f == 0 || f >= floats || h == 0 || h >= histograms {
 			t.Errorf("%d %s, written %q of %d, %d: %v", w.Code, w.Body, writtenOf(w), floats, histograms, err)
 		}
-		// Only histograms that both of the other two nodes stored have a quorum.
+		// A histogram has a quorum only if both of the first two nodes have stored it.
 		if got := b.nodes[0].storage.histogramsHeld(tenantID, req) + b.nodes[1].storage.histogramsHeld(tenantID, req); got < 2*h {
 			t.Errorf("%d are held by two nodes, %d are said to be written", got, h)
 		}

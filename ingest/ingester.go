@@ -44,15 +44,15 @@ type Ingester struct {
 	tenantRequests singleflight.Group // deduplicates concurrent tenant creations
 	creating       chan struct{}      // semaphore that limits concurrent tenant creations
 	ageRequests    singleflight.Group // deduplicates calls of Config.AcceptSampleAge
-	renewals       chan time.Duration // accepted sample ages for Run to renew
+	renewals       chan time.Duration // maximum sample ages whose acceptance by the cluster Run must renew before it expires
 	metadata       *metadataCache     // recently stored metadata
 
 	life context.Context // cancelled by Close
 	end  context.CancelFunc
 }
 
-// New returns an Ingester that has no view yet. ensure may be nil if writes create no tenants;
-// log and reg may be nil.
+// New returns an Ingester that has no view of the cluster yet. The ensure argument may be nil if
+// writes create no tenants. The logger and the registerer may be nil too.
 func New(cfg Config, storage replica.Storage, dialer peer.Dialer, ensure Ensurer, log *slog.Logger, reg prometheus.Registerer) *Ingester {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -82,8 +82,9 @@ func New(cfg Config, storage replica.Storage, dialer peer.Dialer, ensure Ensurer
 // one.
 func (i *Ingester) SetView(v *view.View) { i.fence.Set(v) }
 
-// Announced returns the revision that this node announces in its heartbeats: no share admitted
-// under an older revision is still being stored. It returns 0 before the first view.
+// Announced returns the revision of the cluster state that this node reports in its heartbeats. All
+// appends of shares that were admitted under an older revision have finished. It returns 0 before
+// the first call of SetView.
 func (i *Ingester) Announced() uint64 { return i.fence.Announced() }
 
 // ServeWrite serves a remote write request of an authenticated tenant.
@@ -103,8 +104,8 @@ func (i *Ingester) RegisterReplication(s grpc.ServiceRegistrar) {
 	peer.Register(s, i.life.Done(), i.replica.Receive)
 }
 
-// Run performs background maintenance until ctx is done. It monitors the memory budget, commits
-// choices of preferred senders, drops the state of removed stores and tenants, and logs refused
+// Run performs background maintenance until ctx is done. It monitors the memory budget, commits the
+// preferred senders of HA groups, drops the state of removed stores and tenants, and logs refused
 // writes.
 func (i *Ingester) Run(ctx context.Context) error {
 	var watch sync.WaitGroup
@@ -122,7 +123,7 @@ func (i *Ingester) Run(ctx context.Context) error {
 		case <-logTick.C:
 			i.Account.Log()
 		case age := <-i.renewals:
-			_ = i.acceptAge(ctx, age) // a later write retries the renewal
+			_ = i.acceptAge(ctx, age) // the error is ignored because a later write triggers the renewal again
 		case <-ctx.Done():
 			return nil
 		}

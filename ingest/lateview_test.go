@@ -28,7 +28,8 @@ func grown(t *testing.T, before *ring.Table) *ring.Table {
 	return after
 }
 
-// The coordinator is the leader and sees the change first.
+// The node that receives the write is the Raft leader, and sees a change of the slot table before
+// the replicas do.
 func TestWriteWaitsForReplicasToSeeAChange(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 4, nil)

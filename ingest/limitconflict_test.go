@@ -38,8 +38,9 @@ func TestLimitConflictIsResolvedWhileTheThirdReplicaIsDown(t *testing.T) {
 	})
 }
 
-// One replica keeps refusing the series even though another has stored it. A retry would get the
-// same responses until the third replica returns, and would block the sender's queue.
+// One replica keeps refusing a series at its series limit, another has stored it, and the third is
+// down. A retry would get the same responses until the third replica returns, and would block the
+// sender's queue.
 func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -61,8 +62,9 @@ func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
 	})
 }
 
-// A replica treats an uncounted series as new, so uncounting an acknowledged series would get it
-// refused even after the third replica is back.
+// An acknowledged series must stay in each replica's count of active series. A replica would
+// otherwise treat it as new, and it would be refused at the series limit even after the third
+// replica is back.
 func TestAnAcknowledgedSeriesStaysCountedWhileAReplicaIsDown(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -108,7 +110,7 @@ func TestSeriesStoredByOneReplicaOnlyIsUncounted(t *testing.T) {
 				return n.storage.uncounted == 3
 			})
 		}
-		full(b.nodes[2]) // now all replicas refuse the series, so none needs uncounting
+		full(b.nodes[2]) // all replicas now refuse the series, so none has to remove it from its series count
 		b.nodes[0].mustPost(writetest.Samples(8, now()+1, 1), 400)
 		for _, n := range b.nodes {
 			n.storage.mu.Lock()

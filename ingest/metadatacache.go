@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// metadataCacheSlots limits the cache to 256 KiB. Evicted metadata is sent to the replicas
-	// again.
+	// metadataCacheSlots is the number of entries in the metadata cache, which limits it to 256
+	// KiB. Evicted metadata is sent to the replicas again.
 	metadataCacheSlots = 1 << 15
 	// metadataCacheTime is how long a cache entry is valid. After that the metadata is stored
 	// again, so that it reaches replicas that were down or have taken over the slot.
@@ -35,7 +35,8 @@ type metadataCache struct {
 
 func newMetadataCache() *metadataCache { return &metadataCache{seed: maphash.MakeSeed()} }
 
-// metadataClaims is the metadata of one request that was not in the cache.
+// metadataClaims tracks the metadata cache entries that one request has added, so that they can be
+// removed if the metadata is not stored.
 type metadataClaims struct {
 	cache   *metadataCache
 	hash    maphash.Hash
@@ -43,13 +44,15 @@ type metadataClaims struct {
 	claimed []uint64
 }
 
-// claims returns the metadataClaims for one request of a tenant. The tenant's cache entries become
-// invalid when it is recreated or routed to another ring, and after metadataCacheTime.
+// claims returns a tracker for the cache entries that one request of a tenant adds. The tenant's
+// entries become invalid when it is recreated or assigned to another ring, and after
+// metadataCacheTime.
 func (t *metadataCache) claims(id string, of view.Tenant, now time.Time) *metadataClaims {
 	l := &metadataClaims{cache: t}
 	l.hash.SetSeed(t.seed)
 	tenant := ring.TenantHash(id)
-	// The entries of different tenants expire at different times.
+	// The tenant's hash offsets the expiry time, so that the cache entries of different tenants do
+	// not expire together.
 	round := (now.UnixNano() + int64(tenant%uint64(metadataCacheTime))) / int64(metadataCacheTime)
 	binary.LittleEndian.PutUint64(l.salt[:], tenant^uint64(round)*0x9e3779b97f4a7c15)
 	binary.LittleEndian.PutUint64(l.salt[8:], max(of.Incarnation, of.Routed))
@@ -64,7 +67,7 @@ func (l *metadataClaims) claim(m wire.Metadata) bool {
 	_ = h.WriteByte(m.Type)
 	for _, s := range [][]byte{m.Family, m.Help, m.Unit} {
 		_, _ = h.Write(s)
-		_ = h.WriteByte(0xff) // a separator that UTF-8 text does not contain
+		_ = h.WriteByte(0xff) // 0xff separates the fields, because UTF-8 text never contains it
 	}
 	sum := h.Sum64() | 1
 	slot := &l.cache.slots[sum/2%metadataCacheSlots]
@@ -76,7 +79,8 @@ func (l *metadataClaims) claim(m wire.Metadata) bool {
 	return true
 }
 
-// release removes the claimed metadata from the cache, unless it was stored.
+// release removes the entries that a request added to the metadata cache, unless the metadata was
+// stored.
 func (l *metadataClaims) release() {
 	for _, sum := range l.claimed {
 		l.cache.slots[sum/2%metadataCacheSlots].CompareAndSwap(sum, 0)
@@ -99,7 +103,7 @@ func (i *Ingester) storeMetadata(ctx context.Context, tenant string, b *batch) (
 		ID: tenant, Tenant: t, View: v, Batch: &wire.Batch{Frames: frames.B, Series: d.Series, Samples: len(d.Series)}, Frames: frames,
 	})
 	if r.Deferred == 0 {
-		b.metadata.claimed = nil // keeps the entries in the cache
+		b.metadata.claimed = nil // prevents release from removing the stored metadata from the cache
 	}
 	i.Account.Metadata("stored", r.Stored)
 	i.Account.Metadata("failed", len(d.Series)-r.Stored)

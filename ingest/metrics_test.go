@@ -21,7 +21,7 @@ func TestThanosMetrics(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.QuorumTimeout = 2 * time.Second })
 		n, reg := b.nodes[0], prometheus.NewPedanticRegistry()
-		defer n.ing.Close() // the original Ingester, still used by the gRPC server; the bed closes the new one
+		defer n.ing.Close() // closes the original Ingester, which the gRPC server still uses; cleanup closes its replacement
 		n.ing = New(n.ing.cfg, n.storage, n, nil, nil, reg)
 		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		held, entered := make(chan struct{}), make(chan struct{}, 3)

@@ -49,7 +49,8 @@ func refuse(n *node) {
 	n.storage.set(func(s *promStorage) { s.gate = func(string) error { return errors.New("replaying") } })
 }
 
-// lag advances all other nodes, so that n is behind the revision that shares need.
+// lag gives all nodes except n a newer cluster state, so that n is behind the revision that their
+// shares require.
 func lag(n *node) {
 	for _, other := range n.bed.nodes {
 		if other != n {
@@ -114,7 +115,8 @@ func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 	}
 }
 
-// A replica reports refused samples to its healer if other replicas may have stored them.
+// A replica reports the samples that it refused to its repair process if other replicas may have
+// stored them.
 func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
 	testkit.Long(t)
 	routedLater := func(n *node) {

@@ -15,8 +15,9 @@ import (
 )
 
 // TestAcknowledgedSamplesHaveAQuorumWhileSlotsMove moves slots during writes. At random, nodes see
-// the moves late, keep the previous view, and respond late. A quorum must have every acknowledged
-// sample, and series whose slots have not moved must never be refused as stale.
+// the moves late, keep routing with the previous slot table, and respond late. A quorum must have
+// every acknowledged sample, and series whose slots have not moved must never be refused for
+// outdated routing.
 func TestAcknowledgedSamplesHaveAQuorumWhileSlotsMove(t *testing.T) {
 	testkit.Long(t)
 	for _, c := range []struct {
@@ -48,7 +49,7 @@ func lateNowAndThen(string) error {
 	return nil
 }
 
-// moving runs writes and slot moves concurrently.
+// moving is the state of a test that runs writes and slot moves concurrently.
 type moving struct {
 	b      *bed
 	table  *ring.Table
@@ -97,7 +98,7 @@ func (m *moving) write(n *node, done chan struct{}) {
 			m.acked = append(m.acked, at)
 			m.mu.Unlock()
 		}
-		<-time.After(20 * time.Millisecond) // lets the slot moves run
+		<-time.After(20 * time.Millisecond) // pauses the writer so that slots can move in between
 	}
 }
 
@@ -148,8 +149,9 @@ func (m *moving) count() {
 	}
 }
 
-// fences checks that some series were refused as stale if previous views are disabled, and that no
-// series of an unmoved slot was refused.
+// fences checks the counters of series that replicas refused for outdated routing. Some series must
+// have been refused if nodes switch to a new slot table immediately, but never a series of an
+// unmoved slot.
 func (m *moving) fences(met bool) {
 	stale := 0.0
 	for _, n := range m.b.nodes {

@@ -57,8 +57,8 @@ func (e *otlpRequest) bodyFormat(h http.Header) (bodyFormat, error) {
 	return m, unsupported("unsupported content encoding %q: want gzip, zstd or none", named)
 }
 
-// lay reserves the memory needed to decode a decompressed body, then encodes its data points as
-// frames in b.
+// lay reserves the memory needed to decode a decompressed OTLP body, then converts its data points
+// to series and adds them to the batch b.
 func (e *otlpRequest) lay(ctx context.Context, body []byte, lim wire.Limits, b *wire.Batch) error {
 	size, err := otlp.Measure(body, e.json())
 	if err != nil {
@@ -92,7 +92,7 @@ func (e *otlpRequest) answer(out *account.Result, status int, text string) (int,
 		out.EachRefused(e.points.Refuse)
 	}
 	rejected := e.points.Rejected()
-	_, reasons, _ := strings.Cut(text, "; ") // strips the summary that counts samples
+	_, reasons, _ := strings.Cut(text, "; ") // drops the leading summary, which counts samples instead of data points
 	text = fmt.Sprintf("%d of %d data points rejected (samples by reason); %s", rejected, e.points.Total, reasons)
 	if rejected > 0 && rejected == e.points.Total {
 		return status, text
@@ -113,7 +113,7 @@ func (e *otlpRequest) respond(w http.ResponseWriter, status int, text string) {
 		} else {
 			body, err = otlp.Failed(e.json(), status, text)
 		}
-		if err != nil { // only possible for invalid UTF-8, which the text never contains
+		if err != nil { // marshalling fails only for invalid UTF-8, which the text never contains
 			body = nil
 		}
 	}

@@ -76,7 +76,7 @@ func TestTenantCannotUseAllCapacity(t *testing.T) {
 		<-entered
 		testkit.Until(t, "the storm waits", func() bool { _, waiting := n.ing.admission.Decoded.Usage(); return waiting > 10 })
 		inside, _ := n.ing.admission.Decoded.Usage()
-		if inside == 0 || inside > 40<<10 { // half of the capacity plus at most one request
+		if inside == 0 || inside > 40<<10 { // one tenant may use half of the memory capacity plus at most one request
 			t.Errorf("one tenant has %d of %d bytes inside", inside, 64<<10)
 		}
 		for i := range int64(20) {

@@ -69,8 +69,8 @@ func TestChangedLimitAppliesAtOnce(t *testing.T) {
 	})
 }
 
-// TestNewSeriesAreChargedAfterwards checks that each new series is charged once, although three
-// replicas report it.
+// TestNewSeriesAreChargedAfterwards checks that each new series counts once against the rate limit
+// for new series, although three replicas report it.
 func TestNewSeriesAreChargedAfterwards(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestNewSeriesAreChargedAfterwards(t *testing.T) {
 			t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
 		}
 		clock.Advance(20*time.Second + time.Millisecond)
-		for k := range int64(20) { // existing series are not charged
+		for k := range int64(20) { // existing series do not count against the rate limit for new series
 			n.mustPost(writetest.Samples(300, at+2+k, 3), 204)
 		}
 	})

@@ -64,7 +64,7 @@ func TestRelabellingChangesAndDropsSeries(t *testing.T) {
 		at := now()
 		w := n.post(request(
 			sampleAt(at, "__name__", "go_gc", "job", "a"),
-			sampleAt(1, "__name__", "go_old", "job", "a"), // dropped by a rule before its age is checked
+			sampleAt(1, "__name__", "go_old", "job", "a"), // a relabelling rule drops this sample before its age is checked
 			sampleAt(at, "__name__", "up", "job", "a", "pod", strings.Repeat("x", 30)),
 			sampleAt(at, "alias", "named", "job", "a"),
 		))
@@ -179,7 +179,7 @@ func TestDroppedSamplesCountAsWrittenInARefusedPart(t *testing.T) {
 func TestRequestWithinAllLimitsIsTakenWithRules(t *testing.T) {
 	testkit.Long(t)
 	at := testkit.Epoch.UnixMilli()
-	wide := make([]prompb.TimeSeries, 7<<10) // 7 MiB, with a limit of 8 MiB
+	wide := make([]prompb.TimeSeries, 7<<10) // 7 MiB of series, within the request limit of 8 MiB
 	for k := range wide {
 		wide[k] = sampleAt(at, "__name__", "m", "i", fmt.Sprint(k), "x", strings.Repeat("x", 990))
 	}

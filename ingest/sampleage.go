@@ -12,9 +12,10 @@ import (
 
 var errSampleAgeUnconfirmed = errors.New("the cluster has not confirmed the larger sample age yet")
 
-// acceptLate ensures that reads cover the oldest sample of a write before the write is
-// acknowledged. Otherwise a query result could be reported as complete without that sample. oldest
-// is 0 if no sample is late. After an error the sender keeps the samples and retries.
+// acceptLate makes sure, before a write is acknowledged, that the cluster's maximum sample age
+// includes the write's oldest sample. Otherwise a query result could be reported as complete
+// without that sample. The oldest argument is that sample's timestamp, or 0 if no sample is late.
+// After an error the sender keeps the samples and retries.
 func (i *Ingester) acceptLate(ctx context.Context, oldest int64) error {
 	v := i.fence.Latest()
 	if oldest == 0 || v.MaxSampleAge == nil {

@@ -93,7 +93,8 @@ func TestLateSamplesAreDeferredWithoutALeader(t *testing.T) {
 	})
 }
 
-// The accepted age is renewed hours before it expires, because there may be no leader then.
+// The cluster's acceptance of a larger sample age expires. It is renewed hours in advance, because
+// there may be no leader at the time of expiry.
 func TestSampleAgeIsRenewedBeforeItExpires(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		o := newOutage(t, nil)

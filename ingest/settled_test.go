@@ -108,7 +108,7 @@ func TestConflictWaitsForTheReplicaThatTookTheSlot(t *testing.T) {
 			s.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
 		})
 		after := grown(t, before)
-		for _, n := range b.nodes[2:] { // the slot's old and new replica have seen the move
+		for _, n := range b.nodes[2:] { // the slot's old and new replicas both know that the slot has moved
 			n.ing.SetView(b.view(n, 20, after, nil))
 		}
 		answer := make(chan *httptest.ResponseRecorder)

@@ -28,7 +28,7 @@ import (
 
 // sideData holds the exemplars and metadata of a promStorage.
 type sideData struct {
-	exemplars map[string]bool              // keyed by "series labels@time=value"
+	exemplars map[string]bool              // set of stored exemplars, keyed by "series labels@time=value"
 	families  map[replica.Metadata]int     // number of times each metadata entry was stored
 	fail      error                        // error returned by AppendExemplars and AppendMetadata
 	judge     func(t int64) peerpb.Outcome // returns the outcome of an exemplar; nil stores all exemplars
@@ -162,7 +162,7 @@ func TestExemplarsAreStoredWithTheirSeries(t *testing.T) {
 				testkit.Until(t, "three nodes know what the family is", func() bool {
 					holders := 0
 					for _, nd := range b.nodes {
-						if nd.storage.families()[want] == 1 { // stored once, although every series carries the metadata
+						if nd.storage.families()[want] == 1 { // each node stores the metadata once, although every series carries it
 							holders++
 						}
 					}
@@ -225,8 +225,8 @@ func TestExemplarsNeverHoldBackSamples(t *testing.T) {
 				if code, text, _ := b.nodes[0].sendV2(req); code != cmp.Or(want, 204) || code == 503 && !strings.Contains(text, "4 exemplars lack their quorum") {
 					t.Fatalf("alone: %d %q", code, text)
 				}
-				synctest.Wait()              // one node may still be appending after the quorum
-				for _, nd := range b.nodes { // the samples are unaffected
+				synctest.Wait()              // a quorum has responded, but the third node may still be appending
+				for _, nd := range b.nodes { // failed exemplars must not affect the stored samples
 					if got := len(nd.storage.content(tenantID)); got != 4 {
 						t.Errorf("%s has %d series", nd.name, got)
 					}
@@ -315,7 +315,8 @@ func TestExemplarsRefusedOnArrivalAreABadRequest(t *testing.T) {
 	})
 }
 
-// A share may have samples, exemplars and stale series in any order.
+// A share may mix samples, exemplars and series that were routed with an outdated slot table, in
+// any order.
 func TestShareIsStoredByKind(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 1, nil)

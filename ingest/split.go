@@ -26,7 +26,8 @@ type tenantPart struct {
 
 // writeRelabeled relabels a request, splits it by tenant and writes it. Each tenant's part is a
 // separate write, subject to that tenant's limits, and the results are combined into one response.
-// home is the tenant that sent the request, and by is its view.
+// The home argument is the tenant that sent the request, and the routingView holds that tenant's
+// settings.
 func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingView, b *batch, repeat bool) (*account.Result, error) {
 	split, err := relabel.New(b.wire, home, by.view.SplitLabel)
 	if err != nil {
@@ -83,8 +84,8 @@ func releaseParts(parts []*tenantPart) {
 	}
 }
 
-// findTenants checks that the request may write to the tenant of each part, and looks that tenant
-// up.
+// findTenants looks up the tenant of each part of a split request, after checking that the request
+// may write to that tenant.
 func (i *Ingester) findTenants(ctx context.Context, home string, parts []*tenantPart) {
 	var g errgroup.Group
 	g.SetLimit(maxTenantLookups)
@@ -104,7 +105,7 @@ func (i *Ingester) findTenants(ctx context.Context, home string, parts []*tenant
 
 // growForCopy reserves memory for the relabelled copies of all series. The body has been decoded
 // and released, so the copies can reuse its reservation, which is usually enough. A request that
-// already holds the gate's whole capacity reserves nothing more.
+// already holds the largest possible reservation reserves nothing more.
 func growForCopy(b *batch) error {
 	both := 2 * int64(len(b.wire.Frames))
 	if more := min(both, b.memory.Most()) - b.memory.Size(); more > layoutSlack {
@@ -113,7 +114,8 @@ func growForCopy(b *batch) error {
 	return nil
 }
 
-// createTenants creates the missing tenants of the parts that have series to store.
+// createTenants creates the tenants of a split request that do not exist yet and have series to
+// store.
 func (i *Ingester) createTenants(ctx context.Context, parts []*tenantPart) {
 	var g errgroup.Group
 	g.SetLimit(maxTenantLookups)
@@ -128,8 +130,9 @@ func (i *Ingester) createTenants(ctx context.Context, parts []*tenantPart) {
 	_ = g.Wait()
 }
 
-// splitResult combines the results of all parts. It also records them in the Account, unless the
-// request must be retried only because a standby is waiting.
+// splitResult combines the per-tenant results of a split request. It also records them in the write
+// statistics, unless the request must be retried only because HA deduplication is holding back a
+// standby sender's samples.
 func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *batch) *account.Result {
 	home := account.Source{Tenant: parts[0].Tenant, From: b.from}
 	if parts[0].tenant.IsNew() {

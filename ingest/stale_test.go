@@ -100,7 +100,8 @@ func TestSharesForAnotherRouteStoreOrTenantAreStale(t *testing.T) {
 	})
 }
 
-// A replica that holds every slot skips the per-slot check, unless a slot has changed.
+// A replica that holds every slot skips checking whether each series was routed to it correctly,
+// unless a slot has changed.
 func TestChangesAreNoticedWhenEveryNodeHoldsEverySlot(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -210,8 +211,8 @@ func TestMovedSeriesAreReroutedOrDeferred(t *testing.T) {
 	})
 }
 
-// One old replica stores the series, one refuses them as stale, and one hangs. The new replicas
-// store them.
+// Of the slots' old replicas, one stores the series, one refuses them because the slots have moved,
+// and one hangs. The new replicas store the series.
 func TestHangingReplicaDoesNotDelayMovedSeries(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 5, nil)
@@ -233,7 +234,7 @@ func TestHangingReplicaDoesNotDelayMovedSeries(t *testing.T) {
 		hung := make(chan struct{})
 		defer close(hung)
 		b.nodes[3].storage.set(func(s *promStorage) { s.gate = func(string) error { <-hung; return nil } })
-		for _, i := range []int{1, 4} { // n3 has not seen the move
+		for _, i := range []int{1, 4} { // these nodes see the slot move, but n3 does not
 			b.nodes[i].ing.SetView(b.view(b.nodes[i], 20, after, nil))
 		}
 		time.AfterFunc(50*time.Millisecond, func() { b.nodes[0].ing.SetView(b.view(b.nodes[0], 20, after, nil)) })

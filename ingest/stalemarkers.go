@@ -20,8 +20,9 @@ type SeriesEnd struct {
 	At     int64
 }
 
-// EndSeries writes stale markers to a quorum for the given series whose replica label is removed
-// from now on. The markers count neither against rate limits nor as samples of any sender.
+// EndSeries writes stale markers to a quorum for series that were stored with an HA replica label,
+// which deduplication removes from now on. The markers count neither against rate limits nor as
+// samples of any sender.
 func (i *Ingester) EndSeries(ctx context.Context, tenant string, ends []SeriesEnd) error {
 	v := i.fence.WriteView()
 	if v == nil || !v.Knows(tenant) {

@@ -33,8 +33,8 @@ const (
 	failover       = 30 * time.Second
 )
 
-// pairBed is a test cluster whose tenant has HA deduplication enabled. It simulates a leader that
-// commits choices of preferred senders.
+// pairBed is a test cluster whose tenant deduplicates the samples of an HA pair of Prometheus
+// servers. It simulates a Raft leader that commits which sender is preferred.
 type pairBed struct {
 	*bed
 	slots *ring.Table
@@ -308,7 +308,7 @@ func TestWithoutALeaderTheLastChoiceHolds(t *testing.T) {
 		require.Greater(t, slices.Max(p.times("up")), now()-(failover+scrapeInterval).Milliseconds())
 
 		began := time.Now()
-		for k, sender := range []string{"a", "b"} { // in a new group, both senders' samples are stored without waiting
+		for k, sender := range []string{"a", "b"} { // a new HA group has no preferred sender, so both senders' samples are stored at once
 			p.nodes[1].mustPost(request(sampleAt(now()+int64(k), "__name__", "up", "__replica__", sender, "cluster", "us")), http.StatusNoContent)
 		}
 		require.Equal(t, began, time.Now())
@@ -369,7 +369,7 @@ func TestOneRequestMayHaveSeveralSenders(t *testing.T) {
 			return sampleAt(at, "__name__", metric, "__replica__", sender)
 		}
 		p.nodes[0].mustPost(request(of("a", now(), "first")), http.StatusNoContent)
-		p.nodes[1].repeat(request(of("b", now(), "second")), time.Second) // sender b has now been sending for the failover time
+		p.nodes[1].repeat(request(of("b", now(), "second")), time.Second) // sender b has now been sending for as long as the HA failover timeout
 		t0, old := now(), now()-time.Minute.Milliseconds()
 		p.nodes[0].mustPost(request(of("a", t0, "up")), http.StatusNoContent)
 		mixed := request(of("b", t0-1, "up"), of("a", t0, "load"), of("b", old, "own"), of("b", t0+7000, "up"), sampleAt(t0, "__name__", "plain"))

@@ -57,14 +57,14 @@ func every(interval, from, to int64) scrapes {
 	return s
 }
 
-// live simulates senders a and b for the given number of seconds. Each sends its scrapes in order
-// and retries after 503; a's scrapes are delayed by delayOfA seconds.
+// live simulates the HA senders "a" and "b" for the given number of seconds. Each sends its scrapes
+// in order and retries after 503. The scrapes of "a" are delayed by delayOfA seconds.
 func (p *pairBed) live(seconds int64, a, b scrapes, delayOfA int64) (t0 int64) {
 	t0 = now()
 	queues := [][]int64{slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b))}
 	for s := range seconds {
 		for k, of := range []scrapes{a, b} {
-			delay := delayOfA * int64(1-k) * min(s/60, 1) // the delay starts in the second minute
+			delay := delayOfA * int64(1-k) * min(s/60, 1) // only sender "a" is delayed, and only after the first minute
 			for q := &queues[k]; len(*q) > 0 && (*q)[0]+delay <= s; *q = (*q)[1:] {
 				w := p.nodes[k].post(valued("ab"[k:k+1], t0+(*q)[0]*1000, of[(*q)[0]]))
 				if synctest.Wait(); w.Code == http.StatusServiceUnavailable {
@@ -239,8 +239,8 @@ func TestWhatIsStoredWhileAStandbyWaitsCountsOnce(t *testing.T) {
 	})
 }
 
-// After Unavailable, a Thanos router skips a node for up to five seconds, for all senders and
-// tenants.
+// After the gRPC status Unavailable, a Thanos router skips a node for up to five seconds, for all
+// senders and tenants. Holding back an HA standby's samples must therefore use another status.
 func TestAWaitingStandbyDoesNotTakeTheNodeFromARouter(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)

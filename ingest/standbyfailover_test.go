@@ -33,7 +33,7 @@ func (p *pairBed) forgetCoverage() {
 	}
 }
 
-// The preferred sender makes each scrape 8 s after the standby.
+// In this HA pair, the preferred sender scrapes each target 8 s after the standby sender does.
 func TestALongFailoverHoldsNoHealthyStandbyBack(t *testing.T) {
 	for _, d := range []time.Duration{15 * time.Minute, time.Hour} {
 		t.Run(d.String(), func(t *testing.T) {
@@ -49,8 +49,8 @@ func TestALongFailoverHoldsNoHealthyStandbyBack(t *testing.T) {
 	}
 }
 
-// This is like TestAStandbyWithABacklogIsNotChosenWhenReplicasHaveForgotten, but the preferred
-// sender never stops.
+// An HA standby that is still sending a backlog must not become the preferred sender while the
+// current preferred sender keeps sending.
 func TestALongFailoverChoosesNoStandbyWithABacklog(t *testing.T) {
 	for _, d := range []time.Duration{failover, 4 * time.Minute, 10 * time.Minute} {
 		t.Run(d.String(), func(t *testing.T) {
@@ -71,8 +71,8 @@ func TestALongFailoverChoosesNoStandbyWithABacklog(t *testing.T) {
 	}
 }
 
-// Both Prometheus pods are replaced by pods with new names and targets, whose samples arrive with
-// the given delay in seconds.
+// Both Prometheus pods of an HA pair are replaced by pods with new names and scrape targets. Each
+// case sets the delay, in seconds, with which the new pods' samples arrive.
 func TestLateSamplesKeepNoDeadSenderPreferred(t *testing.T) {
 	for _, c := range []struct {
 		failover time.Duration
@@ -92,8 +92,8 @@ func TestLateSamplesKeepNoDeadSenderPreferred(t *testing.T) {
 	}
 }
 
-// Each remote write shard of a standby has its own series, and both senders fail occasionally. The
-// standby may lag by the length of its outages, and must catch up afterwards.
+// Each remote write shard of an HA standby has its own series, and both senders of the pair fail
+// occasionally. The standby may lag by the length of its outages, and must catch up afterwards.
 func TestAStandbyCatchesUpWhateverItsPace(t *testing.T) {
 	testkit.Long(t)
 	for seed := range uint64(testkit.Cases(3, 12)) {
@@ -147,8 +147,8 @@ func TestABacklogOfSmallRequestsWaitsOnce(t *testing.T) {
 	}
 }
 
-// The preferred sender misses scrapes and is disconnected at random, while the standby makes every
-// scrape.
+// The preferred sender of an HA pair misses scrapes and is disconnected at random, while the
+// standby sender misses no scrape.
 func TestNoScrapeIsLostWhateverThePreferredSenderMisses(t *testing.T) {
 	testkit.Long(t)
 	for seed := range uint64(testkit.Cases(10, 40)) {

@@ -16,8 +16,8 @@ func TestAHealthyPairRecordsNoFill(t *testing.T) {
 	})
 }
 
-// The preferred sender's backlog is deduplicated only if the control state records that a standby
-// has filled the gap.
+// The preferred HA sender's backlog is deduplicated only if the Raft state records that a standby's
+// samples were stored while the preferred sender was not sending.
 func TestAFillIsRecordedAlsoIfTheLeaderComesLater(t *testing.T) {
 	for name, leaderless := range map[string]bool{"with a leader": false, "without a leader": true} {
 		onThreeNodes(t, name, func(t *testing.T, p *pairBed) {

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The standby notices that the target is gone one scrape before the preferred sender does, and its
-// queue lags by less than the failover time.
+// The standby of an HA pair notices that the scrape target is gone one scrape before the preferred
+// sender does, and its queue lags by less than the failover timeout.
 func TestASeriesEndsIfTheStandbysEarlierMarkerArrivesLast(t *testing.T) {
 	onThreeNodes(t, "live", func(t *testing.T, p *pairBed) {
 		a, b := every(15, 0, 120), every(15, 7, 97)

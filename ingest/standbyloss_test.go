@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// With only a few stored samples, the distance between them may be a gap, so it must not be used as
-// the scrape interval.
+// If a series has only a few stored samples, the time between them may span missed scrapes, so HA
+// deduplication must not use it as the scrape interval.
 func TestAGapBetweenStoredSamplesIsNotTakenForTheInterval(t *testing.T) {
 	for _, a := range []scrapes{{0: 1, 300: 1}, {0: 1, 120: 1, 420: 1}} {
 		onThreeNodes(t, fmt.Sprint(len(a), " samples"), func(t *testing.T, p *pairBed) {

@@ -29,7 +29,7 @@ func (p *pairBed) backlog(sender string, t0 int64, of scrapes) {
 	}
 }
 
-// onThreeNodes runs a test on a pairBed of three nodes.
+// onThreeNodes runs a test on a three-node cluster with HA deduplication enabled.
 func onThreeNodes(t *testing.T, name string, test func(*testing.T, *pairBed)) {
 	t.Helper()
 	testkit.Long(t)
@@ -38,7 +38,8 @@ func onThreeNodes(t *testing.T, name string, test func(*testing.T, *pairBed)) {
 	})
 }
 
-// Two scrapes that started at nearly the same time may have read a counter in either order.
+// Two scrapes by different HA senders that started at nearly the same time may have read a counter
+// in either order. Storing both could look like a counter reset.
 func TestSamplesOfDifferentSendersKeepTheirDistance(t *testing.T) {
 	failed := every(15, 0, 300)
 	failed[120] = marker
@@ -123,8 +124,8 @@ func TestReplicasThatHaveForgottenConsultTheirStoredSamples(t *testing.T) {
 	})
 }
 
-// During a rolling restart, one replica has missed the preferred sender's scrapes, and the next
-// replica is now down.
+// During a rolling restart, one replica has missed the samples of the preferred HA sender, and
+// another replica that has them is now down.
 func TestAStandbyWaitsForTheReplicaThatDecides(t *testing.T) {
 	onThreeNodes(t, "rolling restart", func(t *testing.T, p *pairBed) {
 		t0 := now() - 60_000
@@ -158,7 +159,7 @@ func TestASeriesEndsWhenNoSenderScrapesIt(t *testing.T) {
 			require.LessOrEqual(t, widest(values), i*7/5, "%v", values)
 			require.Greater(t, slices.Max(values), 10*i)
 		})
-		for _, end := range []int64{6 * i, 7*i - 1} { // either sender may be the first to notice that the target is gone
+		for _, end := range []int64{6 * i, 7*i - 1} { // either HA sender may be the first to notice that the scrape target is gone
 			onThreeNodes(t, fmt.Sprint("both end ", c, end), func(t *testing.T, p *pairBed) {
 				values, markers := p.held(p.live(8*i+30, ending(i, 0, end), ending(i, c.offset, end), 0))
 				require.NotEmpty(t, markers)

@@ -139,8 +139,8 @@ func sendFor(seconds int64, queues ...*sendQueue) (t0 int64) {
 	return t0
 }
 
-// A sample's timestamp is the start of its scrape. Slow targets and batch_send_deadline delay its
-// arrival, but by much less than the failover time.
+// A sample's timestamp is the start of its scrape. Slow scrape targets and batch_send_deadline
+// delay its arrival, but by much less than the HA failover timeout.
 func TestAHealthyPairWithSlowTargetsIsStoredOnce(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		const takes = 15
@@ -167,8 +167,8 @@ func TestAHealthyPairWithOldTimestampsDoesNotTakeTurns(t *testing.T) {
 	})
 }
 
-// Both Prometheus pods are replaced by pods with new names and targets. Most of their samples have
-// old timestamps set by the target.
+// Both Prometheus pods of an HA pair are replaced by pods with new names and scrape targets. Most
+// of their samples have old timestamps set by the exporter.
 func TestOldTimestampsKeepNoDeadSenderPreferred(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		p.nodes[0].mustPost(from("a", now(), "before"), http.StatusNoContent)
@@ -228,8 +228,8 @@ func TestWhatRulesDropFromARequestThatWaitsCountsOnce(t *testing.T) {
 	})
 }
 
-// One scrape of the standby fails. All scrapes of the preferred sender succeed, and each is sent 15
-// s after it started.
+// One scrape of the HA standby fails and produces a stale marker. All scrapes of the preferred
+// sender succeed, and each is sent 15 s after it started.
 func TestAStandbysMarkerDoesNotEndASlowTargetsSeries(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		b := every(60, 10, 300)
@@ -239,8 +239,8 @@ func TestAStandbysMarkerDoesNotEndASlowTargetsSeries(t *testing.T) {
 	})
 }
 
-// Neither Prometheus server can reach muster for ten minutes. Afterwards each server is two seconds
-// ahead of the other in one of its shards.
+// Neither Prometheus server of an HA pair can reach muster for ten minutes. Afterwards each server
+// is two seconds ahead of the other in one of its remote write shards.
 func TestAnOutageOfBothIsStoredOnce(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		a1, b1 := p.scrapers("one")

@@ -24,7 +24,7 @@ func (n *node) started(start int64) int {
 	got := 0
 	n.storage.set(func(s *promStorage) {
 		for ls, all := range s.starts {
-			if !slices.Equal(slices.Compact(all), []int64{start}) { // a share may be sent again
+			if !slices.Equal(slices.Compact(all), []int64{start}) { // duplicates are ignored, because a share may be sent more than once
 				n.t.Errorf("%s: %s came with %v, want %d", n.name, ls, all, start)
 			}
 			got++
@@ -41,7 +41,8 @@ func (n *node) mustPostV2(raw []byte, want int, written string) {
 	}
 }
 
-// zeroing returns a three-node cluster with a tenant that stores zero samples.
+// zeroing returns a three-node cluster with a tenant that stores start timestamps as samples with
+// the value zero.
 func zeroing(t *testing.T, change func(*view.Tenant)) *bed {
 	b := newBed(t, 3, nil)
 	tn := view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, OutOfOrderWindow: 30 * time.Minute, FutureWindow: 10 * time.Minute, ZeroSamples: true}
@@ -86,8 +87,8 @@ func TestStartTimestampIsSentUntilItIsStored(t *testing.T) {
 		b.nodes[1].mustPostV2(writetest.V2WithStart(t, start, writetest.Samples(20, at+2, 3)), http.StatusNoContent, "20 0 0")
 		b.everywhere(60, 20, start)
 
-		// The target restarts with a new start timestamp. Its first samples miss the quorum and are
-		// retried.
+		// The scrape target restarts with a new start timestamp. Its first samples do not reach a
+		// quorum and are retried.
 		down := errors.New("down")
 		for _, n := range b.nodes[1:] {
 			n.storage.set(func(s *promStorage) { s.gate = func(string) error { return down } })
@@ -137,7 +138,8 @@ func TestRelabellingKeepsStartTimestamps(t *testing.T) {
 	})
 }
 
-// Each tenant of a split request has its own setting for zero samples.
+// If a request is split among tenants, each tenant's own setting determines whether start
+// timestamps are stored as zero samples.
 func TestSplitKeepsStartTimestamps(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := split(t, map[string]view.Tenant{tenantID: {}, "wants": {ZeroSamples: true}, "ignores": {}}, nil)

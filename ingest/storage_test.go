@@ -27,11 +27,12 @@ type promStorage struct {
 
 	mu  sync.Mutex
 	dbs map[string]*promtsdb.DB
-	// gate, if set, is called before each append.
+	// The gate hook, if set, is called before each append, and can block or fail it.
 	gate func(tenant string) error
-	// judge, if set, returns the outcome for the samples of a series.
+	// The judge hook, if set, returns the outcome that the storage reports for the samples of a
+	// series.
 	judge func(ls labels.Labels) peerpb.Outcome
-	// strict applies judge even to series that another replica has stored.
+	// If strict is set, the judge hook can refuse even a series that another replica has stored.
 	strict bool
 	// uncounted is the number of series passed to Uncount.
 	uncounted int
@@ -61,7 +62,7 @@ func (s *promStorage) open(tenant string) (*promtsdb.DB, error) {
 		return db, nil
 	}
 	opts := promtsdb.DefaultOptions()
-	opts.OutOfOrderTimeWindow = (100 * time.Hour).Milliseconds() // the coordinator checks the age of samples
+	opts.OutOfOrderTimeWindow = (100 * time.Hour).Milliseconds() // accept old samples: the node that receives a write has already checked their age
 	opts.StripeSize = 512
 	db, err := promtsdb.Open(s.dir+"/"+tenant, nil, nil, opts, nil)
 	if err == nil {
@@ -94,7 +95,7 @@ func (s *promStorage) Append(ctx context.Context, tenant string, _ uint64, share
 	born := 0
 	for i := 0; share.Next(); {
 		b := share.Labels()
-		ls := *(*labels.Labels)(unsafe.Pointer(&b)) // a string header is a prefix of a slice header
+		ls := *(*labels.Labels)(unsafe.Pointer(&b)) // the cast is valid because a string header is a prefix of a slice header
 		ref, _ := app.(storage.GetRef).GetRef(ls, share.Hash())
 		isNew := ref == 0
 		if start := share.Start(); start != 0 {

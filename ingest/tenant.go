@@ -31,7 +31,8 @@ var ErrTenantRefused = errors.New("tenant may not write")
 // ErrTenantName means that a name is not a valid tenant ID.
 var ErrTenantName = errors.New("invalid tenant ID")
 
-// routingView is the view with which a request is routed, and the request's tenant in that view.
+// routingView pairs the snapshot of the cluster state that routes a request with the settings of
+// the request's tenant in that snapshot.
 type routingView struct {
 	view   *view.View
 	tenant view.Tenant
@@ -52,8 +53,8 @@ func (i *Ingester) lookupTenant(ctx context.Context, id string) (*view.View, vie
 	return v, t, t.Refuses(id)
 }
 
-// ensureTenant returns a tenant and the view with which to route its writes. It creates an unknown
-// tenant if that is allowed.
+// ensureTenant returns a tenant's settings and the snapshot of the cluster state with which to
+// route its writes. It creates an unknown tenant if that is allowed.
 func (i *Ingester) ensureTenant(ctx context.Context, id string) (*view.View, view.Tenant, error) {
 	v := i.fence.WriteView()
 	if v == nil {
@@ -75,9 +76,9 @@ func (i *Ingester) ensureTenant(ctx context.Context, id string) (*view.View, vie
 	return v, t, t.Refuses(id)
 }
 
-// awaitTenant creates an unknown tenant, or waits for a view that contains it. Authentication found
-// the tenant in the newest control state, so this view may be lagging, as it does briefly after a
-// snapshot. That lag must not make senders drop samples.
+// awaitTenant creates an unknown tenant, or waits until the write path's view of the cluster state
+// contains it. Authentication found the tenant in the newest state, so the view may be lagging, as
+// it does briefly after a Raft snapshot. That lag must not make senders drop samples.
 func (i *Ingester) awaitTenant(ctx context.Context, v *view.View, id string) error {
 	if v.AutoCreate && i.ensure != nil {
 		return once(ctx, &i.tenantRequests, id, func() error { return i.create(id) })
@@ -88,8 +89,8 @@ func (i *Ingester) awaitTenant(ctx context.Context, v *view.View, id string) err
 	return nodeUnready(fmt.Sprintf("tenant %q is not known to the write path yet: this node is catching up", id))
 }
 
-// viewLagWait is how long a write waits for the view to catch up with the state that
-// authentication used.
+// viewLagWait is how long a write waits for the write path's view of the cluster state to catch up
+// with the newer state that authentication used.
 const viewLagWait = time.Second
 
 // create creates a tenant and waits until it appears in this node's view.

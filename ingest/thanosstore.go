@@ -21,19 +21,19 @@ import (
 )
 
 // thanosStore implements thanos.WriteableStore, so that a Thanos router can forward writes to this
-// node as it does to a Thanos receiver. Each replica of a request that the router sends is written
-// to a quorum; the later ones find their samples already stored.
+// node as it does to a Thanos receiver. If the router replicates a request, each copy is written to
+// a quorum; the later copies find their samples already stored.
 type thanosStore struct {
 	ingester  *Ingester
 	authorize func(ctx context.Context, tenant string) error
 }
 
-// RegisterThanosStore registers the gRPC service for Thanos routers. The function may must return
-// an error if the caller is not allowed to write to a tenant.
+// RegisterThanosStore registers the gRPC service for Thanos routers. The authorize callback must
+// return an error if the caller is not allowed to write to a tenant.
 func (i *Ingester) RegisterThanosStore(s grpc.ServiceRegistrar, authorize func(ctx context.Context, tenant string) error) {
 	store := &thanosStore{i, authorize}
 	desc := storepb.WriteableStore_ServiceDesc
-	desc.Methods = []grpc.MethodDesc{{MethodName: "RemoteWrite", Handler: store.handle}} // the generated handler would decode the series
+	desc.Methods = []grpc.MethodDesc{{MethodName: "RemoteWrite", Handler: store.handle}} // replaces the generated gRPC handler, which would decode every series
 	s.RegisterService(&desc, nil)
 }
 
@@ -90,7 +90,7 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 	req.TimeseriesTenantData = append(req.TimeseriesTenantData, &storepb.RawTenantTuple{Tenant: req.Tenant, Timeseries: req.Timeseries})
 	parts := slices.DeleteFunc(req.TimeseriesTenantData, func(p *storepb.RawTenantTuple) bool { return len(p.Timeseries) == 0 })
 	for _, p := range parts { // authorize all tenants before storing anything
-		p.Tenant = strings.Clone(p.Tenant) // the storage retains the tenant name
+		p.Tenant = strings.Clone(p.Tenant) // copy the name out of the pooled buffer, because the storage retains it
 		if p.Tenant == "" {
 			return nil, status.Error(codes.InvalidArgument, "the request has series without a tenant")
 		}
@@ -105,7 +105,8 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 	g.SetLimit(maxThanosTenants)
 	for _, p := range parts {
 		g.Go(func() error {
-			// The router's second and later replicas of a request repeat the same samples.
+			// A Thanos router numbers its copies of a request. Copies after the first repeat the
+			// same samples.
 			rep, err := i.writeForwarded(ctx, p, req.Replica > 0)
 			if err != nil {
 				i.countRefusedTuple(ctx, p.Tenant, err)
@@ -129,7 +130,7 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 
 // countRefusedTuple records that one tenant's part of a message was refused entirely.
 func (i *Ingester) countRefusedTuple(ctx context.Context, tenant string, err error) {
-	if v := i.fence.Latest(); v == nil || !v.Knows(tenant) { // a router can send arbitrary tenant names
+	if v := i.fence.Latest(); v == nil || !v.Knows(tenant) { // do not track unknown tenants: a Thanos router can send arbitrary names
 		tenant = ""
 	}
 	i.Account.RefusedPart(account.RouterOf(ctx, tenant), 0, statusOf(err), account.Excerpt(err.Error()))
@@ -168,7 +169,7 @@ func (i *Ingester) writeForwarded(ctx context.Context, p *storepb.RawTenantTuple
 	who := account.RouterOf(ctx, p.Tenant)
 	b.from = who.From
 	rep, err := i.writeBatch(ctx, p.Tenant, routingView{v, t}, b, repeat)
-	if err == nil && (!t.IsNew() || rep.Stored > 0) { // a router can send arbitrary tenant names
+	if err == nil && (!t.IsNew() || rep.Stored > 0) { // do not track unknown tenants: a Thanos router can send arbitrary names
 		i.Account.Forwarded(who, rep)
 	}
 	return rep, err
@@ -179,8 +180,8 @@ func (i *Ingester) writeForwarded(ctx context.Context, p *storepb.RawTenantTuple
 // AlreadyExists stands for every permanent refusal: the router responds with 409 and the sender
 // drops the samples. That includes a deleted or suspended tenant (403 over HTTP), whose senders
 // would otherwise retry forever. All other codes cause a retry, even InvalidArgument, which the
-// router turns into 503. After Unavailable the router avoids this node briefly, so a waiting
-// standby gets Aborted instead.
+// router turns into 503. After Unavailable the router avoids this node briefly, so Aborted is
+// returned instead if only HA deduplication is holding back a standby sender's samples.
 func grpcError(r *account.Result, failed []error) error {
 	code, text := http.StatusNoContent, ""
 	if r.Samples+r.DeferredExemplars+r.Waiting > 0 {

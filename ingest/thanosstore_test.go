@@ -38,8 +38,8 @@ func (doorCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return v.(interface{ UnmarshalVT([]byte) error }).UnmarshalVT(data.Materialize())
 }
 
-// router returns a client that acts as a Thanos router. The function may authorizes its tenants;
-// nil allows all tenants.
+// router returns a client that acts as a Thanos router. The authorize callback decides which
+// tenants it may write to; nil allows all tenants.
 func (n *node) router(authorize func(context.Context, string) error) storepb.WriteableStoreClient {
 	n.t.Helper()
 	if authorize == nil {

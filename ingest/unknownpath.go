@@ -8,9 +8,10 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 )
 
-// UnknownPaths returns the handler for paths that do not exist. Most senders drop their samples
-// after a 404, so the response lists the correct paths, and the sender is recorded for operators.
-// tenantOf returns the tenant that a request may write to, or "" if there is none.
+// UnknownPaths returns the handler for HTTP paths that do not exist. Most senders drop their
+// samples after a 404, so the response lists the correct paths, and the sender is recorded for
+// operators. The tenantOf callback returns the tenant that a request may write to, or "" if there
+// is none.
 func UnknownPaths(i *Ingester, tenantOf func(*http.Request) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		text := fmt.Sprintf("%s %s does not exist: send remote write to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics, and queries to /api/v1/query",

@@ -22,8 +22,9 @@ var answersOf = map[byte]peerpb.Outcome{
 	's': peerpb.Outcome_STORED, 'c': peerpb.Outcome_CONFLICT, 'l': peerpb.Outcome_SERIES_LIMIT, 'f': peerpb.Outcome_FAILED,
 }
 
-// Five nodes report every combination of outcomes for the samples. The status, counts and reasons
-// in the response must match the verdict of each sample.
+// Five nodes report every combination of outcomes (stored, conflict, series limit, failure) for the
+// samples. The status, counts and reasons in the response must match the expected result of each
+// sample.
 func TestVerdictsReachTheSender(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -34,7 +35,7 @@ func TestVerdictsReachTheSender(t *testing.T) {
 		}
 		at, rev := now(), uint64(10)
 		for rf := 1; rf <= ring.MaxReplicas; rf++ {
-			done := map[int]bool{} // quorum sizes already tested with another mode
+			done := map[int]bool{} // quorum sizes already tested with another quorum mode
 			for _, mode := range modes {
 				quorum := mode.Quorum(rf)
 				if done[quorum] {
@@ -52,8 +53,9 @@ func TestVerdictsReachTheSender(t *testing.T) {
 	})
 }
 
-// checkVerdicts writes one series for every combination of outcomes whose fate is no worse than
-// least, and compares the response with the expected result.
+// checkVerdicts writes one series for every combination of replica outcomes, and compares the
+// response with the expected result. It skips combinations whose result is worse than the least
+// argument.
 func (b *bed) checkVerdicts(t *testing.T, name string, least fate, at int64) {
 	t.Helper()
 	want := map[string]int{}
@@ -112,8 +114,8 @@ const (
 	toSendAgain
 )
 
-// due returns the expected fate of a series. The i-th letter of text is the outcome that the i-th
-// node reports.
+// due returns the result that the sender should get for a series. The i-th letter of the text
+// argument is the outcome that the i-th node reports.
 func (b *bed) due(t *testing.T, text string) (fate, string) {
 	t.Helper()
 	ls := labels.FromStrings("__name__", "m", "answers", text)
@@ -124,7 +126,7 @@ func (b *bed) due(t *testing.T, text string) (fate, string) {
 	}
 	const conflict, limit = "another value is held at that time", "series would be new and active_series is reached"
 	refused := count['c']+count['l'] > slot.Replicas.Len()-slot.Quorum ||
-		count['s'] > 0 && count['l'] > 0 && count['s']+count['c']+count['l'] >= slot.Quorum // see refuseLimitConflicts
+		count['s'] > 0 && count['l'] > 0 && count['s']+count['c']+count['l'] >= slot.Quorum // replicas disagree about the series limit; see refuseLimitConflicts
 	switch {
 	case count['s'] >= slot.Quorum:
 		return stored, ""
@@ -137,8 +139,8 @@ func (b *bed) due(t *testing.T, text string) (fate, string) {
 	}
 }
 
-// After two replicas have refused a sample, a slow or unavailable third replica cannot change the
-// verdict.
+// After two replicas have refused a sample permanently, a slow or unavailable third replica cannot
+// change the result.
 func TestSampleRefusedByTwoReplicasIsNotSentAgain(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)

@@ -27,7 +27,7 @@ func (i *Ingester) serve(w http.ResponseWriter, r *http.Request, tenant string, 
 	m, formatErr := readFormat(r.Header)
 	q.Protocol = m.protocol.String()
 	status, text, err := i.receive(w, r, tenant, m, formatErr, &q)
-	if err != nil { // nothing was stored
+	if err != nil { // the whole request failed, and none of its samples were stored
 		w.Header().Set("Retry-After", retryAfterOf(err))
 		status, text = statusOf(err), err.Error()+"\n"
 	}
@@ -64,7 +64,7 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	if formatErr != nil {
 		return 0, "", formatErr
 	}
-	if v.SplitLabel == "" { // with a split label, each series' own tenant is charged later
+	if v.SplitLabel == "" { // if a label selects each series' tenant, rate limits are applied per tenant later
 		if err := i.countOverRate(i.Rates.Admit(tenant, t), false); err != nil {
 			return 0, "", err
 		}
@@ -77,7 +77,8 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	lift()
 	defer b.release()
 	b.from = q.From
-	// Reading the body may have taken long: use the newest view.
+	// Reading the body may have taken a long time, so look the tenant up again in the newest
+	// cluster state.
 	if v, t, err = i.lookupTenant(r.Context(), tenant); err != nil {
 		return 0, "", err
 	}
@@ -85,7 +86,7 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	i.Account.Described(b.wire)
 	if alone := len(b.wire.Series)+b.wire.Refused.Total() == 0; alone && len(b.wire.Descriptions.Series) > 0 && !t.IsNew() {
 		status, text = answerToMetadata(i.storeMetadata(r.Context(), tenant, b))
-		if status == http.StatusNoContent && m.protocol == remoteWrite2 { // exemplars may have been refused
+		if status == http.StatusNoContent && m.protocol == remoteWrite2 { // a request without samples may still have refused exemplars to report
 			status, text = i.refuseAll(account.Source{}, t, b.wire).AnswerV2()
 		}
 		return status, text, nil
@@ -94,7 +95,7 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	if err != nil {
 		return 0, "", err
 	}
-	i.storeMetadata(r.Context(), tenant, b) // only the samples determine the response
+	i.storeMetadata(r.Context(), tenant, b) // a failure to store metadata does not change the response
 	q.Result, q.Known = out, i.fence.Latest().Knows(tenant)
 	if out.RetryAfter != "" {
 		w.Header().Set("Retry-After", out.RetryAfter)
@@ -152,9 +153,9 @@ func (i *Ingester) write(ctx context.Context, tenant string, by routingView, b *
 	return r, nil
 }
 
-// refuseAll records a batch whose samples were all refused during decoding. who.Tenant is "" if the
-// tenant does not exist. Such a batch does not create the tenant, which would count against the
-// tenant limit.
+// refuseAll records in the statistics a batch whose samples were all refused during decoding. The
+// source's tenant is "" if the tenant does not exist. Such a batch does not create the tenant,
+// which would count against the tenant limit.
 func (i *Ingester) refuseAll(who account.Source, t view.Tenant, b *wire.Batch) *account.Result {
 	r := account.OnArrival(b, t.TooOld(b))
 	i.Account.Refuse(who, r.Refusals)
@@ -164,7 +165,7 @@ func (i *Ingester) refuseAll(who account.Source, t view.Tenant, b *wire.Batch) *
 // countOverRate counts a request as rate limited if err is a rate limit error, and returns err. If
 // the body was not read, it also counts the estimated number of samples.
 func (i *Ingester) countOverRate(err error, read bool) error {
-	if err == nil { // errors.As would allocate
+	if err == nil { // return early, because errors.As would allocate
 		return nil
 	}
 	var over *rate.Exceeded

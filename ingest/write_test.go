@@ -211,7 +211,7 @@ func TestRequestMayExceedAPeersLimit(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.PeerBytes = 1 << 19 })
-		b.show(10, writetest.Table(t, 64, 3, 3, 3, 5)) // a quorum of three, or the slowest replica's queued shares could be dropped
+		b.show(10, writetest.Table(t, 64, 3, 3, 3, 5)) // wait for all three replicas, or the slowest replica's queued shares could be dropped
 		b.nodes[0].mustPost(writetest.Samples(30_000, now(), 1), http.StatusNoContent)
 		testkit.Until(t, "all of it is on every node", func() bool { return b.total() == 3*30_000 })
 	})

@@ -24,8 +24,8 @@ type Config struct {
 	Now func() time.Time
 	Log *slog.Logger
 	// Offered returns the rates of samples and new series that a rate-limited tenant has sent to
-	// this node in the last minute, accepted or not. began is the time at which the node started
-	// counting. If Offered is nil, no tenant has a rate limit.
+	// this node in the last minute, accepted or not. The began argument is the time at which the
+	// node started counting. If Offered is nil, no tenant has a rate limit.
 	Offered func(tenant string, began time.Time) (samples, newSeries float64)
 }
 
@@ -56,8 +56,9 @@ type Request struct {
 	Result                 *Result // nil if the request failed as a whole and nothing was stored
 }
 
-// Answered records a completed request. status is the HTTP status that describes the result. sent
-// is the status that was actually sent, which differs for senders that would misinterpret status.
+// Answered records a completed request. The status argument is the HTTP status that describes the
+// result. The sent argument is the status that was actually sent, which differs for senders that
+// would misinterpret the usual one.
 func (a *Account) Answered(q *Request, status, sent int, text string, took time.Duration) {
 	a.totals.answered(took)
 	a.answered(q, sent, took)
@@ -93,22 +94,23 @@ func (a *Account) refusedWhole(q *Request, status int, text string) {
 		tenant = ""
 	}
 	a.log.add(tenant, kind, status, q.Samples, text)
-	if reason, lost := lossReasons[status]; lost { // 429 responses are counted by OverRate
+	if reason, lost := lossReasons[status]; lost { // 429 is not in this table, because Account.OverRate counts it
 		a.activity.lose(tenant, clusterpb.TenantLoss_REFUSED_REQUESTS, reason, 1)
 	}
-	if tenant != "" && status < http.StatusInternalServerError { // a 5xx status is not the sender's fault
+	if tenant != "" && status < http.StatusInternalServerError { // a 5xx status is not the sender's fault, so it is left out of the tenant's refusal history
 		a.log.history.add(tenant, Refusal{Time: time.Now(), Reason: kind, Samples: q.Samples, Detail: text, From: q.From})
 	}
 }
 
-// RefusedPart records that one tenant's part of a request was refused entirely. who is the sender;
-// who.Tenant is "" if the tenant does not exist.
+// RefusedPart records that one tenant's part of a request was refused entirely. The Source
+// identifies the sender; its Tenant is "" if the tenant does not exist.
 func (a *Account) RefusedPart(who Source, samples, status int, text string) {
 	a.refusedWhole(&Request{Source: who, Known: who.Tenant != "", Samples: samples}, status, text)
 }
 
 // Unauthenticated records a write that was refused during authentication, because of its
-// credentials or its tenant. tenant is "" unless the tenant exists and the sender may write to it.
+// credentials or its tenant. The tenant argument is "" unless the tenant exists and the sender may
+// write to it.
 func (a *Account) Unauthenticated(tenant string, status int, why string) {
 	a.requests.WithLabelValues(strconv.Itoa(status), "post", "").Inc()
 	a.RefusedPart(Source{Tenant: tenant}, 0, status, Excerpt(why))
@@ -135,7 +137,7 @@ func (a *Account) Write(who Source, r *Result) {
 	if r.Deferred > 0 {
 		status, text := r.Answer()
 		a.log.add(who.Tenant, "no quorum", status, r.Deferred, Excerpt(text))
-	} else if r.HA != (HACounts{}) && r.Waiting == 0 { // a request with waiting samples is counted when it is retried
+	} else if r.HA != (HACounts{}) && r.Waiting == 0 { // if a standby's samples are held back, HA statistics are counted on the retry
 		a.countGrouped(who.Tenant, r.HA)
 	}
 	a.Refuse(who, r.Refusals)

@@ -24,7 +24,8 @@ type activityLog struct {
 	began   time.Time
 	mu      sync.RWMutex
 	tenants map[string]*activity
-	// unidentified holds the losses of senders without a known tenant.
+	// The unidentified field counts the refused requests and dropped samples of senders without a
+	// known tenant.
 	unidentified activity
 	losing       losingTenants
 }
@@ -36,10 +37,11 @@ type activity struct {
 	acknowledged minutes
 	refused      []refusals
 	lost         []losses
-	keptIn       int64 // the last minute in which relabel rules kept a sample
+	keptIn       int64 // the last Unix minute in which the tenant's relabel rules let a sample through
 }
 
-// minutes is a ring buffer of per-minute counts, indexed by minute % activityMinutes.
+// The minutes type is a ring buffer of per-minute counts, indexed by the Unix minute modulo
+// activityMinutes.
 type minutes [activityMinutes]uint32
 
 type refusals struct {
@@ -100,8 +102,8 @@ func (a *activity) refusedSamples() (n uint64) {
 	return n
 }
 
-// lock returns a tenant's activity, locked and advanced to the current minute. It returns nil if
-// samples is 0 or tenant is "".
+// lock returns a tenant's per-minute counters, locked and advanced to the current minute. It
+// returns nil if there are no samples to count or the tenant is "".
 func (l *activityLog) lock(tenant string, samples int) *activity {
 	if tenant == "" || samples == 0 {
 		return nil
@@ -109,7 +111,8 @@ func (l *activityLog) lock(tenant string, samples int) *activity {
 	return l.lockAny(tenant)
 }
 
-// lockAny is like lock, but returns the activity of unidentified senders if tenant is "".
+// lockAny returns a tenant's per-minute counters, locked and advanced to the current minute. For
+// the tenant "" it returns the counters of senders without a known tenant.
 func (l *activityLog) lockAny(tenant string) *activity {
 	a := &l.unidentified
 	if tenant != "" {
@@ -204,8 +207,8 @@ func (a *Account) activityOf(tenant string, of *activity) Activity {
 	return out
 }
 
-// find returns the activity of a tenant. For an unknown tenant it returns an empty activity,
-// without adding it to the log.
+// find returns the per-minute counters of a tenant. For an unknown tenant it returns empty
+// counters, without storing them.
 func (l *activityLog) find(tenant string) *activity {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -215,7 +218,8 @@ func (l *activityLog) find(tenant string) *activity {
 	return &activity{}
 }
 
-// current summarizes the counters. began is the time at which the node started counting.
+// current summarizes a tenant's per-minute counters. The began argument is the time at which the
+// node started counting.
 func (a *activity) current(now, began time.Time) (out Activity) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -232,7 +236,7 @@ func (a *activity) current(now, began time.Time) (out Activity) {
 }
 
 // LastMinute estimates the per-second rate over the last 60 seconds from the counts of the current
-// and the previous clock minute. began is the time at which counting started.
+// and the previous clock minute. The began argument is the time at which counting started.
 func LastMinute(now, began time.Time, this, previous float64) float64 {
 	// Weight the previous minute by its overlap with the last 60 seconds, and exclude the time
 	// before counting started.
@@ -250,7 +254,7 @@ type ActivityHistory struct {
 	Acknowledged, Refused []uint64
 }
 
-// ActivityHistory returns the history of a tenant.
+// ActivityHistory returns a tenant's acknowledged and refused samples per minute for the last hour.
 func (a *Account) ActivityHistory(tenant string) ActivityHistory {
 	l := a.activity
 	now := minuteOf(l.now())

@@ -21,7 +21,7 @@ func TestActivityOfAnHour(t *testing.T) {
 		return a
 	}
 	l.acknowledge(tenantID, 600)
-	l.refuse("", "invented", 5) // from a sender that is not allowed to write
+	l.refuse("", "invented", 5) // a refusal without a tenant, as for an unauthorized sender, is not counted
 	l.refuse(tenantID, "too old", 7)
 	require.Equal(t, Activity{SamplesPerSecond: 60, Refused: map[string]uint64{"too old": 7}}, activity())
 	at = at.Add(time.Minute)

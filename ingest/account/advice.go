@@ -7,8 +7,8 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// detailOf returns the detail text of a refusal: the advice, preceded by the message sent to the
-// sender if that differs from the generic reason.
+// detailOf returns the text that a tenant's refusal history shows: advice on how to fix the cause,
+// preceded by the message sent to the sender if that differs from the generic reason.
 func detailOf(reason, message, advice string) string {
 	if message == reason {
 		return advice
@@ -16,8 +16,8 @@ func detailOf(reason, message, advice string) string {
 	return message + ": " + advice
 }
 
-// onArrivalAdvice holds the advice for each reason for which samples are refused before they are
-// routed.
+// onArrivalAdvice holds advice for users on how to fix each reason for which samples are refused
+// before they are sent to replicas.
 var onArrivalAdvice = map[wire.Reason]string{
 	wire.NoMetricName:       "every series needs a __name__ label; check whether a relabelling rule removes it",
 	wire.EmptyLabelName:     "the sender sent a label with an empty name; fix it at the sender",
@@ -38,13 +38,13 @@ var onArrivalAdvice = map[wire.Reason]string{
 	wire.RelabelTooLong:     "correct the tenant's relabelling rules: `muster tenant relabel` shows their result for the series",
 }
 
-// endedSeriesCount explains why a tenant can reach its series limit while it is sending fewer
-// series than the limit.
+// endedSeriesCount is a message suffix that explains why a tenant can reach its series limit while
+// it is sending fewer series than the limit.
 const endedSeriesCount = "; a series that has ended, even with a stale marker, counts towards the limit for up to three hours"
 
-// byReplicas holds the texts for each outcome with which replicas refuse data permanently: the
-// reason for samples, the advice, and the reason for exemplars. The reasons are also metric label
-// values.
+// byReplicas holds the user-facing texts for each outcome with which replicas refuse data
+// permanently: the reason for samples, advice on how to fix it, and the reason for exemplars. The
+// reasons are also metric label values.
 var byReplicas = map[peerpb.Outcome]struct{ text, advice, exemplars string }{
 	peerpb.Outcome_CONFLICT: {
 		"another value is held at that time", "two senders write the same series; give them different labels", "out of order",
@@ -73,7 +73,8 @@ func ByReplicas(o peerpb.Outcome, n int, series string, activeSeries int64) Reas
 	return r
 }
 
-// ExemplarsByReplicas is like ByReplicas, for exemplars.
+// ExemplarsByReplicas returns the Reason for n exemplars that replicas refused, mostly with outcome
+// o.
 func ExemplarsByReplicas(o peerpb.Outcome, n int, series string) Reason {
 	return Reason{Text: byReplicas[o].exemplars, Kind: byReplicas[o].exemplars, Count: n, Series: series}
 }

@@ -38,8 +38,8 @@ type losingTenants struct {
 	tenants map[string]*activity
 }
 
-// lose counts n lost requests or samples. tenant is "" if it does not exist or the sender is not
-// authenticated.
+// lose counts n requests or samples that a tenant has lost. The tenant argument is "" if the tenant
+// does not exist or the sender is not authenticated.
 func (l *activityLog) lose(tenant string, kind clusterpb.TenantLoss_Kind, reason string, n int) {
 	a := l.lockAny(tenant)
 	at := slices.IndexFunc(a.lost, func(o losses) bool { return o.kind == kind && o.reason == reason })
@@ -66,8 +66,8 @@ func (l *activityLog) lose(tenant string, kind clusterpb.TenantLoss_Kind, reason
 func (a *activity) keepsSamples() bool { return a.keptIn >= a.minute-1 }
 
 // Relabeled counts the samples that a tenant's relabel rules dropped, and records whether the rules
-// kept any. tenant may differ from the tenant that sent the request, and is "" if it does not
-// exist.
+// kept any. The given tenant may differ from the tenant that sent the request, and is "" if it does
+// not exist.
 func (a *Account) Relabeled(tenant string, dropped int, keptAny bool) {
 	a.Remember(tenant)
 	if keptAny {
@@ -81,8 +81,9 @@ func (a *Account) Relabeled(tenant string, dropped int, keptAny bool) {
 	}
 }
 
-// Losses returns the largest losses of the current and the previous minute, limited to the given
-// number per kind.
+// Losses returns the tenants that lost the most data in the current and the previous minute,
+// through refused requests, rate limits or relabelling. It returns at most the given number of
+// entries for each of these causes.
 func (a *Account) Losses(most int) []*clusterpb.TenantLoss {
 	l := a.activity
 	minute := minuteOf(l.now())
@@ -118,7 +119,8 @@ func (a *activity) appendLosses(to []*clusterpb.TenantLoss, tenant string, minut
 	return to
 }
 
-// addLosses adds the losses of the last hour to out. The caller holds mu.
+// addLosses adds the refused requests and dropped samples of the last hour to the given Activity.
+// The caller holds mu.
 func (a *activity) addLosses(out *Activity) {
 	for k := range a.lost {
 		one, reason := &a.lost[k], a.lost[k].reason

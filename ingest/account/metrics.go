@@ -132,7 +132,7 @@ var receiveHandler = prometheus.Labels{"handler": "receive"}
 func (m *metrics) answered(q *Request, status int, took time.Duration) {
 	tenant := q.Tenant
 	if !q.Known {
-		tenant = "" // a sender can make up any tenant name
+		tenant = "" // use an empty label for unknown tenants, because a sender can make up any name
 	}
 	timed := m.Remember(tenant)
 	if q.Result.OnlyWaits() {
@@ -172,7 +172,7 @@ func (m *metrics) written(tenant string, r *Result) {
 	for _, one := range r.ExemplarRefusals {
 		refused(one.Kind, one.Count)
 	}
-	if r.Samples > 0 { // a request with only exemplars is retried instead
+	if r.Samples > 0 { // without samples, the sender retries exemplars that missed their quorum
 		refused("no quorum", r.DeferredExemplars)
 	}
 	refused("a node of an older release is a member", r.IgnoredExemplars)
@@ -203,7 +203,7 @@ func (m *metrics) countGrouped(tenant string, c HACounts) {
 	count("beyond_bounds", c.BeyondBounds)
 }
 
-// Described counts the metadata of a request that is not stored because it is already known,
+// Described counts the metric metadata of a request that is not stored because it is already known,
 // invalid or ignored.
 func (m *metrics) Described(b *wire.Batch) {
 	m.Metadata("known", b.Metadata-len(b.Descriptions.Series))
@@ -222,8 +222,9 @@ func (m *metrics) Metadata(outcome string, n int) {
 // times the memory of a counter, and a node may have ten thousand tenants.
 const timedTenants = 100
 
-// Remember records that the tenant has metrics, and returns the tenant label for its latency
-// histogram.
+// Remember records that a tenant has metrics, so that they are removed when the tenant is deleted.
+// It returns the tenant label for the latency histogram, which is "" if too many tenants already
+// have their own histogram.
 func (m *metrics) Remember(tenant string) (timed string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -235,7 +236,7 @@ func (m *metrics) Remember(tenant string) (timed string) {
 	return tenant
 }
 
-// Serving counts a tenant's request as in flight until end is called.
+// Serving counts a tenant's request as in flight until the returned function is called.
 func (m *metrics) Serving(tenant string) (end func()) {
 	g := m.served.WithLabelValues("post", tenant)
 	g.Inc()

@@ -28,7 +28,7 @@ type Refusal struct {
 	Reason  string
 	Samples int    // number of refused samples; 0 if they were not counted
 	Series  string // an example series, truncated; "" if the whole request was refused
-	Detail  string // the problem and how to fix it
+	Detail  string // description of the problem and advice on how to fix it
 	From    string // the sender's address
 
 	since time.Time
@@ -88,7 +88,7 @@ func (h *refusalHistory) forgetOldest() {
 	h.size -= len(of.entries)
 }
 
-// of returns a tenant's refusals since the given time, newest first.
+// The of method returns a tenant's refusals since the given time, newest first.
 func (h *refusalHistory) of(tenant string, since time.Time) []Refusal {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -31,11 +31,11 @@ type rejectionLog struct {
 	history refusalHistory // recent refusals, shown to the tenants' owners
 }
 
-// rejectionKey identifies the refusals that share a log line. tenant is "" if the tenant does not
-// exist, because a sender can make up any name.
+// rejectionKey identifies the refusals that are summarized in one log line. Its tenant is "" if the
+// tenant does not exist, because a sender can make up any name.
 type rejectionKey struct{ tenant, kind string }
 
-// rejection accumulates the refusals of one key that have not been logged yet.
+// rejection accumulates the refusals of one tenant and kind that have not been logged yet.
 type rejection struct {
 	loggedAt          time.Time // when the last line was written
 	status            int
@@ -43,7 +43,7 @@ type rejection struct {
 	example           string
 }
 
-// add records a refusal; samples is 0 if they were not counted.
+// add records a refused write for the log. The sample count is 0 if the samples were not counted.
 func (c *rejectionLog) add(tenant, kind string, status, samples int, example string) {
 	now := time.Now()
 	c.mu.Lock()
@@ -77,12 +77,12 @@ func (c *rejection) take(now time.Time) rejection {
 	return line
 }
 
-// write logs a line, unless there were no requests.
+// write logs one summary of refused writes, unless it counts no requests.
 func (c *rejectionLog) write(of rejectionKey, line rejection) {
 	if line.requests == 0 {
 		return
 	}
-	level := slog.LevelInfo // the sender has to fix a 4xx error
+	level := slog.LevelInfo // a 4xx error is only informational here, because the sender has to fix it
 	if line.status >= http.StatusInternalServerError {
 		level = slog.LevelWarn
 	}
@@ -90,8 +90,8 @@ func (c *rejectionLog) write(of rejectionKey, line rejection) {
 		"requests", line.requests, "samples", line.samples, "example", line.example)
 }
 
-// sweep logs the accumulated refusals whose interval has passed, and drops keys without new
-// refusals.
+// sweep logs the accumulated refusals whose logging interval has passed, and drops the entries that
+// have had no new refusals.
 func (c *rejectionLog) sweep() {
 	now := time.Now()
 	due := map[rejectionKey]rejection{}

@@ -15,32 +15,33 @@ import (
 type Result struct {
 	Samples, Stored, Refused, Deferred int
 	Histograms                         int // number of stored samples that are native histograms
-	// Exemplars counts the stored exemplars. Exemplars affect the status of Answer only if the
-	// request has no samples.
+	// Exemplars counts the stored exemplars. Exemplars affect the HTTP status that Answer returns
+	// only if the request has no samples.
 	Exemplars, DeferredExemplars, RefusedExemplars int
 	// IgnoredExemplars counts the exemplars that were ignored because a member does not support
 	// them.
 	IgnoredExemplars int
-	// Dropped and Waiting are not included in the counts above. Waiting counts the samples and
-	// exemplars that a standby must retry later, and Waits gives the reasons.
+	// Dropped and Waiting are not included in the other sample counts. Waiting counts the samples
+	// and exemplars that HA deduplication holds back and a standby sender must retry later, and
+	// Waits gives the reasons.
 	Dropped Dropped
 	Waiting int
 	Waits   []Reason
-	// HA applies to a single tenant, so Add does not merge it.
+	// HA holds the deduplication counts of a single tenant, so Result.Add does not merge it.
 	HA HACounts
 	// Deferrals holds the reasons why samples must be retried. Refusals and ExemplarRefusals hold
 	// the reasons why samples and exemplars were refused permanently.
 	Deferrals, Refusals, ExemplarRefusals []Reason
-	// RetryAfter is the Retry-After header for rate-limited or waiting samples; "" if there are
-	// none.
+	// RetryAfter is the Retry-After header for samples that are rate limited or held back by HA
+	// deduplication; "" if there are none.
 	RetryAfter string
 	// EachRefused calls f with the index of each sample that was accepted into the batch and later
 	// refused permanently. It may be nil if there are no such samples.
 	EachRefused func(f func(sample int))
 
-	// limited counts the deferred samples that exceed a rate limit. denied counts the refused
-	// samples whose tenant's entire part of the request was refused, and deniedBy is the HTTP
-	// status of that refusal.
+	// The limited field counts the samples that must be retried because of a rate limit. The denied
+	// field counts the samples that were refused because their tenant's entire part of the request
+	// was refused, and deniedBy is the HTTP status of that refusal.
 	limited, denied, deniedBy int
 }
 
@@ -51,7 +52,7 @@ type Dropped struct{ Floats, Histograms, Exemplars int }
 // Samples returns the number of dropped floats and histograms.
 func (d *Dropped) Samples() int { return d.Floats + d.Histograms }
 
-// Count adds n samples or exemplars.
+// Count adds n dropped floats, histograms or exemplars, depending on the kind.
 func (d *Dropped) Count(kind wire.Kind, n int) {
 	switch kind {
 	case wire.Exemplars:
@@ -73,7 +74,7 @@ type Reason struct {
 	Text   string // message for the sender
 	Count  int
 	Series string // first affected series
-	At     string // suffix printed after the series: the offending timestamp, or a hint
+	At     string // text printed after the series in the response: the offending timestamp, or a hint
 
 	// Kind is a form of the reason that is the same for all tenants. Detail tells the tenant's
 	// owner about the problem and how to fix it. Both are set only for permanent refusals.
@@ -115,8 +116,8 @@ func (r *Result) RefuseExemplars(why Reason) {
 	r.ExemplarRefusals = append(r.ExemplarRefusals, why)
 }
 
-// Add merges the result of one part of the request into r. The prefix where identifies that part in
-// the reasons.
+// Add merges the result of one part of a split request into r. The given prefix is prepended to
+// that part's reasons, to identify the part.
 func (r *Result) Add(where string, of *Result) {
 	r.Samples, r.Stored, r.Refused, r.Deferred = r.Samples+of.Samples, r.Stored+of.Stored, r.Refused+of.Refused, r.Deferred+of.Deferred
 	r.Histograms, r.Waiting = r.Histograms+of.Histograms, r.Waiting+of.Waiting
@@ -136,7 +137,8 @@ func (r *Result) Add(where string, of *Result) {
 }
 
 // Fail adds samples that failed as a group, with the HTTP status that a request containing only
-// them would get. They are deferred if the status is retryable, and refused permanently otherwise.
+// them would get. They count as samples to retry if the status is retryable, and as permanently
+// refused otherwise.
 func (r *Result) Fail(why Reason, status int, retryAfter string) {
 	r.Samples += why.Count
 	if !Retryable(status) {
@@ -152,18 +154,20 @@ func (r *Result) Fail(why Reason, status int, retryAfter string) {
 	}
 }
 
-// Wait adds samples that a standby must retry later.
+// Wait adds samples that HA deduplication holds back, which the standby sender must retry later.
 func (r *Result) Wait(why Reason, retryAfter string) {
 	r.Waiting += why.Count
 	r.Waits = append(r.Waits, why)
 	r.retryAfter(retryAfter)
 }
 
-// OnlyWaits reports whether a request must be retried only because a standby is waiting. That is
-// not a failure, and the samples are counted when the request is retried.
+// OnlyWaits reports whether a request must be retried only because HA deduplication is holding back
+// a standby sender's samples. That is not a failure, and the samples are counted when the request
+// is retried.
 func (r *Result) OnlyWaits() bool { return r != nil && r.Waiting > 0 && r.Deferred == 0 }
 
-// retryAfter sets r.RetryAfter to seconds if that is a longer wait.
+// retryAfter raises the result's Retry-After value to the given number of seconds if that is a
+// longer wait.
 func (r *Result) retryAfter(seconds string) {
 	if len(seconds) > len(r.RetryAfter) || len(seconds) == len(r.RetryAfter) && seconds > r.RetryAfter {
 		r.RetryAfter = seconds
@@ -190,7 +194,7 @@ func (r *Result) Answer() (status int, text string) {
 	switch {
 	case r.Deferred > 0:
 		status = http.StatusServiceUnavailable
-		if r.limited == r.Deferred && r.Waiting == 0 { // only if nothing else needs a retry: some senders drop a request after 429
+		if r.limited == r.Deferred && r.Waiting == 0 { // use 429 only if nothing else needs a retry: some senders drop a request after 429
 			status = http.StatusTooManyRequests
 		}
 		return status, format(fmt.Sprintf("%d of %d samples lack their quorum (too few replicas stored them): retry the request", r.Deferred, r.Samples), r.Deferrals, r.Refusals)

@@ -54,14 +54,14 @@ type senderShard struct {
 }
 
 type senderStats struct {
-	activity    // guarded by the shard's mutex
+	activity    // the sender's per-minute sample counts, guarded by the shard's mutex
 	protocol    string
 	first, last time.Time
 }
 
 func newSenderTable() *senderTable { return &senderTable{seed: maphash.MakeSeed()} }
 
-// add counts a request.
+// add counts a request in its sender's statistics.
 func (t *senderTable) add(who Source, protocol string, stored, refused int) {
 	who.Client = who.Client[:min(len(who.Client), maxClientName)]
 	now := time.Now()

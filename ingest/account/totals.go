@@ -49,12 +49,12 @@ func (t *totals) answered(took time.Duration) {
 	t.writes[at].Add(1)
 }
 
-// Read adds the samples of a decoded request to the totals. r holds their results; if r is nil,
-// status applies to all of them.
+// Read adds the samples of a decoded request to the node's totals. r holds their results; if r is
+// nil, the given HTTP status applies to all of them.
 func (a *Account) Read(b *wire.Batch, r *Result, status int) {
 	samples := uint64(b.Samples + b.Refused.Total())
 	switch {
-	case r.OnlyWaits(): // the samples are counted when the standby retries
+	case r.OnlyWaits(): // held-back samples of an HA standby are counted when it retries
 	case r != nil:
 		a.totals.acknowledged.Add(uint64(r.Stored))
 		a.totals.refused.Add(uint64(r.Refused))
@@ -66,8 +66,8 @@ func (a *Account) Read(b *wire.Batch, r *Result, status int) {
 	}
 }
 
-// OverRate counts a request that a rate limit refused entirely. samples is the estimated number of
-// its samples if the body was not read, and 0 otherwise.
+// OverRate counts a request that a rate limit refused entirely. The samples argument is the
+// estimated number of its samples if the body was not read, and 0 otherwise.
 func (a *Account) OverRate(tenant, limit string, samples int) {
 	a.overRate.WithLabelValues(tenant, limit).Inc()
 	a.activity.lose(tenant, clusterpb.TenantLoss_LIMITED_REQUESTS, limit, 1)

@@ -32,7 +32,7 @@ type Config struct {
 	// InflightBytes at an eighth, and the queues of all peers together at a quarter.
 	MemoryBudget int64
 	// MemoryInUse returns the bytes of memory that this process uses, after a garbage collection if
-	// collect is set. The default uses the Go runtime's metrics.
+	// its argument is true. The default uses the Go runtime's metrics.
 	MemoryInUse func(collect bool) int64
 }
 
@@ -66,10 +66,10 @@ func (c Config) Within(n, part int64) int64 {
 type Admission struct {
 	cfg      Config
 	Memory   *memoryGuard
-	Incoming *gate.Gate // bytes of request bodies
-	Decoded  *gate.Gate // bytes of decompressed bodies and their frames, held until the response
-	Cores    *gate.Gate // CPUs, held during CPU-bound steps; the holder must not block
-	Shares   *gate.Gate // bytes of shares received from other members
+	Incoming *gate.Gate // limits the bytes of request bodies that are being read
+	Decoded  *gate.Gate // limits the bytes of decompressed bodies and their encoded series, held until the response
+	Cores    *gate.Gate // limits the CPUs used for CPU-bound steps; a holder must not block
+	Shares   *gate.Gate // limits the bytes of shares received from other members
 }
 
 // New returns the Admission of a node; reg may be nil.
@@ -86,7 +86,7 @@ func New(cfg Config, log *slog.Logger, reg prometheus.Registerer) *Admission {
 	return a
 }
 
-// register registers the metrics of the gates and of the memory budget.
+// register registers the metrics of the admission limits and of the memory budget.
 func (a *Admission) register(reg prometheus.Registerer) {
 	if reg == nil {
 		return

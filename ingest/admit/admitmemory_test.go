@@ -26,7 +26,7 @@ func TestWritesAreRefusedBeforeTheMemoryBudgetIsUsedUp(t *testing.T) {
 		{0, true, true},
 		{1199, true, true},
 		{1200, false, true},
-		{1101, false, true}, // hysteresis prevents flapping
+		{1101, false, true}, // writes stay refused just below their threshold, because of hysteresis
 		{1400, false, false},
 		{1301, false, false},
 		{1299, false, true},

@@ -65,9 +65,10 @@ func bodyError(err error) error {
 	}
 }
 
-// LimitBodyTime sets a deadline for reading the body, so that a slow sender cannot hold its
-// reservation indefinitely. Call lift once the body has been read. If it was not read completely,
-// leave the deadline in place, because the server drains the rest before it responds.
+// LimitBodyTime sets a deadline for reading the body, so that a slow sender cannot hold its memory
+// reservation indefinitely. Call the returned function to clear the deadline once the body has been
+// read. If it was not read completely, leave the deadline in place, because the server drains the
+// rest before it responds.
 func (a *Admission) LimitBodyTime(w http.ResponseWriter) (lift func()) {
 	c := http.NewResponseController(w)
 	if c.SetReadDeadline(time.Now().Add(a.cfg.BodyTimeout)) != nil {
@@ -124,8 +125,9 @@ func (p *admittedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Decode reserves memory for the decompressed body and its frames, then decompresses the body. The
-// function frames estimates the size of the frames. The returned buffer may be body itself.
+// Decode reserves memory for the decompressed body and its encoded series, then decompresses the
+// body. The frames callback estimates the size of the encoded series from the size of the body. The
+// returned buffer may be the input buffer itself.
 //
 // The first reservation uses the size that the compressed body declares. If that size is wrong or
 // missing, Decode reserves four times as much and starts over, until the body fits or exceeds the

@@ -105,7 +105,7 @@ func snappyRoom(body []byte) (int64, error) {
 // not declare it, as with streaming encoders.
 func zstdRoom(body []byte, most int64) int64 {
 	var h zstd.Header
-	if err := h.Decode(body); err != nil || !h.HasFCS { // the decoder will report errors
+	if err := h.Decode(body); err != nil || !h.HasFCS { // use an estimate if the header is invalid too; decompression reports that error later
 		return min(estimatedSize(body), most)
 	}
 	return int64(min(h.FrameContentSize, 1<<62))
@@ -113,8 +113,8 @@ func zstdRoom(body []byte, most int64) int64 {
 
 func estimatedSize(body []byte) int64 { return int64(len(body))*usualRatio + smallBody }
 
-// decompress decompresses a body into at most room bytes, or returns errLongerThanStated. The
-// returned buffer may be body itself.
+// decompress decompresses a body, or returns errLongerThanStated if the result would exceed the
+// given number of bytes. The returned buffer may be the input buffer itself.
 func decompress(c Compression, body *pool.Buffer, room int) (*pool.Buffer, error) {
 	switch c {
 	case Identity:
@@ -136,7 +136,7 @@ func decompress(c Compression, body *pool.Buffer, room int) (*pool.Buffer, error
 	case err == nil && len(b) > 0 && &b[0] == &plain.B[:1][0]:
 		plain.B = plain.B[:len(b)]
 		return plain, nil
-	case err == nil: // the decoder has allocated a larger slice
+	case err == nil: // the decoder did not use the pooled buffer, so copy its output there
 		plain.B = append(plain.B[:0], b...)
 		return plain, nil
 	case c == Unnamed:
@@ -183,8 +183,9 @@ func gunzip(body []byte, room int) (*pool.Buffer, error) {
 // uses it.
 var zstdDecoder, errZstdOptions = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxWindow(maxWindow))
 
-// unzstd decompresses body into dst, whose capacity must be at least room plus two zstd blocks.
-// Unless a whole block fits, the decoder reports insufficient space as a corrupt block.
+// unzstd decompresses a zstd body into dst, whose capacity must exceed the allowed output size by
+// two zstd blocks. Unless a whole block fits, the decoder reports insufficient space as a corrupt
+// block.
 func unzstd(dst, body []byte, room int) ([]byte, error) {
 	if errZstdOptions != nil {
 		return nil, errZstdOptions

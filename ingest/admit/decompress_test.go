@@ -26,7 +26,8 @@ import (
 	"github.com/muster-metrics/muster/ingest/writetest"
 )
 
-// framesOfBody estimates the size of the frames for a remote write 1.0 body.
+// framesOfBody estimates the size of a remote write 1.0 body's series once they are encoded for the
+// replicas.
 func framesOfBody(body int64) int64 { return body + body/16 }
 
 // newAdmission returns an Admission that decodes bodies of up to limit bytes.
@@ -35,7 +36,7 @@ func newAdmission(limit int64) *Admission {
 	return New(cfg, slog.New(slog.DiscardHandler), nil)
 }
 
-// decoded decodes a body and checks that all its memory is released.
+// The decoded helper decompresses a body and checks that all its memory is released.
 func decoded(t testing.TB, i *Admission, c Compression, raw []byte) ([]byte, error) {
 	t.Helper()
 	body := pool.Get(len(raw))
@@ -114,7 +115,7 @@ func TestStatedLengthIsNotTrusted(t *testing.T) {
 	const limit = 1 << 20
 	i := newAdmission(limit)
 	plain := bytes.Repeat([]byte("up 1\n"), 1000)
-	short := writetest.Gzip(t, plain) // declares a decompressed size of one byte
+	short := writetest.Gzip(t, plain) // this body's gzip trailer is forged to declare a decompressed size of one byte
 	binary.LittleEndian.PutUint32(short[len(short)-4:], 1)
 	long := writetest.Gzip(t, plain)
 	binary.LittleEndian.PutUint32(long[len(long)-4:], 1<<32-1)
@@ -278,7 +279,7 @@ func FuzzSnappy(f *testing.F) {
 	i, room := newAdmission(fuzzLimit), make([]byte, oracleLimit)
 	oracle := func(raw []byte) ([]byte, error) {
 		if _, n := binary.Uvarint(raw); n > 5 {
-			return nil, gosnappy.ErrCorrupt // a 32-bit length never needs more bytes, and snappy's reference implementation rejects it
+			return nil, gosnappy.ErrCorrupt // snappy's reference implementation rejects a length prefix that is too long for 32 bits
 		}
 		if n, err := gosnappy.DecodedLen(raw); err != nil || n > len(room) {
 			return nil, errors.Join(err, io.ErrShortBuffer)
@@ -295,7 +296,7 @@ func FuzzSnappy(f *testing.F) {
 // nearly every mutation would be rejected for its checksum alone.
 func FuzzGunzip(f *testing.F) {
 	f.Add(writetest.Gzip(f, []byte("hello hello hello hello")))
-	f.Add(append(writetest.Gzip(f, nil), writetest.Gzip(f, make([]byte, 40_000))...)) // larger than the deflate window
+	f.Add(append(writetest.Gzip(f, nil), writetest.Gzip(f, make([]byte, 40_000))...)) // a seed whose content is larger than the deflate window
 	defer unpoisoned()()
 	i, r, room := newAdmission(fuzzLimit), new(stdgzip.Reader), make([]byte, 32<<10)
 	var out bytes.Buffer

@@ -14,7 +14,7 @@ import (
 
 // magicBytes lists the magic bytes of the compression formats that senders use.
 var magicBytes = []struct {
-	of    Compression // Identity for an unsupported format
+	of    Compression // the compression format; Identity if muster does not support it
 	bytes string
 	name  string
 }{
@@ -27,7 +27,7 @@ var magicBytes = []struct {
 var encodingNames = map[Compression]string{SnappyBlock: "snappy's block format", Gzipped: "gzip", Zstandard: "zstd"}
 
 // guessFormat guesses the actual format of a malformed body, and returns its description and
-// compression. name is "" if the format is not recognized.
+// compression. The description is "" if the format is not recognized.
 func guessFormat(body []byte) (name string, of Compression) {
 	for _, f := range magicBytes {
 		if bytes.HasPrefix(body, []byte(f.bytes)) {

@@ -29,20 +29,20 @@ import (
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
 // not run any. Each restriction is lifted a sixteenth of the budget below its threshold.
 type memoryGuard struct {
-	budget int64 // in bytes; 0 means no limit
+	budget int64 // memory budget in bytes; 0 means no limit
 	inUse  func(collect bool) int64
 	log    *slog.Logger
 
 	used             atomic.Int64
 	state            atomic.Int32
 	collected        time.Time     // when the garbage collector was last triggered
-	closed, rejected atomic.Uint64 // number of times that refusing started, and number of refusals
+	closed, rejected atomic.Uint64 // how often memory pressure started, and how many requests were refused because of it
 }
 
 const (
-	memoryFree  int32 = iota // everything is accepted
-	memoryTight              // writes are refused
-	memoryFull               // shares are refused, too
+	memoryFree  int32 = iota // writes and shares are accepted
+	memoryTight              // writes from senders are refused, but shares from other members are accepted
+	memoryFull               // writes from senders and shares from other members are refused
 )
 
 const (
@@ -99,7 +99,7 @@ func (m *memoryGuard) Run(ctx context.Context) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			m.state.Store(memoryFree) // nothing would reset the state after Run returns
+			m.state.Store(memoryFree) // stop refusing requests, because nothing measures memory after Run returns
 			return
 		}
 	}
@@ -130,7 +130,7 @@ func (m *memoryGuard) Check(now time.Time) {
 func (m *memoryGuard) stateFor(used int64, was int32) int32 {
 	writeLimit := m.budget / 8 * 6
 	shareLimit := m.budget / 8 * 7
-	hysteresis := m.budget / 16 // hysteresis
+	hysteresis := m.budget / 16 // how far memory use must fall below a threshold to lift its restriction
 	switch {
 	case used >= shareLimit || (was == memoryFull && used >= shareLimit-hysteresis):
 		return memoryFull

@@ -32,7 +32,7 @@ type Gate struct {
 	waiting    int
 	tenants    map[string]*tenantQueue
 	queues     []*tenantQueue // queues of the tenants that have waiting requests
-	admissions uint64         // number of admissions so far, the source of tenantQueue.lastAdmitted
+	admissions uint64         // number of requests admitted so far; orders tenants by their last admission
 	rejected   uint64         // number of refused requests
 }
 
@@ -48,7 +48,7 @@ type Config struct {
 	What string
 }
 
-// tenantQueue holds one tenant's reserved amount and waiting requests.
+// tenantQueue holds the capacity that one tenant has reserved, and its waiting requests.
 type tenantQueue struct {
 	tenant       string
 	used         int64
@@ -56,7 +56,7 @@ type tenantQueue struct {
 	lastAdmitted uint64 // value of Gate.admissions at the tenant's last admission
 }
 
-// waiter is a request that waits at a gate.
+// waiter is a request that is waiting for capacity.
 type waiter struct {
 	bytes    int64
 	admitted chan struct{} // closed when the request is admitted
@@ -87,8 +87,8 @@ func (g *Gate) Resize(capacity int64) {
 	g.admitWaiting()
 }
 
-// acquire reserves n for a tenant, waiting up to the given time for capacity. A request for more
-// than the capacity reserves the whole capacity. Call release afterwards.
+// acquire reserves n units of capacity for a tenant, waiting up to the given time. A request for
+// more than the total capacity reserves all of it. Call release afterwards.
 func (g *Gate) acquire(ctx context.Context, tenant string, n int64, wait time.Duration) error {
 	n = g.size(n)
 	g.mu.Lock()
@@ -118,11 +118,11 @@ func (g *Gate) acquire(ctx context.Context, tenant string, n int64, wait time.Du
 	if g.cancel(l, v) {
 		return errWaitTimeout
 	}
-	return nil // admitted just before the cancellation
+	return nil // the request was admitted just before it could be cancelled
 }
 
-// grow reserves n more for a request that already has a reservation. It ignores the tenant's fair
-// share, because a large request could otherwise never finish.
+// grow reserves n more units of capacity for a request that already has a reservation. It ignores
+// the tenant's fair part of the capacity, because a large request could otherwise never finish.
 func (g *Gate) grow(tenant string, n int64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -142,7 +142,7 @@ type Reservation struct {
 	size   int64
 }
 
-// Reserve reserves n for a tenant, waiting up to Config.Wait for capacity. Any error wraps
+// Reserve reserves n units of capacity for a tenant, waiting up to Config.Wait. Any error wraps
 // ErrOverloaded. Call Release afterwards.
 func (g *Gate) Reserve(ctx context.Context, tenant string, n int64) (*Reservation, error) {
 	if err := g.acquire(ctx, tenant, n, g.cfg.Wait); err != nil {
@@ -170,7 +170,7 @@ func (r *Reservation) Most() int64 { return r.gate.cfg.Capacity }
 // Release returns the reserved capacity to the gate.
 func (r *Reservation) Release() { r.gate.release(r.tenant, r.size) }
 
-// release frees capacity that was acquired with the same n.
+// release frees a tenant's capacity. n must be the amount that was passed to acquire.
 func (g *Gate) release(tenant string, n int64) {
 	n = g.size(n)
 	g.mu.Lock()
@@ -182,7 +182,8 @@ func (g *Gate) release(tenant string, n int64) {
 	g.removeIdle(l)
 }
 
-// size returns the amount that a request for n reserves. Resize does not affect the result.
+// size clamps a requested amount to between 1 and the configured capacity. Resize does not affect
+// the result.
 func (g *Gate) size(n int64) int64 { return min(max(n, 1), g.cfg.Capacity) }
 
 // Usage returns the reserved amount and the number of waiting requests.
@@ -259,7 +260,7 @@ func (g *Gate) cancel(l *tenantQueue, v *waiter) bool {
 	}
 	g.remove(l, k)
 	g.rejected++
-	g.admitWaiting() // a smaller request may fit now
+	g.admitWaiting() // the next waiting request may be smaller and fit now
 	g.removeIdle(l)
 	return true
 }
@@ -274,8 +275,8 @@ func (g *Gate) removeIdle(l *tenantQueue) {
 // nextUsed returns the tenant's usage if its first waiting request were admitted.
 func (l *tenantQueue) nextUsed() int64 { return l.used + l.waiting[0].bytes }
 
-// compare orders tenants by nextUsed, and breaks ties in favour of the least recently admitted
-// tenant.
+// compare orders tenants by the capacity that they would use after their next admission, and breaks
+// ties in favour of the least recently admitted tenant.
 func (l *tenantQueue) compare(other *tenantQueue) int {
 	return cmp.Or(cmp.Compare(l.nextUsed(), other.nextUsed()), cmp.Compare(l.lastAdmitted, other.lastAdmitted))
 }

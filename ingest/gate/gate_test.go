@@ -25,7 +25,7 @@ func queue(g *Gate, in *[]string, mu *sync.Mutex, tenant string, n int64) {
 	synctest.Wait()
 }
 
-// tryAcquire reserves n if there is capacity now.
+// tryAcquire reserves n units of capacity if they are free, without waiting.
 func (g *Gate) tryAcquire(tenant string, n int64) bool {
 	return g.acquire(context.Background(), tenant, n, 0) == nil
 }
@@ -81,10 +81,10 @@ func TestTenantWaitsOnlyBehindItself(t *testing.T) {
 			queue(g, &in, &mu, "storm", 10)
 		}
 		g.tryAcquire("c", 10)
-		queue(g, &in, &mu, "c", 10) // c has one admitted request, like b
+		queue(g, &in, &mu, "c", 10) // tenants b and c each already have one admitted request
 		queue(g, &in, &mu, "b", 10)
-		queue(g, &in, &mu, "d", 20) // d has no admitted request, and would reach the same usage as b and c
-		queue(g, &in, &mu, "e", 10) // e has no admitted request
+		queue(g, &in, &mu, "d", 20) // tenant d has no admitted request, and would reach the same usage as b and c
+		queue(g, &in, &mu, "e", 10) // tenant e has no admitted request, so its usage would be the lowest
 		for _, tenant := range []string{"storm", "storm", "b", "c"} {
 			g.release(tenant, 10)
 			synctest.Wait()

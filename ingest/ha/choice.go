@@ -17,23 +17,25 @@ import (
 )
 
 const (
-	// newGroupWait is how long a write waits for the first preferred sender of its group to be
+	// newGroupWait is how long a write waits for the first preferred sender of its HA group to be
 	// committed. After that its samples are stored, whichever sender is chosen.
 	newGroupWait = 2 * time.Second
-	// commitPause is the pause between two commits, during which choices accumulate.
+	// commitPause is the pause between two Raft commits of preferred senders, which lets choices be
+	// batched.
 	commitPause = 100 * time.Millisecond
-	// maxChoices limits the number of choices in one Raft command.
+	// maxChoices limits the number of preferred-sender choices in one Raft command.
 	maxChoices = 2000
-	// maxPending limits the number of choices waiting to be committed. A dropped choice is proposed
-	// again by a later write.
+	// maxPending limits the number of preferred-sender choices waiting to be committed. A dropped
+	// choice is proposed again by a later write.
 	maxPending = 100_000
-	// standbyAge is how long the evidence of an inactive standby is kept. It exceeds a third of the
-	// longest allowed failover time.
+	// standbyAge is how long the sample counts of an inactive standby sender are kept. It exceeds
+	// the longest period over which samples are counted, a third of the maximum failover timeout.
 	standbyAge = 30 * time.Minute
 )
 
-// evidence counts a standby's samples that have a verdict, and how many of them were stored because
-// the preferred sender was lagging or did not send the series.
+// evidence holds the counts that decide whether a standby should replace the preferred sender: the
+// standby's samples that were stored or dropped as duplicates, and how many were stored because the
+// preferred sender was lagging or did not send the series.
 type evidence struct{ all, lagging, absent int }
 
 func (e *evidence) count(o peerpb.Outcome) {
@@ -62,21 +64,22 @@ func (e evidence) replaces(g *clusterpb.SenderGroup, failover time.Duration, now
 	return reason, now.Sub(time.UnixMilli(g.GetSinceMs())) >= stay && 2*(e.lagging+e.absent) > e.all
 }
 
-// observation is the evidence collected for one standby since the time began.
+// observation holds the sample counts of one standby sender during the current observation period.
 type observation struct {
 	evidence
 	standby wire.Sender
 	began   time.Time
-	since   int64 // SinceMs of the choice of preferred sender that the evidence refers to
+	since   int64 // time at which the current preferred sender was chosen (SenderGroup.SinceMs)
 }
 
 type groupKey struct{ tenant, group string }
 
-// chooser proposes the preferred sender of each group.
+// chooser selects the preferred sender of each HA group and proposes it through Raft.
 type chooser struct {
 	cfg  Config
 	wake chan struct{}
-	// failing is true if the last commit failed. Writes then do not wait for the next commit.
+	// The failing flag is set if the last Raft commit failed. Writes then do not wait for the next
+	// commit.
 	failing atomic.Bool
 
 	mu       sync.Mutex
@@ -88,8 +91,9 @@ func newChooser(cfg Config) *chooser {
 	return &chooser{cfg: cfg, wake: make(chan struct{}, 1), pending: map[groupKey]*clusterpb.SenderChoice{}, standbys: map[groupKey]*observation{}}
 }
 
-// groupsOf returns the sender groups of a write's tenant. It proposes the write's new groups and
-// waits for them to be committed, and it renews the write's existing groups before they expire.
+// groupsOf returns the HA groups of a write's tenant. It proposes a preferred sender for each of
+// the write's new groups and waits for the commit, and it renews the write's existing groups before
+// they expire.
 func (c *chooser) groupsOf(ctx context.Context, r quorum.Request) sendergroup.List {
 	groups, now := r.Tenant.Groups, r.View.Now(c.cfg.Now())
 	var unknown []string
@@ -117,8 +121,9 @@ func (c *chooser) groupsOf(ctx context.Context, r quorum.Request) sendergroup.Li
 	return groups
 }
 
-// propose queues the choice of s as preferred sender. replaced is the group whose preferred sender
-// s replaces, or nil for a new or renewed group. The caller holds mu.
+// propose queues the choice of s as preferred sender for the next commit. The replaced argument is
+// the HA group whose preferred sender s replaces, or nil for a new or renewed group. The caller
+// holds mu.
 func (c *chooser) propose(r quorum.Request, s wire.Sender, replaced *clusterpb.SenderGroup, why clusterpb.ChoiceReason) {
 	key := groupKey{r.ID, s.Group}
 	if c.pending[key] != nil && replaced == nil || len(c.pending) >= maxPending {
@@ -130,7 +135,8 @@ func (c *chooser) propose(r quorum.Request, s wire.Sender, replaced *clusterpb.S
 	})
 }
 
-// queue sets the pending choice of a group and wakes Run. The caller holds mu.
+// queue sets the preferred-sender choice that is waiting to be committed for an HA group, and wakes
+// Run. The caller holds mu.
 func (c *chooser) queue(key groupKey, choice *clusterpb.SenderChoice) {
 	c.pending[key] = choice
 	select {
@@ -139,9 +145,10 @@ func (c *chooser) queue(key groupKey, choice *clusterpb.SenderChoice) {
 	}
 }
 
-// weigh adds the evidence from a write to the observations of its standbys. It decides on a
-// replacement only after a third of the failover time, because a single request may contain the
-// series of just one target. Only one standby per group is observed at a time.
+// weigh adds a write's sample counts to the totals of its standby senders, and proposes a standby
+// as preferred sender if the totals justify it. It decides only after a third of the failover
+// timeout, because a single request may contain the series of just one scrape target. Only one
+// standby per HA group is observed at a time.
 func (c *chooser) weigh(r quorum.Request, senders []sender, now time.Time) {
 	failover := r.Tenant.HA.Failover
 	c.mu.Lock()
@@ -169,15 +176,17 @@ func (c *chooser) weigh(r quorum.Request, senders []sender, now time.Time) {
 	}
 }
 
-// Sweep drops the observations of inactive standbys. now is the cluster's time.
+// Sweep drops the sample counts of inactive standby senders. The now argument is the cluster's
+// time.
 func (c *chooser) Sweep(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.standbys, func(_ groupKey, o *observation) bool { return now.Sub(o.began) > standbyAge })
 }
 
-// Run commits pending choices until ctx is done. Choices that fail to commit are dropped, because
-// later writes propose them again if they still apply. Only fill times are requeued.
+// Run commits pending choices of preferred senders until ctx is done. Choices that fail to commit
+// are dropped, because later writes propose them again if they still apply. Only the records of
+// when a standby's samples were stored are queued again.
 func (c *chooser) Run(ctx context.Context) {
 	for {
 		select {
@@ -196,7 +205,8 @@ func (c *chooser) Run(ctx context.Context) {
 	}
 }
 
-// take removes and returns up to maxChoices pending choices.
+// take removes and returns up to maxChoices preferred-sender choices that are waiting to be
+// committed.
 func (c *chooser) take() (choices []*clusterpb.SenderChoice) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,19 +10,21 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A fill is the storing of a standby's samples in a gap left by the preferred sender. The control
-// state records the time of each group's latest fill, so that a preferred sender's backlog after
-// that time can be stored without querying the replicas.
+// A fill means storing a standby's samples for a time range in which the preferred sender's samples
+// are missing. The Raft state records the time of each HA group's latest fill, so that a preferred
+// sender's backlog after that time can be stored without checking the replicas for duplicates.
 const (
-	// fillReach exceeds the coverage margin around a sample for any usable scrape interval.
+	// fillReach is an upper bound, for any usable scrape interval, on how far from a stored sample
+	// another sender's sample can be and still count as its duplicate.
 	fillReach = 2 * time.Minute
-	// fillLease is how far into the future a fill is recorded, so that a group with continuous
-	// fills needs only one commit per fillLease.
+	// fillLease is added to the recorded time up to which a standby's samples may have been stored,
+	// so that an HA group whose standby is stored continuously needs only one Raft commit per
+	// fillLease.
 	fillLease = 10 * time.Minute
 )
 
-// othersUntil returns the time after which no other sender's samples are stored close to the
-// preferred sender's samples.
+// othersUntil returns the time after which the preferred sender's samples cannot be duplicates of
+// samples that were stored from another sender of its HA group.
 func othersUntil(g *clusterpb.SenderGroup) int64 {
 	if g.GetPrevious() == "" {
 		return g.GetFilledUntilMs()
@@ -30,12 +32,12 @@ func othersUntil(g *clusterpb.SenderGroup) int64 {
 	return max(g.GetFilledUntilMs(), g.GetSinceMs()+(handover+fillReach).Milliseconds())
 }
 
-// recordFills records a write's fills in the control state before the samples are stored. It waits
-// for the commit unless there is no leader; in that case the samples are stored anyway, and the
-// commit is retried.
+// recordFills records in the Raft state that a write is about to store samples from standby
+// senders. It waits for the commit unless there is no leader; in that case the samples are stored
+// anyway, and the commit is retried.
 //
 // If this node crashes before a retry succeeds, the preferred sender's backlog may be stored in
-// addition to the fill. No sample is lost.
+// addition to the standby's samples. No sample is lost.
 func (c *chooser) recordFills(ctx context.Context, r quorum.Request, senders []sender, now time.Time) {
 	isRecorded := func(s sender, g *clusterpb.SenderGroup) bool {
 		return s.filled == 0 || s.filled+fillReach.Milliseconds() <= g.GetFilledUntilMs()
@@ -59,8 +61,8 @@ func (c *chooser) recordFills(ctx context.Context, r quorum.Request, senders []s
 	})
 }
 
-// proposeFill queues the time of a fill for the next commit. It does not change the preferred
-// sender.
+// proposeFill queues, for the next Raft commit, the time up to which a standby's samples may have
+// been stored. It does not change the preferred sender.
 func (c *chooser) proposeFill(fill *clusterpb.SenderChoice) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

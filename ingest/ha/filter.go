@@ -24,7 +24,8 @@ import (
 // Config holds the dependencies of a Filter. All fields are required.
 type Config struct {
 	Views *view.Fence
-	// Ask queries the replicas for the timestamps that are covered; see quorum.Writer.Ask.
+	// Ask queries the replicas for which samples duplicate another sender's stored samples; see
+	// quorum.Writer.Ask.
 	Ask func(ctx context.Context, r quorum.Request, dueBefore time.Time) []peerpb.Outcome
 	// Commit commits choices of preferred senders to the control state.
 	Commit func(context.Context, []*clusterpb.SenderChoice) error
@@ -35,8 +36,8 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// Filter removes duplicate samples from writes, and samples that a standby must retry later. Run
-// commits its choices of preferred senders.
+// Filter deduplicates writes from HA senders. It removes duplicate samples, and samples that a
+// standby sender must retry later. Run commits its choices of preferred senders.
 type Filter struct {
 	cfg Config
 	*chooser
@@ -45,9 +46,9 @@ type Filter struct {
 // New returns a Filter.
 func New(cfg Config) *Filter { return &Filter{cfg: cfg, chooser: newChooser(cfg)} }
 
-// Grouping returns the configuration that assigns the series of one request to senders, or nil if
-// the tenant does not deduplicate. Senders that exceed the tenant's limits keep their replica
-// label. now is the cluster's time.
+// Grouping returns the configuration that assigns the series of one request to HA senders, or nil
+// if the tenant does not deduplicate. Senders that exceed the tenant's limits keep their replica
+// label. The now argument is the cluster's time.
 func Grouping(t view.Tenant, now time.Time) *wire.Grouping {
 	if t.HA == nil {
 		return nil
@@ -75,7 +76,7 @@ func Grouping(t view.Tenant, now time.Time) *wire.Grouping {
 
 // Verdict is the result of Apply. The zero value means that the batch is stored unchanged.
 type Verdict struct {
-	// Senders is the value for quorum.Request.Senders.
+	// Senders holds the HA sender ID of each series, to be passed on in quorum.Request.Senders.
 	Senders []uint32
 
 	counts  account.HACounts
@@ -91,18 +92,21 @@ type Verdict struct {
 type sender struct {
 	wire.Sender
 	id    uint32
-	group *clusterpb.SenderGroup // nil unless the sender is a standby
+	group *clusterpb.SenderGroup // the sender's HA group; nil unless the sender is a standby
 	// preferredID is the ID of the group's preferred sender. standbyID identifies this sender
 	// together with its group.
 	preferredID, standbyID uint32
-	// lateBefore is the time before which another sender may have stored samples. It is not used
-	// for standbys.
+	// lateBefore is the timestamp before which this sender's samples must be checked for
+	// duplicates, because another sender may have stored samples for that time. It is not used for
+	// standbys, whose samples are always checked.
 	lateBefore int64
-	// fills is true unless the sender is known to be preferred. filled is the timestamp of its
-	// newest sample that will be stored.
+	// The fills field is true if this sender may be standing in for the preferred sender, that is,
+	// unless it is known to be preferred. The filled field is then the timestamp of its newest
+	// sample that will be stored.
 	fills  bool
 	filled int64
-	// returns is true if the standby started or resumed sending less than the failover time ago.
+	// The returns field is true if this standby started or resumed sending less than the failover
+	// timeout ago.
 	returns  bool
 	evidence evidence
 }
@@ -114,20 +118,21 @@ func senderID(name string) uint32 { return max(uint32(xxhash.Sum64String(name)),
 // with the previous sender's.
 const handover = 2 * time.Minute
 
-// newSender returns the state for a sender of a batch. g is its group, or nil if the group has no
-// preferred sender yet. recorded is true if g reliably records all times at which other senders
-// have stored samples.
+// newSender returns the deduplication state for an HA sender of a batch. g is its group, or nil if
+// the group has no preferred sender yet. The recorded argument is true if g reliably records all
+// times at which other senders have stored samples.
 func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover time.Duration, recorded bool) sender {
 	out := sender{Sender: s, fills: g.GetPreferred() != s.Name, id: senderID(s.Name), standbyID: senderID(s.Group + "\xff" + s.Name)}
-	// Replicas of older releases treat a run of preferredID as coverage even for that sender's own
-	// samples. They never have a run for a standbyID, so it is a safe default.
+	// Replicas of older releases treat a sample as a duplicate if they have samples from
+	// preferredID around it, even if both come from the same sender. They never store samples under
+	// a standbyID, so that ID is a safe default.
 	out.preferredID = out.standbyID
 	switch {
 	case g != nil && g.GetPreferred() != s.Name:
 		out.group, out.preferredID = g, senderID(g.GetPreferred())
 	case g == nil || g.GetPrevious() != "" && now.Sub(time.UnixMilli(g.GetSinceMs())) < handover:
 		out.lateBefore = math.MaxInt64
-	default: // a standby's sample is stored once it is as old as the failover time
+	default: // only old samples can be duplicates: a standby's samples are stored after the failover timeout
 		out.lateBefore = now.Add(-failover / 2).UnixMilli()
 		if recorded {
 			out.lateBefore = min(out.lateBefore, othersUntil(g))
@@ -136,7 +141,8 @@ func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover 
 	return out
 }
 
-// Apply removes covered and waiting samples from a batch. The batch's tenant must exist.
+// Apply removes from a batch the samples that duplicate another HA sender's samples, and the
+// samples that a standby must retry later. The batch's tenant must exist.
 func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
 	b := r.Batch
 	v.counts = account.HACounts{Incomplete: b.Senders.Incomplete, BeyondBounds: b.Senders.NotAccepted}
@@ -172,8 +178,8 @@ func idsOf(senders []int32, id func(sender int32) uint32) []uint32 {
 	return ids
 }
 
-// judge queries the replicas about the series in asked, and decides whether each of their samples
-// is stored, dropped or retried later.
+// judge queries the replicas for duplicates of the given series' samples, and decides whether each
+// sample is stored, dropped or retried later.
 func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, asked []int, now time.Time, v *Verdict) {
 	b, failover := r.Batch, r.Tenant.HA.Failover
 	outcomes := f.ask(ctx, r, senders, asked, now, false)
@@ -195,14 +201,14 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 		who, kind := &senders[b.Senders.Of[n]], frame.Kind()
 		for k, outcome := range outcomes[:s.Samples] {
 			if outcome == peerpb.Outcome_ENDED_LATER {
-				if outcome = peerpb.Outcome_STORED; k == int(s.Samples)-1 { // a later sample means that the standby scrapes the series again
+				if outcome = peerpb.Outcome_STORED; k == int(s.Samples)-1 { // keep a stale marker only if no later sample shows that scraping has resumed
 					outcome = peerpb.Outcome_SENDER_ABSENT
-					frame.Postpone(now.UnixMilli()) // the marker must follow the preferred sender's last sample
+					frame.Postpone(now.UnixMilli()) // move the stale marker after the preferred sender's last sample
 				}
 			}
 			t, marker := frame.Scrape()
 			var left time.Duration
-			if who.group != nil && (!marker || outcome != peerpb.Outcome_SENDER_ABSENT) { // a marker need not wait if all senders have ended the series
+			if who.group != nil && (!marker || outcome != peerpb.Outcome_SENDER_ABSENT) { // a stale marker is not held back if all senders have ended the series
 				left = waitFor(outcome, who.returns, now.Sub(time.UnixMilli(t)), failover)
 			}
 			v.kept[int(s.First)+k] = outcome != peerpb.Outcome_STORED && left <= 0
@@ -229,31 +235,32 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 	f.weigh(r, senders, now)
 }
 
-// waitFor returns how much longer an uncovered sample of the given age must wait. If the result is
-// not positive, the sample is stored now.
+// waitFor returns how much longer a standby's sample of the given age is held back if the preferred
+// sender has not sent an equivalent sample. If the result is not positive, the sample is stored
+// now.
 func waitFor(why peerpb.Outcome, returns bool, age, failover time.Duration) time.Duration {
 	switch {
 	case age < -failover: // waiting for a future timestamp would block the sender's queue
 		return 0
-	case returns: // wait until the replicas stop reporting the standby as returning
+	case returns: // hold back a standby that has just resumed sending, until the replicas report otherwise
 		return failover
 	case why == peerpb.Outcome_SENDER_NOT_DUE:
-		// Without the longer wait, series whose scrape interval is as long as the failover time
-		// would be stored from both senders. With the default failover time, it suffices for an
-		// interval of one minute.
+		// The preferred sender's next scrape is not due yet, so wait longer. Otherwise series whose
+		// scrape interval is as long as the failover timeout would be stored from both senders.
+		// With the default timeout, this wait suffices for an interval of one minute.
 		return failover*8/3 - age
 	default:
 		return failover - age
 	}
 }
 
-// retriesPerFailover is roughly how often an uncovered sample is retried within the failover time,
-// and longestRetry is the longest pause between retries. More frequent retries would add load on
-// the node; less frequent ones would delay a healthy standby unnecessarily.
+// retriesPerFailover is roughly how often a standby retries a held-back sample within the failover
+// timeout, and longestRetry is the longest pause between retries. More frequent retries would add
+// load on the node; less frequent ones would delay a healthy standby unnecessarily.
 const retriesPerFailover, longestRetry = 6, 10 * time.Second
 
-// wait counts a sample that the standby must retry. left is the time after which the sample would
-// be stored.
+// wait counts a sample that the standby must retry. The left argument is how much longer the sample
+// is held back before it would be stored.
 func (v *Verdict) wait(who *sender, why peerpb.Outcome, left time.Duration, series func() string) {
 	v.unanswered = v.unanswered || why == peerpb.Outcome_FAILED
 	if v.waiting.Count++; v.waiting.Count == 1 {

@@ -12,8 +12,9 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// seriesToAsk returns the indexes of the series that another sender may cover: all series of standbys, and
-// series of other senders that have a late sample or a stale marker.
+// seriesToAsk returns the indexes of the series that must be checked for duplicates from another HA
+// sender: all series of standbys, and series of other senders that have a late sample or a stale
+// marker.
 func seriesToAsk(b *wire.Batch, senders []sender) (asked []int) {
 	r := wire.NewReader(b.Frames)
 	for n := 0; r.Next(); n++ {
@@ -34,8 +35,9 @@ func hasLateOrMarker(r *wire.Reader, lateBefore int64) bool {
 	return false
 }
 
-// ask queries the replicas and returns one outcome for each sample of the asked series, followed by
-// one for each standby. A standby's entry is routed by the hash of its group, so that the same
+// ask queries the replicas for duplicates. It returns one outcome for each sample of the given
+// series, followed by one for each standby sender, which reports whether the standby has just
+// resumed sending. A standby's entry is routed by the hash of its HA group, so that the same
 // replicas see all of its requests.
 func (f *Filter) ask(ctx context.Context, r quorum.Request, senders []sender, asked []int, now time.Time, withLabels bool) []peerpb.Outcome {
 	b := r.Batch
@@ -59,7 +61,8 @@ func (f *Filter) ask(ctx context.Context, r quorum.Request, senders []sender, as
 	}
 	frames.B = question.Frames
 	r.Batch, r.Frames, r.Senders = question, frames, idsOf(question.Senders.Of, func(k int32) uint32 { return senders[k].preferredID })
-	// A sample's timestamp is the start of its scrape. With default settings it is sent up to 15
-	// seconds later.
+	// A scrape is overdue only after two thirds of the failover timeout: a sample's timestamp is
+	// the start of its scrape, and with default settings Prometheus sends it up to 15 seconds
+	// later.
 	return f.cfg.Ask(ctx, r, now.Add(-r.Tenant.HA.Failover*2/3))
 }

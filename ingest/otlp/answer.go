@@ -12,7 +12,7 @@ import (
 )
 
 // Stored returns the response body (ExportMetricsServiceResponse) for a request that was stored
-// fully or partly. text explains why data points were rejected.
+// fully or partly. The text argument explains why data points were rejected.
 func Stored(isJSON bool, rejected int, text string) ([]byte, error) {
 	if rejected == 0 && text == "" { // OTLP requires partial_success to be unset on full success
 		if isJSON {

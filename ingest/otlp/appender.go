@@ -48,8 +48,8 @@ func (a *appender) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64,
 	return 0, a.err
 }
 
-// startsAtZero reports whether a series was zero at its start timestamp. The converter also
-// passes on the start timestamps of gauges and quantiles.
+// startsAtZero reports whether a series had the value zero at its start timestamp. The check is
+// needed because the OTLP converter also passes on the start timestamps of gauges and quantiles.
 func startsAtZero(ls labels.Labels, o *storage.AOptions) bool {
 	switch o.Metadata.Type {
 	case model.MetricTypeCounter, model.MetricTypeHistogram:

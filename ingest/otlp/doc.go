@@ -1,4 +1,4 @@
-// Package otlp converts OTLP metrics into the frames of package wire.
+// Package otlp converts OTLP metrics into series, encoded as the frames of package wire.
 //
 //	body ─▶ Measure ─▶ decode ─▶ filter ─▶ Prometheus' converter ─▶ appender ─▶ wire.Layout
 //	        memory     pdata     invalid                one sample at a time

@@ -117,7 +117,7 @@ func (s *filter) metric(m pmetric.Metric) int {
 		points := m.Summary().DataPoints()
 		points.RemoveIf(func(p pmetric.SummaryDataPoint) bool { return drop(p, 2+p.QuantileValues().Len()) })
 		return points.Len()
-	default: // unknown metric type
+	default: // a metric of unknown type has no usable data points
 		return 0
 	}
 }

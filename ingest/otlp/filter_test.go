@@ -36,7 +36,7 @@ func TestInvalidDataPointLeavesTheOthers(t *testing.T) {
 		"attribute name has no letter or digit": {func(ms pmetric.MetricSlice) {
 			gauge(ms, "bad", at, 1, "", "x")
 			gauge(ms, "bad", at, 1, "..", "x")
-			gauge(ms, "fine", at, 1, "é", "x") // Prometheus converts this attribute name to key_
+			gauge(ms, "fine", at, 1, "é", "x") // Prometheus converts this non-ASCII attribute name to the valid label name "key_"
 		}, 2, 2},
 		"label is not UTF-8":                {func(ms pmetric.MetricSlice) { gauge(ms, "bad", at, 1, "a", "\xff") }, 1, 1},
 		"labels longer than 1 MiB together": {func(ms pmetric.MetricSlice) { gauge(ms, "bad", at, 1, "a", strings.Repeat("x", 1<<20)) }, 1, 1},

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// at is the timestamp of the test requests, in milliseconds. testLimits accepts samples within an
-// hour of it.
+// The test requests use this timestamp, in milliseconds. testLimits accepts samples within an hour
+// of it.
 const at = 1_700_000_000_000
 
 var testLimits = wire.Limits{MinTime: at - 3_600_000, MaxTime: at + 3_600_000}
@@ -129,7 +129,8 @@ func encoded(t testing.TB, md pmetric.Metrics, isJSON bool) []byte {
 	return b
 }
 
-// laid is the result of converting a request, with one line of text per sample, in order.
+// The laid type holds the result of converting an OTLP request, with one line of text per sample,
+// in order.
 type laid struct {
 	points  *Points
 	batch   *wire.Batch
@@ -172,7 +173,8 @@ func lay(t testing.TB, body []byte, isJSON bool, lim wire.Limits) (laid, error) 
 	return l, nil
 }
 
-// reading holds the callbacks for each kind of item in a batch.
+// The reading type holds the callbacks that readAll calls for a batch's floats, histograms and
+// exemplars.
 type reading struct {
 	float    func(ls labels.Labels, at int64, v float64)
 	native   func(ls labels.Labels, at int64, h *histogram.Histogram, fh *histogram.FloatHistogram)
@@ -189,7 +191,7 @@ func readAll(t testing.TB, b *wire.Batch, to reading) {
 		if !wire.WellFormed(raw) {
 			t.Fatalf("labels %q are not well formed", raw)
 		}
-		ls := *(*labels.Labels)(unsafe.Pointer(&raw)) // a string header is a prefix of a slice header
+		ls := *(*labels.Labels)(unsafe.Pointer(&raw)) // the cast is valid because a string header is a prefix of a slice header
 		for at, v, ok := r.Sample(); ok; at, v, ok = r.Sample() {
 			to.float(ls, at, v)
 			samples++

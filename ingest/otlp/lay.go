@@ -23,10 +23,11 @@ var settings = prometheusremotewrite.Settings{
 
 var converters = sync.Pool{New: func() any { return prometheusremotewrite.NewPrometheusConverter(nil) }}
 
-// Lay converts the data points of a decompressed body to frames in b, which must be empty. It fails
-// with wire.ErrFraming, wire.TooLarge or the context's error, and b is then unusable. Invalid data
-// points are reported in b.Refused and the returned Points. warnings counts, by category, the data
-// that the converter stored differently than the sender may expect.
+// Lay converts the data points of a decompressed OTLP body to series and adds them to the batch b,
+// which must be empty. It fails with wire.ErrFraming, wire.TooLarge or the context's error, and b
+// is then unusable. Invalid data points are reported in b.Refused and the returned Points. The
+// warnings map counts, by category, the data that the converter stored differently than the sender
+// may expect.
 func Lay(ctx context.Context, body []byte, isJSON bool, lim wire.Limits, b *wire.Batch) (_ *Points, warnings map[string]int, _ error) {
 	md, err := decode(body, isJSON)
 	if err != nil {
@@ -49,7 +50,7 @@ func Lay(ctx context.Context, body []byte, isJSON bool, lim wire.Limits, b *wire
 		return nil, nil, a.err
 	case ctx.Err() != nil:
 		return nil, nil, ctx.Err()
-	case err != nil: // a conversion error that the filter did not anticipate
+	case err != nil: // the converter failed on input that the earlier validation did not catch
 		return nil, nil, fmt.Errorf("%w: %.500s", wire.ErrFraming, err.Error())
 	}
 	for category, n := range prometheusremotewrite.CountWarningsByCategory(notes) {
@@ -61,7 +62,8 @@ func Lay(ctx context.Context, body []byte, isJSON bool, lim wire.Limits, b *wire
 	return p, warnings, nil
 }
 
-// decode parses a body. Call Measure first.
+// decode parses an OTLP request body. Call Measure first, to check its nesting depth and decoded
+// size.
 func decode(body []byte, isJSON bool) (pmetric.Metrics, error) {
 	req := pmetricotlp.NewExportRequest()
 	read := req.UnmarshalProto

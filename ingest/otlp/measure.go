@@ -37,7 +37,7 @@ const (
 	scopeMetrics
 	scope
 	metric
-	numbers // the Gauge and Sum messages
+	numbers // OTLP's Gauge and Sum messages, which both hold number data points
 	numberPoint
 	histograms
 	histogramPoint
@@ -52,13 +52,13 @@ const (
 	arrayValue
 	keyValues
 	entity
-	leaf // a message or string in a list, without nested messages
+	leaf // an element of a repeated field that contains no nested messages
 
 	kinds
 )
 
-// bytesOf is the memory used by one message of each kind, including its entry in a slice that may
-// have grown to twice its length.
+// bytesOf is the memory used by one decoded OTLP message of each type, including its entry in a
+// slice that may have grown to twice its length.
 var bytesOf = [kinds]int64{
 	resourceMetrics: 160, resource: 0, scopeMetrics: 160, scope: 0, metric: 144,
 	numbers: 48, numberPoint: 160, histograms: 48, histogramPoint: 224, exponentials: 48, exponentialPoint: 256,
@@ -66,8 +66,8 @@ var bytesOf = [kinds]int64{
 	arrayValue: 48, keyValues: 48, entity: 112, leaf: 64,
 }
 
-// childrenOf maps, for each kind, the numbers of the fields that contain messages to the kinds of
-// those messages.
+// childrenOf describes how OTLP messages nest: for each message type, it maps protobuf field
+// numbers to the message types of those fields.
 var childrenOf = [kinds]map[protowire.Number]kind{
 	request:          {1: resourceMetrics},
 	resourceMetrics:  {1: resource, 2: scopeMetrics, 1000: scopeMetrics},
@@ -122,7 +122,7 @@ func measure(b []byte, k kind, depth int) (int64, error) {
 			return 0, protowire.ParseError(n)
 		}
 		b = b[n:]
-		if k == entity { // an entity's keys are strings, not messages
+		if k == entity { // the keys of an OTLP EntityRef are strings, so do not parse them as messages
 			sum += bytesOf[leaf]
 			continue
 		}

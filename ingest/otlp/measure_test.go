@@ -184,7 +184,7 @@ func checkLaid(t *testing.T, body []byte, isJSON bool, b *wire.Batch) {
 	for i := range points.of {
 		points.Refuse(i)
 	}
-	if points.Rejected() != points.Total { // every data point has a stored or refused sample
+	if points.Rejected() != points.Total { // every OTLP data point must map to at least one stored or refused sample
 		t.Errorf("%d of %d data points have a sample", points.Rejected(), points.Total)
 	}
 }

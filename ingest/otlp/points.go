@@ -14,14 +14,15 @@ type Points struct {
 	// Total is the number of data points of the request.
 	Total int
 
-	of          []uint32            // data point of each sample and exemplar of the batch
+	of          []uint32            // index of the OTLP data point that each sample and exemplar of the batch came from
 	refused     map[uint32]struct{} // data points with a refused sample
 	filtered    int                 // data points that were refused before conversion
 	next        uint32              // index of the next data point
 	inHistogram bool                // whether the next sample belongs to the same classic histogram
 }
 
-// none is the data point index used for target_info samples and for exemplars.
+// The constant none stands in for the data point index of target_info samples and exemplars, whose
+// refusal does not reject a data point.
 const none = ^uint32(0)
 
 // Refuse records that the sample with the given index in the batch was refused permanently.
@@ -59,7 +60,7 @@ func (p *Points) point(ls labels.Labels, native bool, o *storage.AOptions) uint3
 	case native:
 	case o.MetricFamilyName == targetInfo && o.Metadata.Help == targetHelp:
 		return none
-	case o.Metadata.Type == model.MetricTypeHistogram, o.Metadata.Type == model.MetricTypeUnknown && name != o.MetricFamilyName: // delta histograms have the type unknown
+	case o.Metadata.Type == model.MetricTypeHistogram, o.Metadata.Type == model.MetricTypeUnknown && name != o.MetricFamilyName: // the converter gives delta histograms the metric type "unknown"
 		begins := !p.inHistogram
 		p.inHistogram = !hasFamilySuffix(name, o.MetricFamilyName, "_bucket") || ls.Get(model.BucketLabel) != "+Inf"
 		if !begins {

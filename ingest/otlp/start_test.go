@@ -36,7 +36,7 @@ func TestCountersHaveStartTimestamps(t *testing.T) {
 	said := map[string]int64{}
 	for r := wire.NewReader(b.Frames); r.Next(); {
 		raw := r.Labels()
-		ls := *(*labels.Labels)(unsafe.Pointer(&raw)) // a string header is a prefix of a slice header
+		ls := *(*labels.Labels)(unsafe.Pointer(&raw)) // the cast is valid because a string header is a prefix of a slice header
 		name := strings.Clone(ls.Get("__name__"))
 		if r.Start() != 0 {
 			said[name] = r.Start()

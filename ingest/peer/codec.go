@@ -13,7 +13,7 @@ import (
 )
 
 // codecName is the gRPC content-subtype of the Shares stream. Messages are plain protobuf as
-// defined in peer.proto; the codec only avoids copying the frames.
+// defined in peer.proto; the codec only avoids copying the encoded series.
 const codecName = "muster-share"
 
 func init() { encoding.RegisterCodecV2(codec{}) }
@@ -24,11 +24,12 @@ const (
 	packedTag = 16<<3 | 2
 )
 
-// outgoing is a share that is being sent. gRPC reads the frames directly from buf.
+// outgoing is a share that is being sent. gRPC reads its encoded series directly from the pooled
+// buffer.
 type outgoing struct {
-	share  *peerpb.Share // the message without its frames
+	share  *peerpb.Share // the protobuf message without its encoded series
 	frames []byte
-	packed bool // whether frames is compressed
+	packed bool // whether the encoded series are compressed
 	buf    *pool.Buffer
 }
 
@@ -64,8 +65,9 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 }
 
-// maxCopiedFrames is the size up to which frames are copied into the message instead of referenced.
-// gRPC does not signal when it is done with a buffer below its pooling threshold.
+// maxCopiedFrames is the size up to which a share's encoded series are copied into the message
+// instead of referenced. gRPC does not signal when it is done with a buffer below its pooling
+// threshold.
 const maxCopiedFrames = 4 << 10
 
 func (o *outgoing) marshal() (mem.BufferSlice, error) {
@@ -119,7 +121,7 @@ func (r *Received) unmarshal(data mem.BufferSlice) error {
 		return err
 	}
 	r.buf = buf
-	r.Tenant = strings.Clone(r.Tenant) // the storage retains the tenant name after Release
+	r.Tenant = strings.Clone(r.Tenant) // copy the name out of the pooled buffer, because the storage retains it
 	r.Traceparent = strings.Clone(r.Traceparent)
 	return nil
 }

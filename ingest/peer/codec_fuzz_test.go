@@ -33,7 +33,7 @@ func FuzzShare(f *testing.F) {
 		f.Add(raw)
 	}
 	f.Add([]byte("\x0a\x01a"))
-	longNumber := protowire.AppendVarint(protowire.AppendTag(nil, 11, protowire.VarintType), 1<<32|1) // overflows the 32-bit samples field
+	longNumber := protowire.AppendVarint(protowire.AppendTag(nil, 11, protowire.VarintType), 1<<32|1) // a varint that overflows the share's 32-bit sample count
 	f.Add(append(longNumber, longNumber...))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		in := &Received{}

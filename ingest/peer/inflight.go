@@ -45,7 +45,7 @@ func (f *inflight) end(share *pendingShare) (next *pendingShare) {
 	return next
 }
 
-// clear resets f and returns the shares that were waiting.
+// clear resets the per-tenant counts and returns the shares that were waiting.
 func (f *inflight) clear() (waiting []*pendingShare) {
 	for _, shares := range f.waiting {
 		waiting = append(waiting, shares...)

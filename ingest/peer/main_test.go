@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// framesOf returns the frames of n series with one sample each.
+// framesOf returns n encoded series with one sample each.
 func framesOf(t testing.TB, n int) []byte {
 	t.Helper()
 	return writetest.Batch(t, writetest.Samples(n, 1_700_000_000_000, 1)).Frames
@@ -32,7 +32,7 @@ func bufferOf(frames []byte) *pool.Buffer {
 	return buf
 }
 
-// pair is a Sender and the member that it sends to.
+// The pair type is a test fixture of a Sender and the member that it sends to.
 type pair struct {
 	*writetest.Server
 	t      testing.TB
@@ -101,7 +101,7 @@ func (a Answer) stored() bool {
 	return a.Err == nil && a.Result.Status == peerpb.Status_DONE && len(a.Result.Outcomes) == 0
 }
 
-// load returns the number of reserved bytes.
+// load returns the number of bytes that count against the peer's limit.
 func (p *peer) load() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

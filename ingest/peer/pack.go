@@ -9,22 +9,23 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// Frames repeat the labels that the series of a target have in common, so S2 compresses them by a
-// factor of nine. Compression costs less CPU time than it saves on the connection, where every byte
-// is encrypted and copied.
+// The encoded series of a share repeat the labels that the series of a scrape target have in
+// common, so S2 compresses them by a factor of nine. Compression costs less CPU time than it saves
+// on the connection, where every byte is encrypted and copied.
 
-// A receiver announces support for packed (compressed) frames under readsKey in the stream's
-// header. Older releases announce nothing and get plain frames.
+// A receiver advertises its support for compressed shares with this key and value in the gRPC
+// stream's header. Older releases send no such header and get uncompressed shares.
 const (
 	readsKey    = "muster-reads"
 	readsPacked = "packed"
 )
 
-// maxPackedBytes limits the uncompressed size of packed frames, which could otherwise expand
+// maxPackedBytes limits the decompressed size of a compressed share, which could otherwise expand
 // without bound.
 const maxPackedBytes = 128 << 20
 
-// pack compresses the frames into a new buffer, unless they are too small to benefit or too large.
+// pack compresses a share's encoded series into a new buffer, unless they are too small to benefit
+// or too large.
 func (o *outgoing) pack() {
 	if len(o.frames) <= maxCopiedFrames || len(o.frames) > maxPackedBytes {
 		return
@@ -50,7 +51,8 @@ func (r *Received) Size() (int64, error) {
 	return int64(n + len(r.Uncounted)), nil
 }
 
-// Unpack decompresses packed frames into Frames. Call Size first, which validates their size.
+// Unpack decompresses a share's encoded series into the Frames field. Call Size first, which
+// validates their size.
 func (r *Received) Unpack() error {
 	if len(r.Packed) == 0 {
 		return nil

@@ -35,7 +35,7 @@ func TestCodecCarriesSharesAsPlainProtobuf(t *testing.T) {
 			t.Fatal(err)
 		}
 		data.Free()
-		buf.Release() // the received share has its own buffer
+		buf.Release() // releasing the sender's buffer is safe, because the received share has its own
 		if !bytes.Equal(in.Frames, frames) || in.Tenant != "team-a" || int(in.Samples) != n {
 			t.Errorf("%d series: received %d bytes of frames, want %d", n, len(in.Frames), len(frames))
 		}
@@ -81,10 +81,10 @@ func TestPackedFramesArriveUnchanged(t *testing.T) {
 	}
 }
 
-// olderRelease is the server stream of a member whose release supports only uncompressed frames.
+// olderRelease is the server stream of a member whose release supports only uncompressed shares.
 type olderRelease struct {
 	grpc.ServerStream
-	plain *atomic.Int64 // bytes of plain frames received
+	plain *atomic.Int64 // bytes of uncompressed series received
 }
 
 func (s *olderRelease) SendHeader(metadata.MD) error { return s.ServerStream.SendHeader(nil) }

@@ -48,8 +48,8 @@ func (p *peer) reserve(limit int64, share *pendingShare) bool {
 	return true
 }
 
-// end delivers the result of a share and releases its buffer and reservation. Waiting shares may
-// then be queued.
+// The end method delivers the result of a share, and releases its buffer and its bytes of the
+// peer's limit. Shares that were waiting for that capacity may then be queued.
 func (p *peer) end(share *pendingShare, a Answer) {
 	share.Done(a)
 	share.Buffer.Release()

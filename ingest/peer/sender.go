@@ -64,9 +64,9 @@ func NewSender(ctx context.Context, cfg Config, dialer Dialer) *Sender {
 type Request struct {
 	Store ring.Store
 	Node  string        // name of the member that owns the store
-	Share *peerpb.Share // the message without its frames
-	// Frames holds the frames of the share. It points into Buffer, which the Sender releases after
-	// calling Done.
+	Share *peerpb.Share // the protobuf message without its encoded series
+	// Frames holds the encoded series of the share. It points into Buffer, which the Sender
+	// releases after calling Done.
 	Frames []byte
 	Buffer *pool.Buffer
 	// Done is called exactly once with the result, from any goroutine, and possibly after the write
@@ -80,8 +80,8 @@ type Answer struct {
 	Err    error
 }
 
-// Send queues a share for its store. The caller calls abandon when it stops waiting for the
-// response.
+// Send queues a share for its store. The caller must call the returned function when it stops
+// waiting for the response.
 func (s *Sender) Send(r Request) (abandon func()) {
 	p := s.peer(r.Store, r.Node)
 	if p == nil {

@@ -24,9 +24,10 @@ type server struct {
 	store   func(context.Context, *Received) *peerpb.ShareResult
 }
 
-// Register registers the replication service, which passes shares from other members to store until
-// closing is closed. store is called concurrently, even after the sending node has disconnected,
-// and must release the share. The caller must ensure that only members can reach the service.
+// Register registers the replication service, which passes shares from other members to the store
+// callback until the closing channel is closed. The callback is called concurrently, even after the
+// sending node has disconnected, and must release the share. The caller must ensure that only
+// members can reach the service.
 func Register(r grpc.ServiceRegistrar, closing <-chan struct{}, store func(context.Context, *Received) *peerpb.ShareResult) {
 	peerpb.RegisterReplicationServer(r, &server{closing: closing, store: store})
 }
@@ -62,7 +63,7 @@ func (s *server) Shares(stream grpc.BidiStreamingServer[peerpb.Share, peerpb.Sha
 			res := s.store(stream.Context(), in)
 			sending.Lock()
 			defer sending.Unlock()
-			_ = stream.SendMsg(res) // a broken stream needs no response
+			_ = stream.SendMsg(res) // the error is ignored because a broken stream needs no response
 		})
 	}
 }

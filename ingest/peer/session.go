@@ -28,7 +28,7 @@ func (s *stream) session(ctx context.Context) (connected bool, err error) {
 	if err != nil {
 		return false, cmp.Or(context.Cause(ctx), err)
 	}
-	if !timer.Stop() { // the timer has fired, but may not have cancelled ctx yet
+	if !timer.Stop() { // the connect timeout has expired, even if it has not cancelled the context yet
 		return false, late
 	}
 	var both sync.WaitGroup
@@ -39,7 +39,7 @@ func (s *stream) session(ctx context.Context) (connected bool, err error) {
 	return true, context.Cause(ctx)
 }
 
-// connect opens the gRPC stream and reports whether the peer supports packed frames.
+// connect opens the gRPC stream and reports whether the peer supports compressed shares.
 func (s *stream) connect(ctx context.Context) (conn grpc.ClientStream, packs bool, err error) {
 	client, err := s.sender.dialer.Dial(ctx, s.peer.node)
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *stream) transmit(ctx context.Context, conn grpc.ClientStream, packs boo
 		err := conn.SendMsg(out)
 		out.buf.Release()
 		if err != nil {
-			<-ctx.Done() // receive gets the actual error and cancels ctx
+			<-ctx.Done() // wait until the receiving goroutine gets the stream's actual error and cancels ctx
 			return err
 		}
 	}
@@ -96,7 +96,7 @@ func (s *stream) receive(conn grpc.ClientStream) error {
 	}
 }
 
-// watch cancels the session when a share has had no response for Config.MaxAge.
+// watch closes the gRPC stream when a share has had no response for Config.MaxAge.
 func (s *stream) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(max(s.sender.cfg.MaxAge/8, s.sender.cfg.MinInterval))
 	defer tick.Stop()

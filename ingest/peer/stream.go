@@ -51,8 +51,8 @@ func newStream(p *peer, s *Sender) *stream {
 }
 
 // submit queues a share, or fails it immediately if the stream is down. A share that exceeds the
-// peer's limit waits; its memory is accounted for, because its write was admitted and is still
-// being served.
+// peer's byte limit waits. That needs no extra memory, because its write is still in progress and
+// holds a memory reservation.
 func (s *stream) submit(share *pendingShare) {
 	s.mu.Lock()
 	err := s.err
@@ -125,7 +125,7 @@ func (s *stream) run(ctx context.Context) {
 		}
 		backoff = min(2*backoff, max(maxBackoff, s.sender.cfg.MinInterval))
 		s.mu.Lock()
-		s.err = nil // accept shares for the next connection attempt
+		s.err = nil // clear the error, so that new shares are queued for the next connection attempt
 		s.mu.Unlock()
 	}
 	s.fail(ErrClosed)
@@ -156,10 +156,10 @@ func (s *stream) silent() bool {
 	return len(s.queue) > 0 && s.queue[0].since.Before(limit)
 }
 
-// next moves a share from the queue to s.sent. It prefers the first share whose tenant differs from
-// the previous share's, so that no tenant waits behind all shares of another. Each tenant's shares
-// stay in order. The result holds its own reference to the frames, because an early response may
-// release the share.
+// The next method takes the next share to send from the queue and records it as sent. It prefers
+// the first share whose tenant differs from the previous share's, so that no tenant waits behind
+// all shares of another. Each tenant's shares stay in order. The result holds its own reference to
+// the share's buffer, because an early response may release the share.
 func (s *stream) next() (*outgoing, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -21,21 +21,21 @@ type Buffer struct {
 // Buffers are pooled by size class, in powers of two. Larger buffers are left to the garbage
 // collector, because pooling them would retain the memory of a single burst indefinitely.
 const (
-	minClass = 12 // 4 KiB
-	maxClass = 22 // 4 MiB
+	minClass = 12 // log2 of the smallest pooled buffer size, 4 KiB
+	maxClass = 22 // log2 of the largest pooled buffer size, 4 MiB
 )
 
 var classes [maxClass - minClass + 1]sync.Pool
 
-// PoisonReleased makes Release overwrite the bytes, for tests. The build tag `poison` does
-// the same for the whole process.
+// PoisonReleased makes Buffer.Release overwrite a buffer's bytes, so that tests detect use after
+// release. The build tag `poison` does the same for the whole process.
 var PoisonReleased atomic.Bool
 
 // poison overwrites the whole capacity of the buffer.
 func (b *Buffer) poison() {
 	all := b.B[:cap(b.B)]
 	for n := copy(all, "\xdb"); n < len(all); n *= 2 {
-		copy(all[n:], all[:n]) // much faster than writing byte by byte
+		copy(all[n:], all[:n]) // doubling the filled prefix is much faster than writing byte by byte
 	}
 }
 

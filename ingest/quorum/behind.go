@@ -7,15 +7,15 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// behind reports whether the replica responded that it has not seen the revision that the share
-// needs.
+// behind reports whether the replica could not store a share because it has not yet seen the
+// required revision of the cluster state.
 func (r *shareReply) behind() bool { return r.err == nil && r.res.Status == peerpb.Status_BEHIND }
 
-// sendInParts resends a share in two parts to a replica that has not seen the revision that the
-// share needs. That revision is the newest change to any of the share's slots, but most slots have
-// not changed since the replica's revision. The replica stores the series of the unchanged slots
-// immediately, which their quorum may depend on. For the remaining series it waits for the revision
-// once more, because a busy machine or an election can delay it.
+// sendInParts resends a share in two parts to a replica that has not yet seen the required revision
+// of the cluster state. That revision is the newest change to any of the share's slots, but most
+// slots have not changed since the replica's revision. The replica stores the series of the
+// unchanged slots immediately, which their quorum may depend on. For the remaining series it waits
+// for the revision once more, because a busy machine or an election can delay it.
 func (w *write) sendInParts(ctx context.Context, r shareReply) {
 	s := r.share
 	need := max(s.tenant.Incarnation, s.tenant.Routed)

@@ -7,8 +7,8 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// A replica reports that it is behind just as the write completes, too late for the share to be
-// resent.
+// A replica reports that its cluster state is too old just as the write completes, too late for the
+// share to be resent. The share's samples must be recorded as missed.
 func TestShareThatAWriteCannotSendAgainIsNoted(t *testing.T) {
 	q := New(Config{Missed: NewMissed()}, nil)
 	defer q.Close()

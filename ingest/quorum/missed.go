@@ -13,44 +13,48 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// maxMissedMinutes is the number of individual minutes recorded per store. Samples may be a day
-// old, so this is enough for an outage of four hours. Older minutes are merged into one period.
+// maxMissedMinutes limits how many individual minutes with missing samples are recorded per store.
+// Samples may be a day old, so this is enough for an outage of four hours. Older minutes are merged
+// into one period.
 const maxMissedMinutes = 1700
 
-// Missed records, for each store, the minutes of the samples that this node sent and the store did
-// not confirm. The store requests this list, compares those minutes with the other replicas, and
-// fetches the missing samples. The healer saves the record to disk so that it survives a restart.
+// Missed records, for each store, the timestamps (as Unix minutes) of samples that this node sent
+// and the store did not confirm. The store requests this list, compares its data for those minutes
+// with the other replicas, and fetches the missing samples. The repair process saves the record to
+// disk so that it survives a restart.
 type Missed struct {
 	mu     sync.Mutex
 	stores map[ring.Store]*missedTimes
 }
 
-// NewMissed returns an empty record.
+// NewMissed returns an empty record of the samples that stores have missed.
 func NewMissed() *Missed { return &Missed{stores: map[ring.Store]*missedTimes{}} }
 
-// missedTimes holds the Unix minutes in which one store may be missing samples. Each list returned
-// to the store is numbered, and each minute maps to the number of the first list that includes it
-// since it was last missed.
+// missedTimes holds the Unix minutes in which one store may be missing samples. The store fetches
+// them as numbered lists, and confirms a list once it has repaired it. Each minute maps to the
+// number of the first list whose confirmation removes it.
 type missedTimes struct {
 	minutes map[int64]uint64
-	// older is a period that spans all minutes evicted from the map, including the minutes between
-	// them. older.list is 0 if there is no such period.
+	// The older field is one time range that spans all minutes evicted from the map of missed
+	// minutes, including the minutes between them. Its list number is 0 if nothing was evicted.
 	older struct {
 		from, to int64
 		list     uint64
 	}
-	// written is the period in which the missed samples were written. later is the part of that
-	// period after the newest list was returned.
+	// The written field is the wall-clock period in which the missed samples were written. The
+	// later field is the part of that period since the store last fetched its list of minutes to
+	// repair.
 	written, later ring.Period
 
-	start uint64 // base of the list numbers; every list has a higher number
-	list  uint64 // number of the newest list returned to the store
+	start uint64 // random base for numbering the lists of minutes to repair; every list has a higher number
+	list  uint64 // number of the newest list of minutes to repair that was returned to the store
 	last  time.Time
 }
 
-// Answer returns the times at which a store may be missing samples. filled is the number of an
-// earlier response whose times the store has since repaired; those times are dropped, unless they
-// were missed again after that response. The response is empty if the store is missing nothing.
+// Answer returns the time ranges in which a store may be missing samples. The filled argument is
+// the number of an earlier response whose ranges the store has since repaired; those ranges are
+// dropped, unless more samples were missed in them after that response. The response is empty if
+// the store is missing nothing.
 func (m *Missed) Answer(store ring.Store, filled uint64) *peerpb.MissedResponse {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -94,8 +98,8 @@ func (m *Missed) forget(known func(ring.Store) bool) {
 	maps.DeleteFunc(m.stores, func(store ring.Store, _ *missedTimes) bool { return !known(store) })
 }
 
-// note records the minutes of all samples in frames as missed by a store. It includes start
-// timestamps, because replicas store zero samples at those times.
+// note records that a store has missed the encoded samples, so that the minutes of their timestamps
+// get repaired. It includes start timestamps, because replicas store zero samples at those times.
 func (m *Missed) note(store ring.Store, frames []byte) {
 	minutes, last := map[int64]bool{}, int64(0)
 	add := func(ms int64) {
@@ -111,20 +115,21 @@ func (m *Missed) note(store ring.Store, frames []byte) {
 			add(ms)
 		}
 	}
-	if len(minutes) > 0 { // frames with only exemplars or metadata are not repaired
+	if len(minutes) > 0 { // exemplars and metadata are not repaired, so a share without samples is not recorded
 		now := time.Now().UnixMilli()
 		m.Add(store, maps.Keys(minutes), ring.Period{Begin: now, End: now})
 	}
 }
 
-// Add records Unix minutes in which a store is missing samples. written is the period in which
-// those samples were written.
+// Add records Unix minutes in which a store is missing samples. The written argument is the
+// wall-clock period in which those samples were written.
 func (m *Missed) Add(store ring.Store, minutes iter.Seq[int64], written ring.Period) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t := m.stores[store]
 	if t == nil {
-		// A random base keeps a store from confirming a list that an earlier process returned.
+		// Start numbering at random, so that a store cannot accidentally confirm a list of minutes
+		// to repair that it received before this process restarted.
 		start := 1 + rand.Uint64N(1<<62)
 		t = &missedTimes{minutes: map[int64]uint64{}, start: start, list: start}
 		m.stores[store] = t
@@ -162,8 +167,8 @@ func union(a, b ring.Period) ring.Period {
 	return ring.Period{Begin: min(a.Begin, b.Begin), End: max(a.End, b.End)}
 }
 
-// drop removes the minutes of the list with the given number, except those that were missed again
-// later.
+// drop removes the minutes that the store has confirmed as repaired, given the number of the list
+// that it fetched. Minutes in which it has missed more samples since are kept.
 func (t *missedTimes) drop(list uint64) {
 	if list == t.list && t.later != (ring.Period{}) {
 		t.written = t.later

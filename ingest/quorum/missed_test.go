@@ -70,8 +70,8 @@ func TestFilledTimesAreDroppedUnlessTheyWereMissedAgain(t *testing.T) {
 	})
 }
 
-// When a store is down for days, the oldest minutes are merged into one period, and no minute is
-// lost.
+// When a store is down for days, the oldest minutes that it must repair are merged into one period,
+// and none of them is forgotten.
 func TestMissedMinutesAreBounded(t *testing.T) {
 	m := NewMissed()
 	const first, n = 1000, maxMissedMinutes + 500
@@ -96,8 +96,8 @@ func TestMissedMinutesAreBounded(t *testing.T) {
 	}
 }
 
-// Repair also covers histograms and the zero samples that replicas store at start timestamps, so
-// their minutes must be recorded.
+// Repair also restores histograms and the zero samples that replicas store at start timestamps, so
+// their timestamps must be recorded too when a store misses them.
 func TestAllKindsOfSamplesAreNoted(t *testing.T) {
 	m := NewMissed()
 	req := writetest.Samples(1, 100*60_000, 1)
@@ -114,8 +114,8 @@ func TestAllKindsOfSamplesAreNoted(t *testing.T) {
 	}
 }
 
-// A store's slots change over time, so each list must report when its own samples were written,
-// excluding the write times of earlier lists.
+// A store's slots change over time, so each list of minutes to repair must report when the samples
+// that it refers to were written, excluding the write times of earlier lists.
 func TestMissedSaysWhenSamplesWereWritten(t *testing.T) {
 	m := NewMissed()
 	written := func(filled uint64) (uint64, ring.Period) {

@@ -9,18 +9,22 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// coverVotes counts the replicas' responses for one timestamp of a coverage query.
+// coverVotes counts the replicas' responses on whether one sample duplicates the stored samples of
+// another HA sender.
 type coverVotes struct {
 	covered, uncovered, failed uint8
-	// decided is true once no further response can change the outcome.
+	// The decided field is true once no further replica response can change the outcome.
 	decided bool
-	// why is the lowest outcome reported by a replica that does not cover the timestamp.
+	// The why field is the reason why the sample is not a duplicate. If replicas report different
+	// reasons, it is the lowest peerpb.Outcome value.
 	why uint8
-	// needsLabels is true if a replica has responded with ASK_WITH_LABELS.
+	// needsLabels is true if a replica has asked for the query to be repeated with the series'
+	// labels (ASK_WITH_LABELS).
 	needsLabels bool
 }
 
-// outcome returns the outcome based on the responses so far. At least a quorum must have responded.
+// outcome returns the result of the duplicate check for one sample, based on the responses so far.
+// At least a quorum of replicas must have responded.
 func (v *coverVotes) outcome(replicas, quorum int) peerpb.Outcome {
 	switch {
 	case int(v.covered) >= quorum:
@@ -28,22 +32,22 @@ func (v *coverVotes) outcome(replicas, quorum int) peerpb.Outcome {
 	case v.needsLabels:
 		return peerpb.Outcome_ASK_WITH_LABELS
 	case v.covered > 0 && replicas-int(v.uncovered) >= quorum:
-		// The outcome depends on a replica that has not responded, as during a rolling restart, so
-		// the standby should wait longer.
+		// Whether the sample is a duplicate depends on a replica that has not responded, as during
+		// a rolling restart, so the standby sender should wait longer.
 		return peerpb.Outcome_SENDER_NOT_DUE
 	default:
 		return peerpb.Outcome(v.why)
 	}
 }
 
-// Ask sends a coverage query: it asks the replicas whether other senders' samples cover the
-// timestamps in r.Batch (see wire.Asker). It stores nothing. The outcome for a timestamp is STORED
-// if a quorum reports it as covered, FAILED if fewer than a quorum responded, and otherwise the
-// reason why it is not covered. A sender counts as late if a scrape that was due before dueBefore
-// has not arrived.
+// Ask sends a coverage query: it asks the replicas whether the timestamps in r.Batch are covered,
+// that is, whether another HA sender's stored samples make them duplicates (see wire.Asker). It
+// stores nothing. The outcome for a timestamp is STORED if a quorum reports it as covered, FAILED
+// if fewer than a quorum responded, and otherwise the reason why it is not covered. A sender counts
+// as late if a scrape that was due before dueBefore has not arrived.
 //
-// A replica keeps the covering samples even if their slot has moved since. A coverage query
-// therefore needs no revision, and is never resent.
+// A replica keeps its samples even if their slot has moved since. A coverage query is therefore
+// valid at any revision of the cluster state, and is never resent.
 func (q *Writer) Ask(ctx context.Context, r Request, dueBefore time.Time) []peerpb.Outcome {
 	out := slices.Repeat([]peerpb.Outcome{peerpb.Outcome_FAILED}, r.Batch.Samples)
 	table := r.View.Ring(r.Tenant.Ring)
@@ -73,8 +77,8 @@ func (q *Writer) Ask(ctx context.Context, r Request, dueBefore time.Time) []peer
 	return out
 }
 
-// countCover counts one replica's response to a coverage query, and returns the number of
-// timestamps that it decided.
+// countCover counts one replica's response to a query for HA duplicates, and returns the number of
+// samples whose outcome became final with it.
 func (w *write) countCover(p *plan, r shareReply, votes []coverVotes, out []peerpb.Outcome) (decided int) {
 	failed := r.err != nil || r.res.Status != peerpb.Status_DONE
 	uncovered, index := r.res.GetOutcomes(), uint32(0)
@@ -108,8 +112,8 @@ func (w *write) countCover(p *plan, r shareReply, votes []coverVotes, out []peer
 	return decided
 }
 
-// sendersOf returns the sender ID of each series in a share, or a single ID if the whole write has
-// one sender.
+// sendersOf returns the HA sender ID of each series in a share, or a single ID if the whole write
+// has one sender.
 func (w *write) sendersOf(s *share) (ids []uint32) {
 	if len(w.Senders) <= 1 {
 		return w.Senders

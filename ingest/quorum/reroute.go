@@ -13,7 +13,7 @@ import (
 type rerouteQueue struct {
 	write          *write
 	series         []uint32
-	neededRevision uint64 // revision to wait for
+	neededRevision uint64 // revision of the cluster state that this node must see before resending the series
 	since          time.Time
 }
 
@@ -27,8 +27,9 @@ func (a *rerouteQueue) add(series []uint32) {
 	a.series = append(a.series, series...)
 }
 
-// next returns a channel that is closed when the next view arrives, or nil if no series are
-// waiting. Call it before try, so that no view is missed.
+// next returns a channel that is closed when this node's view of the cluster next changes, or nil
+// if no series are waiting to be rerouted. Call it before the try method, so that no change is
+// missed.
 func (a *rerouteQueue) next() (changed <-chan struct{}) {
 	if len(a.series) == 0 {
 		return nil
@@ -37,7 +38,8 @@ func (a *rerouteQueue) next() (changed <-chan struct{}) {
 	return changed
 }
 
-// try resends the waiting series if the current view is new enough.
+// The try method resends the series whose slots have moved, if this node has seen the new slot
+// table.
 func (a *rerouteQueue) try(ctx context.Context) {
 	w := a.write
 	v := w.writer.cfg.Views.Latest()
@@ -51,7 +53,7 @@ func (a *rerouteQueue) try(ctx context.Context) {
 	for _, n := range series {
 		round := w.quorum.series[n].round + 1
 		switch {
-		case !w.quorum.isUndecided(n): // already decided by the other replicas
+		case !w.quorum.isUndecided(n): // the other replicas' responses have decided the series, so it needs no resending
 		case ok && round < maxRounds:
 			rounds[round] = append(rounds[round], n)
 		default:

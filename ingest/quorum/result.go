@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// result converts the verdicts of the write to an account.Result.
+// result summarizes the per-sample results of a write as an account.Result.
 func (w *write) result() *account.Result {
 	b, sum := w.Batch, w.quorum.sum()
 	r := account.OnArrival(b, w.Tenant.TooOld(b))
@@ -40,8 +40,8 @@ func (w *write) result() *account.Result {
 	return r
 }
 
-// firstExemplar returns the formatted series of the first exemplar that was refused with the given
-// class.
+// firstExemplar returns the formatted series of the first exemplar that was refused for the given
+// reason, an index in refusalClasses.
 func (w *write) firstExemplar(class int) (text string) {
 	for n, s := range w.Batch.Series {
 		if w.Batch.Kind(s) != wire.Exemplars {

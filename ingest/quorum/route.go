@@ -7,27 +7,30 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// shareBytes is the size at which a share is full. Its message then stays below a megabyte
-// plus one frame, well within gRPC's default limit.
+// shareBytes is the size at which a share is full. Its message then stays below a megabyte plus one
+// encoded series, well within gRPC's default limit.
 const shareBytes = 1<<20 - 64<<10
 
-// share holds the frames of the series of a write that go to one store.
+// share holds the encoded series of a write that go to one store.
 type share struct {
 	store ring.Store
-	// need is the minimum revision that the replica must have seen to validate the share.
+	// The need field is the minimum revision of the cluster state that the replica must have seen
+	// to validate the share.
 	need uint64
-	// view and tenant are the state with which the share was routed.
+	// The view and tenant fields hold the cluster state and tenant settings with which the share
+	// was routed.
 	view   *view.View
 	tenant view.Tenant
-	// frames points into buf. The share holds a reference to buf until it has been sent.
+	// The frames field holds the encoded series and points into buf. The share holds a reference to
+	// buf until it has been sent.
 	frames []byte
 	buf    *pool.Buffer
-	// series holds the batch indexes of the share's series, in frame order. If it is nil, the
-	// indexes are the range [lo, hi).
+	// The series field holds the batch indexes of the share's series, in the order in which they
+	// are sent. If it is nil, the indexes are the range [lo, hi).
 	series  []uint32
 	lo, hi  int
 	samples int
-	round   uint8 // see seriesVotes.round
+	round   uint8 // routing attempt to which the share belongs, starting at 0
 }
 
 // each calls f with the batch index of each series in the share.
@@ -45,16 +48,18 @@ func (s *share) count() int { return s.hi - s.lo + len(s.series) }
 // plan is the result of routing a write: the shares to send to each store.
 type plan struct {
 	shares []share
-	// short lists the series that are not sent because their slots have fewer replicas than the
-	// quorum.
+	// The short field lists the series that are not sent because their slots have fewer replicas
+	// than the quorum.
 	short []uint32
-	// vote returns the number of replicas of a series, and how many of them must store it.
+	// The vote callback returns the number of replicas of a series, and how many of them must store
+	// it.
 	vote func(series uint32) (replicas, quorum int)
 }
 
-// route finds the replicas of a batch's series and builds their shares. which lists the indexes of
-// the series to route; nil means all. frames is the buffer that holds the batch's frames. need is
-// the later of the revisions at which the tenant was created and last assigned to a ring.
+// route finds the replicas of a batch's series and builds their shares. The which argument lists
+// the indexes of the series to route; nil means all. The frames buffer holds the batch's encoded
+// series. The need argument is the later of the revisions at which the tenant was created and last
+// assigned to a ring.
 func route(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which []uint32, frames *pool.Buffer) plan {
 	if which == nil && r.Whole.Len() > 0 {
 		return routeWhole(r, need, b, frames)
@@ -63,7 +68,7 @@ func route(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which []uint
 }
 
 // routeWhole routes a batch on a ring in which all slots have the same replicas. The shares
-// reference the batch's frames without copying them.
+// reference the batch's encoded series without copying them.
 func routeWhole(r *view.Ring, need uint64, b *wire.Batch, frames *pool.Buffer) plan {
 	p := plan{vote: func(uint32) (int, int) { return r.Whole.Len(), r.Quorum }}
 	if r.Whole.Len() < r.Quorum {
@@ -92,8 +97,8 @@ func routeWhole(r *view.Ring, need uint64, b *wire.Batch, frames *pool.Buffer) p
 // target tracks one destination store while its shares are being built.
 type target struct {
 	store ring.Store
-	bytes int // bytes of frames still to be added
-	count int // series still to be added
+	bytes int // size of the encoded series that are still to be added to the store's shares
+	count int // number of series that are still to be added to the store's shares
 	open  int // index in plan.shares of the share that is being filled; -1 if there is none
 }
 
@@ -138,7 +143,8 @@ func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which [
 	return p
 }
 
-// targetOf finds or adds the target of a store. There are few, so a list is faster than a map.
+// targetOf returns the entry for a destination store, and adds it if it is missing. A write goes to
+// few stores, so a list is faster than a map.
 func targetOf(targets *[]target, store ring.Store) *target {
 	for i := range *targets {
 		if (*targets)[i].store == store {
@@ -149,7 +155,8 @@ func targetOf(targets *[]target, store ring.Store) *target {
 	return &(*targets)[len(*targets)-1]
 }
 
-// add adds a series to the target's share, or to a new one if that is full.
+// add adds a series to the destination store's current share, or to a new share if the current one
+// is full.
 func (p *plan) add(t *target, need uint64, b *wire.Batch, n uint32) {
 	s := b.Series[n]
 	size := int(s.End - s.Start)

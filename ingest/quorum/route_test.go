@@ -51,7 +51,7 @@ func TestRouteSendsEachSeriesOnceToEachReplica(t *testing.T) {
 				}
 			}
 			rng.Shuffle(len(which), func(i, j int) { which[i], which[j] = which[j], which[i] })
-			which = slices.Grow(which, 1) // must not be nil, which would select all series
+			which = slices.Grow(which, 1) // the list of series must not be nil, because nil selects all series
 		}
 		frames := pool.Get(1)
 		p := route(r, ring.TenantHash(tenantID), 7, b, which, frames)

@@ -9,8 +9,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// limitConflictWait is the timeout for resolving series limit conflicts. It is separate from the
-// write's timeout, which a hanging replica may have used up.
+// limitConflictWait is the timeout for resending series that one replica stored and another refused
+// because of the series limit. It is separate from the write's timeout, which a hanging replica may
+// have used up.
 const limitConflictWait = time.Second
 
 // resolveLimitConflicts resends the series that one replica has stored and another has refused
@@ -44,8 +45,8 @@ func (w *write) resolveLimitConflicts(ctx context.Context) bool {
 	return true
 }
 
-// limitConflicts returns the series with deferred samples that one replica has stored and another
-// has refused because of the series limit.
+// limitConflicts returns the series that have no quorum yet because one replica has stored them and
+// another has refused them at the series limit.
 func (t *tracker) limitConflicts() []uint32 {
 	return t.seriesWith(func(_ *seriesVotes, b *sampleVotes) bool {
 		return b.verdict == deferred && b.stored > 0 && b.refused[seriesLimit] > 0
@@ -58,8 +59,8 @@ func (t *tracker) limitConflicts() []uint32 {
 // received recently. A retry would get the same responses until the missing replica returns, and
 // would block the sender's queue.
 //
-// It must run after uncountRefused, so that these series stay counted: the missing replica may have
-// stored them too.
+// It must run after uncountRefused, so that these series keep counting against the limit: the
+// missing replica may have stored them too.
 func (t *tracker) refuseLimitConflicts() {
 	for _, n := range t.limitConflicts() {
 		quorum := int(t.series[n].quorum)
@@ -71,8 +72,8 @@ func (t *tracker) refuseLimitConflicts() {
 	}
 }
 
-// lateVotesWait is how long a write waits for the remaining replicas after all samples have a
-// verdict. Those replicas may have stored a refused series or an exemplar.
+// lateVotesWait is how long a write waits for the remaining replicas after the result of every
+// sample is known. Those replicas may have stored a refused series or an exemplar.
 const lateVotesWait = 100 * time.Millisecond
 
 // uncountRefused tells the replicas not to count the series that this write has refused because of

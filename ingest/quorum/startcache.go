@@ -16,10 +16,11 @@ const (
 	startWays = 8
 )
 
-// StartCache remembers the start timestamps for which all replicas have a zero sample or a newer
-// sample. A series carries the same start timestamp on every sample for as long as its process
-// runs, so the cache avoids sending most of them to the replicas. Evictions are harmless: replicas
-// ignore a repeated start timestamp, because they have newer samples.
+// StartCache remembers the start timestamps that need not be sent to the replicas again, because
+// all of them have stored a zero sample at that time, or a newer sample. A series carries the same
+// start timestamp on every sample for as long as its process runs, so the cache avoids sending most
+// of them. Evictions are harmless: replicas ignore a repeated start timestamp, because they have
+// newer samples.
 //
 // The upper half of an entry is the upper half of the series' key, and selects the cache set. The
 // lower half is a hash of the key and the start timestamp. 0 marks a free entry.
@@ -42,8 +43,8 @@ func (s *StartCache) ways(entry uint64) []atomic.Uint64 {
 	return s.entries[at : at+startWays]
 }
 
-// Known reports whether the entry is cached, which means that all replicas have its zero sample or
-// a newer sample.
+// Known reports whether a series' start timestamp is cached, which means that all replicas have
+// stored a zero sample at that time, or a newer sample.
 func (s *StartCache) Known(entry uint64) bool {
 	ways := s.ways(entry)
 	for i := range ways {
@@ -68,8 +69,8 @@ func (s *StartCache) learn(entry uint64) {
 	to.Store(entry)
 }
 
-// TenantSalt returns a hash of the tenant's ID and incarnation, so that a recreated tenant does not
-// match old cache entries.
+// TenantSalt returns a hash of the tenant's ID and the revision at which it was created, so that a
+// recreated tenant does not match old cache entries.
 func TenantSalt(id string, t view.Tenant) uint64 {
 	return uint64(ring.KeyOf(ring.TenantHash(id), t.Incarnation))
 }

@@ -30,7 +30,7 @@ func TestStartCacheKnowsTheLastStartOfEachSeries(t *testing.T) {
 	if known < series*95/100 || wrong > 0 {
 		t.Errorf("%d of %d are known, and %d that never came", known, series, wrong)
 	}
-	for i := range uint64(series) { // the targets restart, so the same series get a new start timestamp
+	for i := range uint64(series) { // the scrape targets restart, so the same series get a new start timestamp
 		s.learn(StartOf(tenant, i, 6))
 	}
 	if s.Known(StartOf(tenant, 1, 5)) || !s.Known(StartOf(tenant, 1, 6)) {

@@ -7,11 +7,11 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// verdict is the result for one sample.
+// verdict is the result of writing one sample, decided from the responses of its replicas.
 type verdict uint8
 
 const (
-	open     verdict = iota // not decided yet
+	open     verdict = iota // too few replicas have responded to decide the sample
 	acked                   // stored by a quorum
 	refused                 // refused permanently
 	deferred                // no quorum because of a transient failure; the sender must retry
@@ -34,16 +34,17 @@ func refusalClassOf(o peerpb.Outcome) (int, bool) {
 	return max(class, 0), class >= 0
 }
 
-// refusals counts refusals by their index in refusalClasses.
+// refusals counts the replicas that refused a sample permanently, by reason. It is indexed like
+// refusalClasses.
 type refusals [len(refusalClasses)]uint8
 
 // sampleVotes counts the replicas' outcomes for one sample.
 type sampleVotes struct {
 	verdict verdict
 	stored  uint8
-	lost    uint8    // number of transient failures
-	stale   bool     // whether a replica reported the series as stale, which also counts in lost
-	refused refusals // permanent refusals, by class
+	lost    uint8    // number of replicas that failed to store the sample for a transient reason
+	stale   bool     // whether a replica reported that the series' slot has moved; this also counts as a failure
+	refused refusals // number of permanent refusals for each reason in refusalClasses
 }
 
 func (b *sampleVotes) refusals() int {
@@ -54,20 +55,20 @@ func (b *sampleVotes) refusals() int {
 type seriesVotes struct {
 	replicas, quorum uint8
 	stored           uint8 // number of replicas that stored the whole series; used until the first failure
-	round            uint8 // round in which the series was last sent; responses to earlier rounds are ignored
-	rerouted         bool  // whether the series has been added to tracker.stale
+	round            uint8 // the series' latest routing attempt; responses to earlier attempts are ignored
+	rerouted         bool  // whether the series has been queued for rerouting because its slot has moved
 }
 
-// tracker counts the replicas' responses until every sample has a verdict. It performs no I/O; the
-// type write does the sending and waiting. It counts per series while every replica stores
-// everything, and per sample after the first failure.
+// tracker counts the replicas' responses until every sample of a write is acknowledged, refused or
+// left for the sender to retry. It performs no I/O; the write type does the sending and waiting. It
+// counts per series while every replica stores everything, and per sample after the first failure.
 type tracker struct {
 	batch     *wire.Batch
 	series    []seriesVotes
-	samples   []sampleVotes // votes per sample; nil until the first failure
-	undecided int           // number of samples and exemplars without a verdict
-	// stale lists the undecided series whose slots a replica has reported as moved. They are
-	// rerouted, unless the other replicas decide them first.
+	samples   []sampleVotes // replica responses per sample; nil until the first failure
+	undecided int           // number of samples and exemplars whose result is not known yet
+	// The stale field lists the undecided series whose slots a replica has reported as moved. They
+	// are rerouted, unless the other replicas' responses decide them first.
 	stale []uint32
 }
 
@@ -75,8 +76,9 @@ func newTracker(b *wire.Batch) *tracker {
 	return &tracker{batch: b, series: make([]seriesVotes, len(b.Series)), undecided: b.Items()}
 }
 
-// openVotes starts counting votes for the series of a plan. For series that were sent in an earlier
-// round, it resets the votes of all undecided and deferred samples.
+// openVotes starts counting replica responses for the series that have just been routed. For series
+// that were sent before, it resets the counts of all samples that are neither acknowledged nor
+// permanently refused.
 func (t *tracker) openVotes(p *plan, round uint8) {
 	for i := range p.shares {
 		p.shares[i].round = round
@@ -121,8 +123,8 @@ func (t *tracker) countStored(s *share) {
 	})
 }
 
-// countOutcomes counts one replica's outcome for each sample of a share, in order. outcome is nil
-// if all samples were stored.
+// countOutcomes counts one replica's outcome for each sample of a share, in order. The outcome
+// callback is nil if all samples were stored.
 func (t *tracker) countOutcomes(s *share, outcome func(i int) peerpb.Outcome) {
 	t.trackSamples()
 	i := 0
@@ -170,11 +172,11 @@ func (t *tracker) countVote(n uint32, e *seriesVotes, b *sampleVotes, o peerpb.O
 			t.stale = append(t.stale, n)
 		}
 	case hopeless && (pending == 0 || refusedVotes+pending <= replicas-quorum && t.settled(n, b)+pending < quorum):
-		t.decide(b, deferred) // no further response can lead to a permanent refusal
+		t.decide(b, deferred) // the sample can neither reach a quorum nor be refused permanently, so the sender must retry
 	}
 }
 
-// trackSamples switches from counting series to counting samples.
+// trackSamples switches from counting replica responses per series to counting them per sample.
 func (t *tracker) trackSamples() {
 	if t.samples != nil {
 		return
@@ -193,7 +195,8 @@ func (t *tracker) trackSamples() {
 	}
 }
 
-// deferUndecided defers the undecided samples of the given series; nil means all series.
+// deferUndecided marks the undecided samples of the given series as failed, for the sender to
+// retry; nil means all series.
 func (t *tracker) deferUndecided(series []uint32) {
 	if t.undecided == 0 {
 		return
@@ -234,7 +237,7 @@ func (t *tracker) seriesWith(match func(*seriesVotes, *sampleVotes) bool) (found
 	return found
 }
 
-// isSideData reports whether the n-th frame of the batch holds exemplars or metadata, which never
+// isSideData reports whether the n-th entry of the batch holds exemplars or metadata, which never
 // create a series.
 func (t *tracker) isSideData(n uint32) bool {
 	k := t.batch.Kind(t.batch.Series[n])
@@ -250,7 +253,7 @@ func (t *tracker) eachRefused(f func(sample int)) {
 	}
 }
 
-// isUndecided reports whether any sample of series n has no verdict yet.
+// isUndecided reports whether any sample of series n is still waiting for enough replica responses.
 func (t *tracker) isUndecided(n uint32) (found bool) {
 	t.eachSample(n, func(b *sampleVotes) { found = found || b.verdict == open })
 	return found
@@ -278,16 +281,17 @@ func (t *tracker) decide(b *sampleVotes, v verdict) {
 	}
 }
 
-// summary counts the verdicts of a write.
+// summary counts the samples and exemplars of a write by result: stored, refused permanently, or to
+// be retried.
 type summary struct {
 	stored, deferred int
 	histograms       int // number of stored samples that are native histograms
-	// refused counts the refused samples by refusal class, and first holds the first series of each
-	// class.
+	// The refused array counts the refused samples by reason, and the first array holds the first
+	// series that was refused for each reason. Both are indexed like refusalClasses.
 	refused       [len(refusalClasses)]int
 	first         [len(refusalClasses)]uint32
 	firstDeferred uint32
-	// Deferred exemplars affect the response only if the write has no samples.
+	// Exemplars that did not reach a quorum affect the response only if the write has no samples.
 	exemplars, deferredExemplars int
 	refusedExemplars             [len(refusalClasses)]int
 }
@@ -309,7 +313,7 @@ func (t *tracker) sum() summary {
 	return out
 }
 
-// count adds the verdict of a sample or exemplar of series n.
+// count adds the result of one sample or exemplar of series n to the summary.
 func (s *summary) count(n uint32, kind wire.Kind, b *sampleVotes) {
 	exemplar := kind == wire.Exemplars
 	switch {
@@ -359,13 +363,13 @@ func (t *tracker) settled(n uint32, b *sampleVotes) int {
 	return int(b.stored) + int(b.refused[conflict])
 }
 
-// refuseSettled permanently refuses each deferred sample for which a quorum of replicas is settled.
-// Queries find a value at that timestamp, and a retry would only block the sender's queue until
-// another replica returns.
+// refuseSettled permanently refuses each sample that missed its quorum if a quorum of replicas has
+// some value at its timestamp, either this sample's or a conflicting one. Queries find a value
+// there, and a retry would only block the sender's queue until another replica returns.
 //
-// Samples with a stale vote stay deferred, because a retry goes to other replicas and may reach a
-// quorum. For the same reason refuseSettled runs last, after series limit conflicts have been
-// resent.
+// Samples whose slot a replica reported as moved stay retryable, because a retry goes to other
+// replicas and may reach a quorum. For the same reason refuseSettled runs last, after series that
+// only some replicas refused at the series limit have been resent.
 func (t *tracker) refuseSettled() {
 	if t.samples == nil {
 		return
@@ -378,14 +382,14 @@ func (t *tracker) refuseSettled() {
 			}
 			b.verdict = refused
 			if !t.isSideData(uint32(n)) {
-				b.refused = refusals{conflict: b.refused[conflict]} // report the conflict as the only reason
+				b.refused = refusals{conflict: b.refused[conflict]} // report the conflicting value as the only reason for the refusal
 			}
 		})
 	}
 }
 
-// awaitsExemplars reports whether all samples of a write have a verdict and only exemplars are
-// still undecided.
+// awaitsExemplars reports whether the results of all samples of a write are known and only
+// exemplars are still undecided.
 func (t *tracker) awaitsExemplars() bool {
 	if t.undecided == 0 || t.undecided > t.batch.Exemplars || t.batch.Samples == 0 {
 		return false

@@ -18,8 +18,9 @@ var allOutcomes = []peerpb.Outcome{
 	peerpb.Outcome_BAD_HISTOGRAM, peerpb.Outcome_SERIES_LIMIT, peerpb.Outcome_FAILED,
 }
 
-// TestQuorumTrackerAgreesWithTheRule feeds the tracker random outcomes in a random order, and
-// compares every verdict with the consistency rule. No verdict may be reached before it is certain.
+// TestQuorumTrackerAgreesWithTheRule feeds the tracker random replica outcomes in a random order,
+// and compares each sample's result with a reference implementation of the quorum rule. No sample
+// may be decided before its result is certain.
 func TestQuorumTrackerAgreesWithTheRule(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 300 {
@@ -29,7 +30,7 @@ func TestQuorumTrackerAgreesWithTheRule(t *testing.T) {
 		p := route(r, 1, 1, b, nil, frames)
 		tl := newTracker(b)
 		tl.openVotes(&p, 0)
-		faults := rng.IntN(3) // 0 means that every sample is stored
+		faults := rng.IntN(3) // how often replicas fail; 0 means that every sample is stored
 		votes := make([][]peerpb.Outcome, b.Samples)
 		for _, k := range rng.Perm(len(p.shares)) {
 			s := &p.shares[k]
@@ -96,9 +97,9 @@ func slotOfHash(r *view.Ring, tenant, hash uint64) *ring.Slot {
 	return r.Table.At(ring.KeyOf(tenant, hash).Slot(r.Table.Slots()))
 }
 
-// rule returns the verdict that is certain after the given votes, by trying all possible values of
-// the missing votes. A conflict without a quorum of refusals is decided only after all votes are
-// in.
+// rule returns the result of a sample that is certain after the given replica responses, by trying
+// all possible values of the missing responses. A conflict without a quorum of refusals is decided
+// only after all replicas have responded.
 func rule(votes []peerpb.Outcome, replicas, quorum int) verdict {
 	so := count(votes)
 	missing := replicas - len(votes)
@@ -121,7 +122,8 @@ func rule(votes []peerpb.Outcome, replicas, quorum int) verdict {
 	return first
 }
 
-// tallied counts the votes for a sample: stored, conflicts, and other permanent refusals.
+// The tallied type counts the replica responses for a sample: stored, conflicts, and other
+// permanent refusals.
 type tallied struct{ stored, conflicts, others int }
 
 func count(votes []peerpb.Outcome) (c tallied) {
@@ -186,7 +188,7 @@ func TestReroutedSeriesStartsWithoutVotes(t *testing.T) {
 	p2 := route(r, 1, 1, b, again, frames)
 	tl.openVotes(&p2, 1)
 	tl.countStored(&p2.shares[0])
-	tl.countStored(&p.shares[1]) // a late response from the first round is ignored
+	tl.countStored(&p.shares[1]) // a late response to the first routing attempt is ignored
 	if tl.undecided != 1 {
 		t.Fatal("votes of two rounds were added up")
 	}

@@ -19,14 +19,14 @@ type ruling struct {
 	reason  string // reason if the sample is refused
 }
 
-// judged is an independent implementation of the quorum rule. It computes a sample's result from
-// the replicas' outcomes and the quorum size.
+// The judged function is an independent implementation of the quorum rule. It computes a sample's
+// result from the replicas' outcomes and the quorum size.
 func judged(answers []peerpb.Outcome, quorum int) ruling {
 	if len(answers) < quorum {
-		return ruling{verdict: deferred} // too few replicas, so nothing is sent
+		return ruling{verdict: deferred} // there are fewer replicas than the quorum, so nothing is sent
 	}
 	count := map[peerpb.Outcome]int{}
-	hurried := false // whether the sample is deferred before any replica reports a moved slot
+	hurried := false // whether the quorum becomes impossible before any replica reports a moved slot
 	for k, a := range answers {
 		left := len(answers) - k
 		hurried = hurried || count[peerpb.Outcome_STALE_SERIES] == 0 && count[peerpb.Outcome_STORED]+left < quorum &&
@@ -124,7 +124,7 @@ func TestConflictIsFinalOnceAQuorumHasAValue(t *testing.T) {
 	}
 }
 
-// counted returns the tracker's result for a sample with the given outcomes.
+// The counted function returns the tracker's result for a sample with the given replica outcomes.
 func counted(answers []peerpb.Outcome, quorum int) ruling {
 	tl := trackerOf(answers, quorum)
 	again := len(tl.takeStale()) == 1

@@ -15,7 +15,8 @@ import (
 
 const (
 	// maxRounds limits how often a series is routed within one write. A series is rerouted if a
-	// replica has a newer slot table than the coordinator, and after a series limit conflict.
+	// replica has a newer slot table than the coordinator, or if replicas disagree about the series
+	// limit.
 	maxRounds = 4
 )
 
@@ -29,7 +30,8 @@ type Request struct {
 	// MayBeStored is true if the request may be a retry, so that replicas may already have the
 	// samples.
 	MayBeStored bool
-	// Deferred, if not nil, defers all samples with this error instead of sending them.
+	// Deferred, if set, means that nothing is sent and the sender is asked to retry all samples,
+	// with this error as the reason.
 	Deferred error
 	// Senders holds the HA sender ID of each series, or a single ID for all series. An ID of 0, or
 	// an empty slice, means no HA sender.
@@ -40,15 +42,16 @@ type Request struct {
 type write struct {
 	Request
 	writer *Writer
-	// replicated is true if another replica has stored every series that is being sent, so that the
-	// series limit does not apply.
+	// The replicated field is true if another replica has stored every series that is being sent,
+	// so that the series limit does not apply.
 	replicated bool
-	question   bool // whether this is a coverage query; see Writer.Ask, which also explains dueBefore
+	question   bool // whether this only queries for HA duplicates; see Writer.Ask, which also explains dueBefore
 	dueBefore  int64
 	quorum     *tracker
 	replies    *replyQueue
-	// abandon holds the functions to call when the write completes. After that, only a limited
-	// amount of shares may keep waiting for a peer or for the local storage.
+	// The abandon field holds the functions to call when the write completes. They mark its
+	// outstanding shares as no longer awaited; only a limited amount of such shares may stay queued
+	// for a peer or for the local storage.
 	abandon []func()
 	// failures counts the reasons why replicas did not store samples, for the response to the
 	// sender.
@@ -63,8 +66,9 @@ type shareReply struct {
 	err   error
 }
 
-// Write sends a batch to its replicas, and returns when every sample has a verdict or the quorum
-// timeout expires. Replicas that have not responded by then still receive and store their shares.
+// Write sends a batch to its replicas, and returns when the result of every sample is known or the
+// quorum timeout expires. Replicas that have not responded by then still receive and store their
+// shares.
 func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 	w := &write{Request: r, writer: q, quorum: newTracker(r.Batch), replies: newReplyQueue(), failures: map[string]int{}}
 	defer w.end()
@@ -87,7 +91,8 @@ func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 	return w.result()
 }
 
-// end completes the write after all verdicts are in. Later responses are handled without the write.
+// The end method completes a write once the results of all samples are known. Replica responses
+// that arrive later are no longer passed to the write.
 func (w *write) end() {
 	for _, r := range w.replies.close() {
 		if !w.question && r.behind() && w.writer.metrics.missed(r) > 0 {
@@ -99,8 +104,8 @@ func (w *write) end() {
 	}
 }
 
-// await handles responses until every sample has a verdict or the timeout expires. Once only
-// exemplars are undecided, it waits for at most lateVotesWait.
+// await handles replica responses until the result of every sample is known or the timeout expires.
+// Once only exemplars are undecided, it waits for at most lateVotesWait.
 func (w *write) await(ctx context.Context, maxWait time.Duration) {
 	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
@@ -132,7 +137,8 @@ func (w *write) await(ctx context.Context, maxWait time.Duration) {
 	}
 }
 
-// send routes the series listed in which, or all series if which is nil, and sends their shares.
+// send routes the series with the given batch indexes, or all series if the list is nil, and sends
+// their shares.
 func (w *write) send(ctx context.Context, v *view.View, t view.Tenant, which []uint32, round uint8) {
 	r := v.Ring(t.Ring)
 	if r == nil || r.Table == nil {
@@ -192,7 +198,7 @@ func (w *write) handleReply(ctx context.Context, r shareReply, again *rerouteQue
 		w.quorum.countStored(r.share)
 	default:
 		w.countSome(r)
-		if len(w.quorum.stale) > 0 { // rerouting with the same table would pick the same replicas
+		if len(w.quorum.stale) > 0 { // wait for a newer slot table, because the same table would pick the same replicas
 			again.neededRevision = max(again.neededRevision, r.res.StaleRevision, r.share.view.Revision+1)
 		}
 	}

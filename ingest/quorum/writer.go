@@ -30,7 +30,8 @@ type Config struct {
 	// QuorumTimeout is how long a write waits for its quorum. CloseWait is how long Close waits for
 	// the local storage to start appending queued shares.
 	QuorumTimeout, CloseWait time.Duration
-	// Missed records the times of samples that did not reach a store.
+	// Missed records the timestamps of samples that did not reach a store, so that they can be
+	// repaired later.
 	Missed *Missed
 	// NewSeries is called with the number of series that a write has created for a tenant.
 	NewSeries func(tenant string, incarnation uint64, series float64)
@@ -68,7 +69,8 @@ func New(cfg Config, reg prometheus.Registerer) *Writer {
 	return q
 }
 
-// Forget drops the streams and missed times of stores that are no longer known.
+// Forget drops the streams to stores that are no longer known, and the records of the samples that
+// those stores have missed.
 func (q *Writer) Forget(known func(ring.Store) bool) {
 	q.peers.Forget(known)
 	q.cfg.Missed.forget(known)
@@ -100,10 +102,10 @@ func (q *Writer) Close() {
 	q.work.Wait()
 }
 
-// sendShare sends a share to its store, which may be on this node. done is called once with the
-// result, possibly after the write has completed, and reports whether the write is still open. If
-// the store may be missing samples, their times are recorded in Config.Missed. If abandon is not
-// nil, call it when the write completes.
+// sendShare sends a share to its store, which may be on this node. The done callback is called once
+// with the result, possibly after the write has completed, and reports whether the write is still
+// in progress. If the store may be missing samples, their timestamps are recorded in Config.Missed.
+// If the returned function is not nil, call it when the write completes.
 func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerpb.Share, done func(shareReply) bool) (abandon func()) {
 	who, ok := v.Store(s.store)
 	if !ok {
@@ -123,7 +125,7 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		q.chargeNewSeries(v, m, a.Result)
 		r := shareReply{share: s, who: who.Node, res: a.Result, err: a.Err}
 		if open := done(r); open && r.behind() || m.Question {
-			return // the write resends or records the share; a coverage query has no samples to miss
+			return // the write itself handles a lagging replica, and a query for HA duplicates has no samples
 		}
 		if q.metrics.missed(r) > 0 {
 			q.cfg.Missed.note(s.store, s.frames)
@@ -166,8 +168,8 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 	}
 }
 
-// chargeNewSeries charges the tenant for the new series that a replica reports. Every replica
-// reports them, so the count is divided by the number of replicas.
+// chargeNewSeries charges the new series that a replica reports against the tenant's rate limit.
+// Every replica reports them, so the count is divided by the number of replicas.
 func (q *Writer) chargeNewSeries(v *view.View, m *peerpb.Share, res *peerpb.ShareResult) {
 	if res.GetBorn() == 0 {
 		return
@@ -232,8 +234,9 @@ func (m *metrics) forwarded(a peer.Answer) {
 }
 
 // missed counts and returns the number of samples that a store may be missing, given the result of
-// their share. It excludes permanently refused and stale samples: the store itself records the
-// samples that it refused as stale or over the series limit, and the rest need no repair.
+// their share. It excludes samples that were refused permanently or because their slot has moved:
+// the store itself records those that it refused for a moved slot or the series limit, and the rest
+// need no repair.
 func (m *metrics) missed(r shareReply) (lost int) {
 	switch {
 	case r.err == nil && r.res.Status == peerpb.Status_STALE:

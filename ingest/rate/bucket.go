@@ -16,8 +16,9 @@ type tokenBucket struct {
 	at    time.Time
 }
 
-// refill adds the tokens accrued since the last call, up to the capacity room. If the capacity has
-// changed along with this node's part of a limit, the level is scaled proportionally.
+// refill adds the tokens accrued since the last call, up to the given bucket capacity. If the
+// capacity has changed because this node's fraction of a limit has, the token count is scaled
+// proportionally.
 func (b *tokenBucket) refill(now time.Time, rate, room float64) {
 	switch {
 	case b.at.IsZero():
@@ -34,7 +35,7 @@ func (b *tokenBucket) refill(now time.Time, rate, room float64) {
 	}
 }
 
-// empty reports whether requests have to wait.
+// empty reports whether the bucket has no tokens left, so that requests have to wait.
 func (b *tokenBucket) empty() bool { return b.level <= 0 }
 
 // wait returns the time until the bucket accepts a request again.

@@ -18,7 +18,7 @@ func TestTokenBucketAllowsItsRate(t *testing.T) {
 		}
 		now = now.Add(10 * time.Millisecond)
 	}
-	if passed < 10_400 || passed > 10_600 { // ten seconds at the rate, plus the initial burst
+	if passed < 10_400 || passed > 10_600 { // expect ten seconds' worth of tokens, plus the initial burst
 		t.Errorf("%v passed, want 10500", passed)
 	}
 }
@@ -58,7 +58,7 @@ func TestRateMeterMeasuresTheLastSecond(t *testing.T) {
 	at := func(ms int64) time.Time { return time.UnixMilli(1_000_000 + ms) }
 	m.add(at(0), 10)
 	m.add(at(900), 20)
-	if got := m.rate(at(950)); got != 30 { // before the first second is complete
+	if got := m.rate(at(950)); got != 30 { // until the first second is complete, the rate is the count so far
 		t.Errorf("%v, want 30", got)
 	}
 	if got := m.rate(at(1100)); got != 30 {

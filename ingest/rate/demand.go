@@ -10,8 +10,8 @@ import (
 const maxDemands = 1 << 14
 
 // Demands returns the samples per second, accepted or not, that this node receives from each
-// recently active tenant with a rate limit. Tenants are identified by their incarnations, in
-// ascending order.
+// recently active tenant with a rate limit. Tenants are identified by the revision at which they
+// were created (view.Tenant.Incarnation), in ascending order.
 func (r *Limiter) Demands() (tenants, samples []uint64) {
 	type demand struct{ tenant, samples uint64 }
 	now := r.now()
@@ -36,9 +36,10 @@ func (r *Limiter) Demands() (tenants, samples []uint64) {
 	return tenants, samples
 }
 
-// SetParts sets this node's fraction, between 0 and 1, of each tenant's cluster-wide demand, keyed
-// by incarnation. rest applies to the tenants that this node has not reported. The fractions expire
-// after five seconds; without them this node allows each tenant's full limit.
+// SetParts sets the fraction, between 0 and 1, of each tenant's cluster-wide sample rate that
+// arrives at this node. The map is keyed by view.Tenant.Incarnation, and the rest argument applies
+// to the tenants that this node has not reported. The fractions expire after five seconds; without
+// them this node allows each tenant's full limit.
 func (r *Limiter) SetParts(of map[uint64]float64, rest float64) {
 	r.parts.Store(&nodeParts{at: r.now(), byTenant: of, rest: rest})
 }

@@ -18,7 +18,8 @@ const (
 	// leaseAhead is the number of seconds of steady use for which a node leases tokens in advance.
 	// It is longer than the heartbeat interval.
 	leaseAhead = 2
-	// leaseMemory is how long a node keeps reporting a tenant after its last write.
+	// leaseMemory is how long after a tenant's last write a node keeps sending token requests for
+	// it in heartbeats.
 	leaseMemory = 10 * time.Second
 )
 
@@ -26,23 +27,24 @@ const (
 // bucket for the whole cluster, so a tenant can use its full limit through any node. A node without
 // tokens requests them from the leader, which takes one heartbeat round trip.
 type tenantTokens struct {
-	// used is the total number of tokens used so far. Tokens are available while it is below
-	// granted.
+	// The used field is the total number of tokens consumed so far. Tokens are available while it
+	// is below the granted total.
 	used, granted uint64
 	from, until   time.Time
-	// uses holds the tokens used in the Unix second `second` and in the two seconds before it.
+	// The uses array holds the tokens consumed per second in the last three seconds, newest first.
+	// The field named second is the Unix time of the newest entry.
 	uses   [3]uint64
 	second int64
 
-	// waiting is the total number of tokens that the waiting requests need, and least is the number
-	// that the smallest request needs.
+	// The waiting field is the total number of tokens that the waiting requests need, and the least
+	// field is the number that the smallest request needs.
 	waiting, least uint64
-	// asked is the sequence number of the last request that started waiting. The leader has
-	// responded to all requests up to answeredTo.
+	// The asked field is the sequence number of the last request that started waiting for tokens.
+	// The leader has responded to all requests up to the sequence number answeredTo.
 	asked, answeredTo uint64
 	changed           chan struct{}
-	// emptyUntil is the time until which requests are refused for lack of tokens. wait is the
-	// leader's estimate of the time until tokens are available.
+	// emptyUntil is the time until which requests are refused for lack of tokens. The wait field is
+	// the leader's estimate of the time until tokens are available.
 	emptyUntil time.Time
 	wait       time.Duration
 	// unlisted is true if the tenant was omitted from the last heartbeat because of maxDemands.
@@ -170,7 +172,7 @@ func (r *Limiter) askLeader(ctx context.Context, x *tenantRate, n uint64, timeou
 		select {
 		case <-answered:
 		case <-timeout:
-			r.leaderSilent.Store(true) // reset by the leader's next response
+			r.leaderSilent.Store(true) // the flag is cleared when the leader next responds
 		case <-ctx.Done():
 		}
 		x.mu.Lock()
@@ -181,12 +183,14 @@ func (r *Limiter) askLeader(ctx context.Context, x *tenantRate, n uint64, timeou
 	return nil
 }
 
-// reportTime is the delay before an early heartbeat, per tenant that the heartbeat reports.
-// Reporting a tenant costs the node and the leader a tenth of that time.
+// reportTime, multiplied by the number of tenants in a heartbeat, is the delay before an early
+// heartbeat. Reporting one tenant costs the node and the leader a tenth of reportTime, so the delay
+// bounds their load.
 const reportTime = 20 * time.Microsecond
 
-// requestHeartbeat schedules an early heartbeat, because requests cannot wait for the next regular
-// one. A heartbeat reports all tenants, so the requests of many tenants share it.
+// requestHeartbeat schedules an early heartbeat, because writes that need tokens cannot wait for
+// the next regular one. A heartbeat reports all tenants, so it serves the waiting writes of many
+// tenants at once.
 func (r *Limiter) requestHeartbeat() {
 	if !r.requested.CompareAndSwap(false, true) {
 		return
@@ -233,8 +237,8 @@ func (r *Limiter) TokenRequests() []*clusterpb.TokenRequest {
 	return all
 }
 
-// SetLeases applies the leader's responses to the requests from TokenRequests. asked is the time at
-// which the requests were made.
+// SetLeases applies the leader's responses to the requests from TokenRequests. The asked argument
+// is the time at which the requests were made.
 func (r *Limiter) SetLeases(requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
 	now := r.now()
 	r.lastLease.Store(&now)

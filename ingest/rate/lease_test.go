@@ -15,7 +15,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// leaseBed is a set of nodes that lease tokens from one pool, with a clock that the test controls.
+// leaseBed is a test fixture of nodes that lease rate limit tokens from one pool, with a clock that
+// the test controls.
 type leaseBed struct {
 	t        *testing.T
 	clock    *writetest.Clock
@@ -69,7 +70,8 @@ func (b *leaseBed) run(seconds int, each func(second int)) {
 	}
 }
 
-// most returns the highest number of samples accepted in any minute, and the total accepted.
+// The most method returns the highest number of samples accepted in any minute, and the total
+// accepted.
 func (b *leaseBed) most() (most, all int) {
 	for from, n := range b.accepted {
 		all += n
@@ -170,7 +172,8 @@ func TestBurstAppliesToTheWholeCluster(t *testing.T) {
 	}
 }
 
-// A few heartbeats serve many concurrent requests, which together get all available tokens.
+// A few heartbeats must suffice to lease tokens for many concurrent requests, which together get
+// all available tokens.
 func TestConcurrentRequestsShareATokenRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bell := make(chan struct{}, 1)
@@ -187,7 +190,7 @@ func TestConcurrentRequestsShareATokenRequest(t *testing.T) {
 		heart.Go(func() {
 			for range bell {
 				asked, at := i.TokenRequests(), time.Now()
-				time.Sleep(10 * time.Millisecond) // more requests arrive during the round trip
+				time.Sleep(10 * time.Millisecond) // more requests arrive during the heartbeat's round trip to the leader
 				i.SetLeases(asked, pool.Lease("n1", asked, at), at)
 				beats++
 			}
@@ -230,8 +233,9 @@ func TestRequestIsAcceptedWithoutAnAnswerOfTheLeader(t *testing.T) {
 	})
 }
 
-// Many tenants each write occasionally, so each request waits for a heartbeat. A heartbeat's cost
-// grows with the number of tenants that it reports, so requests must share heartbeats.
+// Many tenants each write occasionally, so each request waits for a heartbeat to lease tokens. A
+// heartbeat's cost grows with the number of tenants that it reports, so one heartbeat must serve
+// many requests.
 func TestTenantsShareAHeartbeat(t *testing.T) {
 	const tenants = 2000
 	synctest.Test(t, func(t *testing.T) {

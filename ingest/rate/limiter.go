@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// partsAge is how long this node's fractions of the tenants' demand stay valid. Without them it
-	// allows each tenant's full limit.
+	// partsAge is how long this node trusts the leader's last report of what fraction of each
+	// tenant's traffic it receives. After that it allows each tenant's full limit.
 	partsAge = 5 * time.Second
 	// minPart is the smallest fraction of a limit that a node allows.
 	minPart = 0.01
@@ -52,17 +52,17 @@ type Limiter struct {
 	requested     atomic.Bool               // whether an early heartbeat is already scheduled
 	listedTenants atomic.Int64              // number of tenants in the last heartbeat
 	lastLease     atomic.Pointer[time.Time] // time of the leader's last response
-	leaderSilent  atomic.Bool               // whether a token request has timed out since that response
+	leaderSilent  atomic.Bool               // whether a token request has timed out since the leader's last response
 	parts         atomic.Pointer[nodeParts]
 	mu            sync.RWMutex
 	tenants       map[string]*tenantRate
 }
 
-// nodeParts holds this node's fraction of each tenant's cluster-wide demand.
+// nodeParts holds the fraction of each tenant's cluster-wide sample rate that arrives at this node.
 type nodeParts struct {
 	at       time.Time
-	byTenant map[uint64]float64 // keyed by tenant incarnation
-	rest     float64            // fraction for the tenants that this node has not reported
+	byTenant map[uint64]float64 // fraction of each tenant's traffic, keyed by view.Tenant.Incarnation
+	rest     float64            // fraction that applies to tenants that this node has not reported in its heartbeat
 }
 
 // tenantRate is the rate limiting state of one tenant on this node.
@@ -72,24 +72,24 @@ type tenantRate struct {
 	limits      limits.Values // the tenant's limits at its last request
 	seen        time.Time
 	tenantTokens
-	samples    tokenBucket // used while there is no leader
+	samples    tokenBucket // local token bucket for samples, used while there is no leader
 	series     tokenBucket
 	offered    rateMeter // rate of received samples, estimated for refused requests
 	newSeries  rateMeter // rate of new series
 	perRequest float64   // number of samples in the last accepted request
 }
 
-// New returns the limiter of a node; ask requests an early heartbeat.
+// New returns the rate limiter of a node. The ask callback requests an early heartbeat.
 func New(now func() time.Time, ask func()) *Limiter {
 	return &Limiter{now: now, heartbeat: ask, tenants: map[string]*tenantRate{}}
 }
 
 func perSecond(l limits.Values) bool { return l.SamplesPerSecond > 0 || l.NewSeriesPerSecond > 0 }
 
-// of returns a tenant's rate limiting state, or nil if the tenant has no rate limit or does not
-// exist.
+// The of method returns a tenant's rate limiting state, or nil if the tenant has no rate limit or
+// does not exist.
 func (r *Limiter) of(id string, t view.Tenant) *tenantRate {
-	if !perSecond(t.Limits) || t.IsNew() { // a sender can make up any tenant name
+	if !perSecond(t.Limits) || t.IsNew() { // keep no state for nonexistent tenants, because a sender can make up any name
 		return nil
 	}
 	x := r.known(id)
@@ -285,8 +285,8 @@ func (e *Exceeded) Error() string {
 		e.Tenant, e.Limit, e.value, e.use, e.Seconds(), 100*e.part)
 }
 
-// longestWait is the longest time that a sender is asked to wait. By then each node's fraction of
-// the limit will have changed.
+// longestWait is the longest time that a rate-limited sender is asked to wait. By then the limit
+// will have been redistributed among the nodes.
 const longestWait = time.Minute
 
 // Seconds returns the value for the Retry-After header: the time until requests are accepted again,

@@ -63,7 +63,7 @@ func TestNodesShareALimitByDemand(t *testing.T) {
 	if all < 19_800 || all > 20_200 {
 		t.Errorf("%v granted in 20 seconds, want 20000 within 1 %%", all)
 	}
-	// The nodes stop receiving updates of their parts.
+	// The leader stops telling the nodes which fraction of the rate limit each may allow.
 	clock.Advance(4 * time.Second)
 	if got := nodes[0].part(7, clock.Now()); got > 0.35 {
 		t.Errorf("part %v after 4 seconds, want what it was", got)

@@ -33,8 +33,8 @@ type nodeTokens struct {
 	at     time.Time
 	used   uint64
 	leased float64
-	// open is the number of tokens that the node may still use, and missing is the number that it
-	// requested but did not get.
+	// The open field is the number of tokens that the node may still use, and the missing field is
+	// the number that it requested but did not get.
 	open, missing float64
 }
 
@@ -74,12 +74,12 @@ func (p *Pool) sweep(now time.Time) {
 func (t *tenantPool) lease(node string, r *clusterpb.TokenRequest, now time.Time) *clusterpb.TokenLease {
 	t.bucket.refill(now, float64(r.Rate), float64(r.Burst))
 	n := t.nodes[node]
-	if n == nil || now.Sub(n.at) > leaseMemory { // another leader may have charged the node's usage in the meantime
+	if n == nil || now.Sub(n.at) > leaseMemory { // take the node's token usage as a new baseline: another leader may have charged it
 		n = &nodeTokens{used: r.Used}
 		t.nodes[node] = n
 	}
 	spent := float64(r.Used - n.used)
-	if r.Used < n.used { // the node has restarted
+	if r.Used < n.used { // the usage counter went down, so the node has restarted
 		spent = float64(r.Used)
 	}
 	t.bucket.level -= spent
@@ -100,9 +100,9 @@ func (t *tenantPool) lease(node string, r *clusterpb.TokenRequest, now time.Time
 	return &clusterpb.TokenLease{WaitMs: uint64(t.bucket.wait(float64(r.Rate)).Milliseconds())}
 }
 
-// portion returns how many of the free tokens a node gets. missing is the unmet demand of all nodes
-// together. While any tokens are free, a node gets enough for its smallest request, so a request
-// larger than the bucket is delayed rather than refused forever.
+// portion returns how many of the free tokens a node gets. The missing argument is the unmet demand
+// of all nodes together. While any tokens are free, a node gets enough for its smallest request, so
+// a request larger than the bucket is delayed rather than refused forever.
 func portion(free, wanted, missing, least float64) float64 {
 	switch {
 	case free <= 0:

@@ -8,10 +8,10 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 )
 
-// applyRules relabels a series whose labels are in build and take at most size bytes. If a rule
-// drops the series, it returns empty labels, and dropped is the rule's number, starting at 1. Rules
-// can multiply the size of labels, so a rule whose result could exceed limit is not run, and the
-// error identifies it.
+// applyRules relabels a series, given a builder with its labels and an upper bound on their size in
+// bytes. If a rule drops the series, it returns empty labels and the rule's number, starting at 1.
+// Rules can multiply the size of labels, so a rule whose result could exceed the limit is not run,
+// and the error identifies it.
 func applyRules(build *labels.Builder, size, limit int, rules []*relabel.Config) (ls labels.Labels, dropped int, err error) {
 	for n, rule := range rules {
 		before := size
@@ -29,7 +29,8 @@ func applyRules(build *labels.Builder, size, limit int, rules []*relabel.Config)
 	return build.Labels(), 0, nil
 }
 
-// measuredAfter returns an upper bound for the size of the labels in build after a rule is applied.
+// measuredAfter returns an upper bound for the size of a series' labels after a rule is applied,
+// based on the actual labels in the builder.
 func measuredAfter(rule *relabel.Config, build *labels.Builder) int {
 	count, all, source := 0, 0, 0
 	build.Range(func(l labels.Label) {

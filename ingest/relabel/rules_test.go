@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestNoRuleMakesLabelsLongerThanExpected compares both size bounds with the actual result of each
-// rule.
+// TestNoRuleMakesLabelsLongerThanExpected compares the estimated and the measured upper bound on
+// the label size with the actual result of each relabelling rule.
 func TestNoRuleMakesLabelsLongerThanExpected(t *testing.T) {
 	series := labels.FromStrings("__name__", "up", "a", strings.Repeat("x", 50), "b", strings.Repeat("\u0250", 50), "c", "1")
 	size := func(ls labels.Labels) (n int) {

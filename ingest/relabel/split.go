@@ -20,35 +20,35 @@ type Split struct {
 	batch  *wire.Batch
 	label  string   // label that names a series' tenant; if "", all series belong to Parts[0]
 	partOf []uint32 // index in Parts of each series
-	places []place  // position of each series in its part's batch
+	places []place  // position of each series' samples in its tenant's relabelled batch
 }
 
 // Part holds the series of a request that belong to one tenant.
 type Part struct {
 	Tenant string
-	// Err, if not nil, is the reason why the whole part cannot be written.
+	// Err, if not nil, is the reason why none of this tenant's series can be written.
 	Err error
-	// Bytes is the size of the part's frames before relabelling.
+	// Bytes is the size of this tenant's encoded series before relabelling.
 	Bytes int
-	// Batch receives the relabelled series. If the part has series to write, the caller sets it
-	// before Apply.
+	// Batch receives this tenant's relabelled series. If there are series to write, the caller sets
+	// it before calling Split.Apply.
 	Batch   *wire.Batch
 	Dropped account.Dropped
-	Result  *account.Result // nil if the part was not written
+	Result  *account.Result // result of writing this tenant's series; nil if they were not written
 
 	samples   int // number of samples and exemplars
 	exemplars int
-	first     uint32 // index of the part's first series in the request
+	first     uint32 // index of this tenant's first series in the request
 }
 
-// place is the position of a series' samples in the batch of its part.
+// The place type is the position of a series' samples in its tenant's relabelled batch.
 type place struct {
 	first, samples uint32
 	dropped        bool // whether a rule dropped the series
 }
 
 // New splits the series of a batch by the tenant named in the given label. Series without that
-// label belong to home, the tenant that sent the request.
+// label belong to the tenant that sent the request, given as the home argument.
 func New(b *wire.Batch, home, label string) (*Split, error) {
 	s := &Split{Parts: []*Part{{Tenant: home}}, batch: b, label: label, partOf: make([]uint32, len(b.Series))}
 	known := map[string]uint32{home: 0}
@@ -83,8 +83,9 @@ func New(b *wire.Batch, home, label string) (*Split, error) {
 	return s, nil
 }
 
-// Apply relabels the series and copies them into the batches of their parts. The callback returns
-// the limits and rules of a part. A part that exceeds a per-request limit is refused entirely.
+// Apply relabels the series and copies them into their tenants' batches. The callback returns the
+// limits and rules of the tenant with the given index in Parts. If a tenant's series exceed a
+// per-request limit, they are all refused.
 func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 	copies, rules := make([]*wire.Layout, len(s.Parts)), make([][]*relabel.Config, len(s.Parts))
 	for k, p := range s.Parts {
@@ -123,8 +124,8 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 	}
 }
 
-// Unwritten returns the number of samples that are lost if a whole part is refused, and the part's
-// first series. It counts exemplars only if the part has no samples.
+// Unwritten returns the number of samples that are lost if one tenant's whole part of the request
+// is refused, and the part's first series. It counts exemplars only if the part has no samples.
 func (s *Split) Unwritten(p *Part) (samples int, first string) {
 	if samples = p.samples - p.exemplars - p.Dropped.Samples(); p.samples == p.exemplars {
 		samples = p.exemplars - p.Dropped.Exemplars

@@ -22,8 +22,8 @@ type Trial struct {
 }
 
 // Run returns the labels with which a series would be stored, or empty labels if it would be
-// dropped. In that case rule is the number of the rule that drops it, starting at 1, or 0 if the
-// rules removed all labels.
+// dropped. In that case it also returns the number of the rule that drops it, starting at 1, or 0
+// if the rules removed all labels.
 func (t *Trial) Run(ctx context.Context, series labels.Labels) (ls labels.Labels, rule int, err error) {
 	build := labels.NewBuilder(series)
 	if t.Label != "" {

@@ -9,44 +9,46 @@ import (
 
 // Times in this file are Unix milliseconds.
 const (
-	// usualInterval is the scrape interval assumed for a series with only one sample. Until a
-	// shorter interval is observed, a second sample within longInterval, Prometheus' default scrape
-	// interval, is not treated as a gap.
+	// usualInterval is the scrape interval assumed for a series with only one sample. longInterval
+	// is Prometheus' default scrape interval: until a shorter interval is observed, a second sample
+	// within that time does not imply a missed scrape.
 	usualInterval = 15_000
 	longInterval  = 60_000
-	// present is the maximum distance from the current time for a sample that carries its scrape
-	// time and is not part of a backlog.
+	// The present constant is the maximum distance from the current time for a sample that carries
+	// its scrape time and is not part of a backlog.
 	present = 2 * 60_000
-	// coverageAge is how long a series is remembered after its newest sample. It is longer than
-	// Prometheus keeps a backlog.
+	// coverageAge is how long HA deduplication remembers a series after its newest sample. It is
+	// longer than Prometheus keeps a backlog.
 	coverageAge = 3 * 3600_000
 )
 
-// run is a period in which one sender has missed no scrape of a series.
+// A run is a period in which one HA sender has missed no scrape of a series.
 type run struct {
-	to int64 // timestamp of the run's newest sample that is not a stale marker
-	// length is the time from the run's oldest to its newest sample, capped at 24 days. The ended
-	// bit is set if a stale marker was stored after the run.
+	to int64 // timestamp of the period's newest sample that is not a stale marker
+	// The length field is the time from the oldest to the newest sample of a period without missed
+	// scrapes, capped at 24 days. Its top bit (ended) is set if a stale marker was stored after the
+	// period.
 	length uint32
-	sender uint32 // sender ID; 0 if the run is unused
+	sender uint32 // HA sender ID; 0 if this entry is unused
 }
 
-// ended is a flag in run.length. guessed is a flag in seriesCoverage.interval, set if the interval
-// is based on only two samples.
+// The ended flag is set in run.length if a stale marker followed the samples. The guessed flag is
+// set in seriesCoverage.interval if the scrape interval is based on only two samples.
 const ended, guessed = 1 << 31, 1 << 31
 
-// first returns the time of the run's oldest sample.
+// The first method returns the timestamp of the oldest sample in a period without missed scrapes.
 func (r run) first() int64 { return r.to - int64(r.length&^ended) }
 
-// seriesCoverage holds the most recent runs of a series. It fills one CPU cache line.
+// seriesCoverage holds, for one series, the most recent periods in which an HA sender missed no
+// scrape. It fills one CPU cache line.
 type seriesCoverage struct {
 	hash     uint64
 	runs     [3]run
 	interval uint32 // smoothed scrape interval; 0 if not known yet
-	next     uint32 // index of the series that followed this one; see coverageTable
+	next     uint32 // index of the series that was written after this one last time; see coverageTable
 }
 
-// newest returns the sender's newest run; nil if it has none.
+// newest returns the sender's most recent period without missed scrapes, or nil if it has none.
 func (c *seriesCoverage) newest(sender uint32) (newest *run) {
 	for k := range c.runs {
 		if r := &c.runs[k]; r.sender == sender && (newest == nil || r.to > newest.to) {
@@ -56,8 +58,8 @@ func (c *seriesCoverage) newest(sender uint32) (newest *run) {
 	return newest
 }
 
-// add records a stored sample. A sample older than its sender's newest sample is ignored, so a
-// standby's samples at that time are stored too.
+// add records a sample that was stored from an HA sender. A sample older than its sender's newest
+// sample is not recorded, so a standby's samples at that time are not dropped as duplicates.
 func (c *seriesCoverage) add(sender uint32, t int64, stale bool) {
 	next := run{to: t, sender: sender}
 	r := c.newest(sender)
@@ -77,7 +79,8 @@ func (c *seriesCoverage) add(sender uint32, t int64, stale bool) {
 	*r = next
 }
 
-// spare returns an unused run, or the oldest run if all are in use.
+// spare returns the entry to use for a new period of consecutive scrapes: an unused one, or else
+// the oldest.
 func (c *seriesCoverage) spare() *run {
 	oldest := &c.runs[0]
 	for k := range c.runs {
@@ -94,7 +97,7 @@ func (c *seriesCoverage) spare() *run {
 // interval.
 func isGap(spacing, interval int64) bool { return 5*spacing > 7*interval }
 
-// margin returns the minimum distance between stored samples of different senders. A scrape reads
+// margin returns the minimum time between stored samples of different HA senders. A scrape reads
 // its values some time after its timestamp, and clocks differ, so closer samples of a counter could
 // be in the wrong order and look like a reset.
 func margin(interval int64) int64 { return interval * 2 / 5 }
@@ -105,7 +108,7 @@ func (c *seriesCoverage) usual(unknown int64) int64 {
 	switch {
 	case c.interval == 0:
 		return unknown
-	case c.interval&guessed != 0: // a longer first spacing may be a gap
+	case c.interval&guessed != 0: // cap an interval guessed from two samples, which may span missed scrapes
 		return min(int64(c.interval&^guessed), longInterval)
 	default:
 		return int64(c.interval)
@@ -115,7 +118,7 @@ func (c *seriesCoverage) usual(unknown int64) int64 {
 // follows reports whether two samples with the given spacing are consecutive scrapes, and updates
 // the estimated interval.
 func (c *seriesCoverage) follows(spacing int64) bool {
-	if spacing == int64(c.interval) && spacing < guessed { // the common case, because Prometheus aligns scrape timestamps
+	if spacing == int64(c.interval) && spacing < guessed { // fast path: Prometheus aligns scrape timestamps, so the spacing usually matches exactly
 		return true
 	}
 	usual := c.usual(longInterval)
@@ -123,19 +126,20 @@ func (c *seriesCoverage) follows(spacing int64) bool {
 	return !isGap(spacing, usual) && !c.mayBeGap()
 }
 
-// mayBeGap reports whether the interval is guessed from a spacing that is longer than longInterval.
+// mayBeGap reports whether the estimated scrape interval may really span missed scrapes, because it
+// is based on only two samples that are more than longInterval apart.
 func (c *seriesCoverage) mayBeGap() bool {
 	return c.interval&guessed != 0 && c.interval&^guessed > longInterval*21/20
 }
 
-// learn updates the estimated scrape interval with the spacing of two scrapes. The estimate is
-// smoothed, so that one early scrape does not make the next look like a gap. Longer spacings get
-// less weight, because they are more often gaps.
+// learn updates the estimated scrape interval with the time between two samples. The estimate is
+// smoothed, so that one early scrape does not make the next one look like a missed scrape. Longer
+// times get less weight, because they more often span missed scrapes.
 func (c *seriesCoverage) learn(spacing int64) {
 	switch usual, first := c.usual(0), int64(c.interval&^guessed); {
 	case usual == 0:
 		c.interval = uint32(min(spacing, guessed-1)) | guessed
-	case first > usual && spacing > usual && !isGap(spacing, first) && !isGap(first, spacing): // two similar long spacings, so the first was not a gap
+	case first > usual && spacing > usual && !isGap(spacing, first) && !isGap(first, spacing): // two similar long spacings confirm a long interval rather than missed scrapes
 		c.interval = uint32(min(first, spacing))
 	case spacing >= usual:
 		c.interval = uint32(min(usual+(min(spacing-usual, usual)+7)/8, guessed-1))
@@ -147,8 +151,9 @@ func (c *seriesCoverage) learn(spacing int64) {
 	}
 }
 
-// splitFirstRun splits the run from which the interval was guessed into two runs of one sample
-// each, because its spacing has turned out to be a gap.
+// splitFirstRun corrects the record after the two samples from which the scrape interval was
+// guessed have turned out to span missed scrapes. It splits their period into two periods of one
+// sample each.
 func (c *seriesCoverage) splitFirstRun() {
 	for k, r := range c.runs {
 		if r.length == 0 || r.length&ended != 0 {
@@ -161,8 +166,9 @@ func (c *seriesCoverage) splitFirstRun() {
 	}
 }
 
-// judge returns the outcome of a coverage query based on the runs: STORED if another sender's run
-// covers the timestamp, and otherwise the state of the preferred sender. asked belongs to the same
+// judge checks whether the queried sample is an HA duplicate. It returns STORED if another sender's
+// consecutive scrapes cover the timestamp, and otherwise an outcome that describes the preferred
+// sender, such as lagging or absent. The lastAsked argument is the query history of the same
 // series.
 func (c *seriesCoverage) judge(q *question, asked *lastAsked) peerpb.Outcome {
 	interval := c.usual(usualInterval)
@@ -188,23 +194,24 @@ func (c *seriesCoverage) judge(q *question, asked *lastAsked) peerpb.Outcome {
 		return peerpb.Outcome_NOT_COVERED
 	case !q.isDue(newest.to, c.usual(cmp.Or(q.likelyInterval, longInterval))):
 		return peerpb.Outcome_SENDER_NOT_DUE
-	case t < q.dueBefore-present && !isGap(t-newest.to, interval): // timestamps set by the target may be old without any lag
+	case t < q.dueBefore-present && !isGap(t-newest.to, interval): // timestamps set by the scrape target may be old although the sender is not lagging
 		return peerpb.Outcome_NOT_COVERED
-	case c.interval == 0, t <= newest.to+int64(c.interval&^guessed) && c.interval&guessed != 0: // the real interval may be longer than the estimate
+	case c.interval == 0, t <= newest.to+int64(c.interval&^guessed) && c.interval&guessed != 0: // the real scrape interval may be longer than the estimate, so do not report lag
 		return peerpb.Outcome_NOT_COVERED
 	default:
 		return peerpb.Outcome_SENDER_LAGS
 	}
 }
 
-// covers reports whether the queried timestamp is within another sender's run or the margin around
-// it. As a result, gaps in the stored series are at most 1.4 intervals long.
+// covers reports whether the queried timestamp lies within another HA sender's consecutive scrapes,
+// or within 0.4 scrape intervals of them. As a result, stored samples are at most 1.4 intervals
+// apart.
 func (c *seriesCoverage) covers(q *question, interval int64) bool {
 	before, after := margin(interval), margin(interval)
 	if c.runs[1].sender == 0 && !q.Preferred { // at the start of a series, the standby may be one scrape ahead
 		before = interval
 	}
-	if q.Marker { // a stale marker after the run may be the real end of the series
+	if q.Marker { // a stale marker after the other sender's last sample may be the real end of the series
 		after = 0
 	}
 	return slices.ContainsFunc(c.runs[:], func(r run) bool {
@@ -220,21 +227,24 @@ func (c *seriesCoverage) reaches(t int64, otherThan uint32) bool {
 	})
 }
 
-// coverageTable holds the coverage of one tenant's series, indexed by series hash.
+// coverageTable records, for each of a tenant's series, the periods for which samples from each HA
+// sender are stored. It is indexed by series hash.
 //
 // Senders send their series in the same order after each scrape. Each entry therefore remembers the
 // series that followed it, which is usually adjacent in memory. That avoids the cache misses of a
 // map lookup.
 type coverageTable struct {
-	series []seriesCoverage // index 0 is a sentinel that covers nothing
+	series []seriesCoverage // entries of all series; index 0 is an empty sentinel for unknown series
 	places map[uint64]uint32
 	last   uint32 // index of the most recently found series
-	// questions is parallel to series, and may be shorter. Most writes of the preferred sender do
-	// not access it.
+	// The questions slice holds each series' history of duplicate checks, at the same index as in
+	// the series slice, and may be shorter. It is separate because most writes of the preferred
+	// sender do not access it.
 	questions []lastAsked
 }
 
-// asked returns the coverage query history of the most recently found series.
+// The asked method returns the history of HA duplicate checks for the series that was last looked
+// up.
 func (t *coverageTable) asked() *lastAsked {
 	t.questions = append(t.questions, make([]lastAsked, len(t.series)-len(t.questions))...)
 	return &t.questions[t.last]
@@ -244,7 +254,8 @@ func newCoverageTable() coverageTable {
 	return coverageTable{series: make([]seriesCoverage, 1), places: map[uint64]uint32{}}
 }
 
-// find returns the coverage of a series, or an empty sentinel if the series is unknown.
+// find returns the record of which HA senders' samples are stored for a series, or an empty
+// sentinel if the series is unknown.
 func (t *coverageTable) find(hash uint64) *seriesCoverage {
 	at := t.series[t.last].next
 	if at == 0 || t.series[at].hash != hash {
@@ -254,8 +265,8 @@ func (t *coverageTable) find(hash uint64) *seriesCoverage {
 	return &t.series[at]
 }
 
-// add returns the coverage of a series, and creates it if necessary. The pointer is valid until the
-// next call.
+// add returns the record of which HA senders' samples are stored for a series, and creates it if
+// necessary. The pointer is valid until the next call.
 func (t *coverageTable) add(hash uint64) *seriesCoverage {
 	before := t.last
 	if next := t.series[before].next; next != 0 && t.series[next].hash == hash {

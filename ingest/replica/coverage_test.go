@@ -12,7 +12,8 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// judgeAt returns the outcome of a coverage query for time t, given the preferred sender.
+// judgeAt returns the outcome of an HA duplicate check for a sample at time t, given the preferred
+// sender.
 func judgeAt(s *seriesCoverage, preferred uint32, t, now int64) peerpb.Outcome {
 	return s.judge(&question{preferred: preferred, t: t, dueBefore: t, now: now, failover: 30_000}, &lastAsked{})
 }
@@ -49,8 +50,9 @@ func TestWhatASenderCovers(t *testing.T) {
 	}
 }
 
-// For any samples that two senders have stored, a covered timestamp is within one interval of a
-// sample from the covering sender, and at most the margin after that sender's newest sample.
+// For any samples that two HA senders have stored, a timestamp that counts as a duplicate must be
+// within one scrape interval of a sample from the other sender, and at most 0.4 intervals after
+// that sender's newest sample.
 func TestCoverageNeverHidesAGap(t *testing.T) {
 	const interval = 15_000
 	random := rand.New(rand.NewPCG(1, 2))

@@ -2,11 +2,11 @@ package replica
 
 import "math"
 
-// lastAsked holds the information about a series that comes from coverage queries rather than from
-// stored samples.
+// lastAsked holds what a replica has learned about a series from HA duplicate checks, as opposed to
+// from stored samples.
 type lastAsked struct {
-	// t is the timestamp of the newest scrape that a standby has queried. spacing is the time since
-	// that standby's previous scrape, or 0 if unknown.
+	// t is the timestamp of the newest scrape that a standby sender has had checked for duplicates.
+	// The spacing field is the time since that standby's previous scrape, or 0 if unknown.
 	t       int64
 	standby uint32
 	spacing uint32
@@ -14,13 +14,13 @@ type lastAsked struct {
 	// that sender's ID.
 	endedAt int64
 	endedBy uint32
-	// marker is true if the standby's sample at t is a stale marker.
+	// The marker field is true if the standby's newest sample is a stale marker.
 	marker bool
 }
 
-// note records a coverage query. It also learns the scrape interval from a standby's evenly spaced
-// scrapes. Otherwise, if the preferred sender regularly missed scrapes, its gaps would be mistaken
-// for the interval.
+// note records an HA duplicate check in the series' history. It also learns the scrape interval
+// from a standby's evenly spaced scrapes. Otherwise, if the preferred sender regularly missed
+// scrapes, the interval would be overestimated.
 func (a *lastAsked) note(series *seriesCoverage, q *question) {
 	switch spacing, earlier := q.t-a.t, int64(a.spacing); {
 	case q.Exemplar || q.ID == 0:
@@ -46,14 +46,14 @@ func (a *lastAsked) isScraped(q *question, interval int64) bool {
 		return false
 	case a.marker:
 		return isGap(a.t-q.t, interval)
-	default: // a healthy standby's queue lags by up to one interval plus the failover time
+	default: // a healthy standby's queue lags by up to one scrape interval plus the failover timeout
 		return !isGap(q.t-a.t-interval-q.failover, interval)
 	}
 }
 
-// lacksMarker reports whether a standby's stale marker shows that the series did end with the
-// preferred sender's later marker, which was dropped because the standby seemed to be still
-// scraping.
+// lacksMarker reports whether a series has ended without a stored stale marker. That happens if the
+// preferred sender's marker was dropped because the standby seemed to be still scraping, and the
+// standby's own, earlier marker arrives only now.
 func (a *lastAsked) lacksMarker(series *seriesCoverage, q *question) bool {
 	if !q.Marker || q.Preferred || a.endedBy != q.preferred {
 		return false

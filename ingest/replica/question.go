@@ -11,12 +11,12 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// question is a coverage query for one sample: it asks whether other senders' samples cover the
-// sample's timestamp. Times are Unix milliseconds.
+// A question is an HA duplicate check for one sample: it asks whether other senders' stored samples
+// already cover the sample's timestamp. Times are Unix milliseconds.
 type question struct {
 	wire.Asker
-	// preferred is the ID of the group's preferred sender. That sender is late if a scrape due
-	// before dueBefore has not arrived.
+	// The preferred field is the ID of the HA group's preferred sender. That sender is late if a
+	// scrape due before dueBefore has not arrived.
 	preferred         uint32
 	t, dueBefore, now int64
 	failover          int64
@@ -25,7 +25,8 @@ type question struct {
 	likelyInterval int64
 }
 
-// isCoveredBy reports whether the samples of the given sender can cover the queried sample.
+// isCoveredBy reports whether samples from the given HA sender can make the queried sample a
+// duplicate.
 func (q *question) isCoveredBy(sender uint32) bool {
 	if !q.Known {
 		return sender == q.preferred
@@ -33,9 +34,9 @@ func (q *question) isCoveredBy(sender uint32) bool {
 	return sender != 0 && sender != q.ID
 }
 
-// isDue reports whether the scrape after last should have arrived by now. A series with a long
-// interval is allowed the full failover time, because the standby's queue waits for most of an
-// interval anyway.
+// isDue reports whether the scrape that follows the given timestamp should have arrived by now. A
+// series with a long scrape interval is allowed the full failover timeout, because the standby's
+// queue waits for most of an interval anyway.
 func (q *question) isDue(last, interval int64) bool {
 	if interval > q.failover {
 		last += q.failover / 3
@@ -43,7 +44,8 @@ func (q *question) isDue(last, interval int64) bool {
 	return last+interval < q.dueBefore
 }
 
-// answer handles a coverage query, and sets an outcome in res for each of its timestamps.
+// answer handles a share that only asks which of its samples are HA duplicates, and sets an outcome
+// in res for each timestamp.
 func (rep *Replica) answer(ctx context.Context, s *peerpb.Share, res *peerpb.ShareResult) {
 	var options *sendergroup.Options
 	if v := rep.cfg.Views.Latest(); v != nil {
@@ -61,8 +63,9 @@ func (rep *Replica) answer(ctx context.Context, s *peerpb.Share, res *peerpb.Sha
 	res.Outcomes = notStored(out)
 }
 
-// answer evaluates a coverage query from memory. It also returns the series whose stored samples
-// could change the outcome. options is nil if this node has no HA options for the tenant.
+// answer checks a share's timestamps for HA duplicates, using only the in-memory records. It also
+// returns the series whose stored samples could change the outcome. The options are nil if this
+// node has no HA options for the tenant.
 func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options) (out []peerpb.Outcome, unsure []unsureSeries, err error) {
 	out = make([]peerpb.Outcome, 0, min(int(s.Samples), len(s.Frames)))
 	c := l.lock(s)
@@ -104,8 +107,8 @@ func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options) (out [
 	return out, unsure, nil
 }
 
-// judge returns the outcome of a coverage query for the most recently found series, and records the
-// query.
+// judge checks whether one sample of the series that was last looked up is an HA duplicate, and
+// records the check in the series' history.
 func (c *tenantCoverage) judge(series *seriesCoverage, q *question) peerpb.Outcome {
 	if c.table.last == 0 {
 		return c.absent(q)
@@ -139,9 +142,9 @@ func (c *tenantCoverage) absent(q *question) peerpb.Outcome {
 	return peerpb.Outcome_SENDER_ABSENT
 }
 
-// mayHaveForgotten reports whether another sender's samples may be stored at the queried time
-// although no run records them. That happens if they predate a restart, are too old, or were
-// displaced by three newer runs.
+// mayHaveForgotten reports whether another HA sender's samples may be stored at the queried time
+// although the in-memory record does not show them. That happens if they predate a restart, are too
+// old, or were displaced by three newer periods of consecutive scrapes.
 func (c *tenantCoverage) mayHaveForgotten(series *seriesCoverage, q *question) bool {
 	// Stored samples do not identify their sender, so they prove nothing if the querying sender may
 	// have written them itself, out of order.

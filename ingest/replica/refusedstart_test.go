@@ -14,12 +14,12 @@ import (
 const tenantID = "team-a"
 
 // The replicas that accept a new series store a zero sample at its start timestamp, so a replica
-// that refuses the series must record that minute too.
+// that refuses the series must also record the start timestamp's minute for repair.
 func TestTheMinuteOfARefusedStartTimestampIsRemembered(t *testing.T) {
 	at := time.Now().UnixMilli()
 	start := at - 5*time.Minute.Milliseconds()
 	frames := binary.LittleEndian.AppendUint64(slices.Clone(writetest.Batch(t, writetest.Realistic(0, 1, at)).Frames), uint64(start))
-	frames[0] |= 1 << 7 // the frame ends with a start timestamp
+	frames[0] |= 1 << 7 // sets the flag for an encoded series that ends with a start timestamp
 	if r := wire.NewReader(frames); !r.Next() || r.Start() != start {
 		t.Fatalf("the frame has no start timestamp: %v", r.Err())
 	}

@@ -41,8 +41,8 @@ type Config struct {
 	// members. Room limits the total size of their shares that wait for the storage.
 	Overloaded func() error
 	Room       *gate.Gate
-	// Refused is called with the Unix minutes in which this node has refused samples that other
-	// replicas may have stored.
+	// Refused is called with the timestamps, in Unix minutes, of samples that this node has refused
+	// but that other replicas may have stored.
 	Refused func(tenant string, minutes []int64)
 	Tracer  tracing.Tracer
 }
@@ -77,9 +77,9 @@ func New(cfg Config, reg prometheus.Registerer) *Replica {
 
 // Store stores a share, unless the slot table, the tenant or the tenant's ring has changed since
 // the share was routed. It handles both local shares and shares from peers. ctx limits only the
-// wait for the append to start: a started append runs to completion, and no newer revision is
-// announced until then. own is true if this node encoded the frames, which then need no validation.
-// Store does not retain s.
+// wait for the append to start: a started append runs to completion, and this node reports no newer
+// revision in its heartbeats until then. The own argument is true if this node encoded the series,
+// which then need no validation. Store does not retain s.
 func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerpb.ShareResult {
 	res := &peerpb.ShareResult{Id: s.Id}
 	ctx, end := rep.cfg.Tracer.Store(ctx, s)
@@ -169,8 +169,9 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 	}
 }
 
-// noteRefused reports the minutes of the series that were refused as stale or over the series
-// limit, because other replicas may have stored them. out is nil if the whole share is stale.
+// noteRefused reports for repair the timestamps, in Unix minutes, of samples that were refused for
+// outdated routing or the series limit, because other replicas may have stored them. The outcomes
+// are nil if the whole share was refused for outdated routing.
 func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 	var minutes []int64
 	r := wire.NewReader(s.Frames)
@@ -197,13 +198,13 @@ func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 
 // shareCheck is the result of checkShare.
 type shareCheck struct {
-	stale    int    // number of stale series, which must not be stored
-	unmoved  int    // number of stale series whose slots have not changed since the share was routed
+	stale    int    // number of series that were routed with an outdated slot table and must not be stored
+	unmoved  int    // number of misrouted series whose slots have not changed since the share was routed
 	mixed    bool   // whether the share has exemplars or metadata
-	revision uint64 // revision of the newest change that made a series stale
+	revision uint64 // revision that the coordinator needs in order to reroute the refused series
 }
 
-// checkShare validates a whole share before any of it is stored. It fails if the frames are
+// checkShare validates a whole share before any of it is stored. It fails if the encoded series are
 // malformed or do not contain the declared number of samples.
 func checkShare(s *peerpb.Share, own bool, h view.Holding) (shareCheck, error) {
 	var out shareCheck

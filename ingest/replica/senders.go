@@ -33,7 +33,7 @@ type tenantCoverage struct {
 	likelyInterval int64
 }
 
-// lock returns the coverage of a share's tenant, locked. The caller must unlock it.
+// lock returns the HA deduplication state of a share's tenant, locked. The caller must unlock it.
 func (l *senderLog) lock(s *peerpb.Share) *tenantCoverage {
 	key := tenantKey{s.Tenant, s.Incarnation}
 	l.mu.Lock()
@@ -47,7 +47,7 @@ func (l *senderLog) lock(s *peerpb.Share) *tenantCoverage {
 	return c
 }
 
-// senderOf returns the HA sender ID of a share's nth frame, or 0 if it has none.
+// senderOf returns the HA sender ID of a share's nth series, or 0 if it has none.
 func senderOf(s *peerpb.Share, n int) uint32 {
 	if len(s.Senders) == 1 {
 		return s.Senders[0]
@@ -58,7 +58,8 @@ func senderOf(s *peerpb.Share, n int) uint32 {
 	return 0
 }
 
-// sentSamples has one entry per item of a share, parallel to the share's outcomes.
+// sentSamples lists the samples, exemplars and metadata entries of a share with their HA senders,
+// in the same order as the share's outcomes.
 type sentSamples []sentSample
 
 type sentSample struct {
@@ -70,8 +71,8 @@ type sentSample struct {
 
 var sentLists = sync.Pool{New: func() any { return new(sentSamples) }}
 
-// samplesOf lists the samples of a share in a slice from sentLists. It is called before the append,
-// which evicts the frames from the CPU cache.
+// samplesOf lists the samples of a share in a pooled slice. It is called before the append to the
+// TSDB, which evicts the share's bytes from the CPU cache.
 func samplesOf(s *peerpb.Share) *sentSamples {
 	pooled := sentLists.Get().(*sentSamples)
 	list := (*pooled)[:0]
@@ -90,9 +91,9 @@ func samplesOf(s *peerpb.Share) *sentSamples {
 	return pooled
 }
 
-// note records the stored samples of a share. It also changes a conflict to STORED if another
-// sender of the group wrote that timestamp first, because both senders evaluate recording rules at
-// the same times, with different results.
+// note records which HA sender each stored sample of a share came from. It also changes a conflict
+// to STORED if another sender of the group wrote that timestamp first, because both senders
+// evaluate recording rules at the same times, with different results.
 func (l *senderLog) note(s *peerpb.Share, sent sentSamples, out []peerpb.Outcome) {
 	c := l.lock(s)
 	defer c.mu.Unlock()
@@ -110,11 +111,11 @@ func (l *senderLog) note(s *peerpb.Share, sent sentSamples, out []peerpb.Outcome
 	}
 }
 
-// sweepInterval is how often the coverage of ended series is dropped.
+// sweepInterval is how often the HA deduplication state of ended series is dropped.
 const sweepInterval = 30 * time.Minute
 
-// Sweep drops the coverage of ended series, and of tenants that no longer exist or no longer
-// deduplicate.
+// Sweep drops the HA deduplication state of ended series, and of tenants that no longer exist or no
+// longer deduplicate.
 func (rep *Replica) Sweep(v *view.View, now time.Time) {
 	l := &rep.senders
 	var kept []*tenantCoverage

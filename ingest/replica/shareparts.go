@@ -11,13 +11,14 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// shareParts holds the frames of a share grouped by kind, because each kind is stored differently.
-// Most shares contain only samples of unmoved slots, and go to the storage without being split.
+// shareParts holds a share split into samples, exemplars and metadata, because each kind is stored
+// differently. Most shares contain only samples of unmoved slots, and go to the storage without
+// being split.
 type shareParts struct{ samples, exemplars, families sharePart }
 
-// sharePart holds a share's frames of one kind.
+// sharePart holds one kind of a share's data: samples, exemplars or metadata.
 type sharePart struct {
-	frames  *pool.Buffer // nil if the share has no frames of this kind
+	frames  *pool.Buffer // the encoded data; nil if the share has none of this kind
 	indexes []int        // index of each item in the original share
 }
 
@@ -39,7 +40,8 @@ func (p *shareParts) release() {
 	}
 }
 
-// splitShare groups the frames of a share by kind, and marks the samples of stale series in out.
+// splitShare splits a share into samples, exemplars and metadata. It leaves out the series that
+// were routed with an outdated slot table, and sets their outcomes to STALE_SERIES.
 func splitShare(s *peerpb.Share, h view.Holding, out []peerpb.Outcome) (p shareParts) {
 	tenant := ring.TenantHash(s.Tenant)
 	every := h.HoldsAllSlots(s.Seen)
@@ -63,9 +65,9 @@ func splitShare(s *peerpb.Share, h view.Holding, out []peerpb.Outcome) (p shareP
 	return p
 }
 
-// storeParts stores the series of a share that are not stale. Samples are stored first, because an
-// exemplar needs an existing series. A failure to store exemplars or metadata does not fail the
-// samples.
+// storeParts stores the series of a share whose routing is still valid. Samples are stored first,
+// because an exemplar needs an existing series. A failure to store exemplars or metadata does not
+// fail the samples.
 func (rep *Replica) storeParts(ctx context.Context, s *peerpb.Share, h view.Holding, out []peerpb.Outcome) (opening uint64, born int, err error) {
 	p := splitShare(s, h, out)
 	defer p.release()
@@ -95,8 +97,8 @@ func (rep *Replica) storeParts(ctx context.Context, s *peerpb.Share, h view.Hold
 	return opening, born, nil
 }
 
-// storePart stores the frames of one kind, and copies their outcomes to the matching positions in
-// out.
+// storePart stores either the samples, the exemplars or the metadata of a share, and copies their
+// outcomes to the matching positions in the outcomes of the whole share.
 func storePart(p *sharePart, out []peerpb.Outcome, store func(*wire.Reader, []peerpb.Outcome) error) error {
 	some := outcomesOf(len(p.indexes))
 	defer putOutcomes(some)

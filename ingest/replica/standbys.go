@@ -8,21 +8,21 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// standbysPerGroup limits the tracked standbys of a tenant to this number per allowed group,
-// because senders can make up any number of names.
+// standbysPerGroup limits the tracked standby senders of a tenant to this number per allowed HA
+// group, because senders can make up any number of names.
 const standbysPerGroup = 4
 
 // presence records when a standby started sending without a pause, and when it was last seen.
 type presence struct{ since, last time.Time }
 
-// standbyLog tracks which standbys of a tenant have just started or resumed sending. After an
-// outage both senders have a backlog older than the failover time, which would be stored twice if
-// the standby reconnected first.
+// standbyLog tracks which HA standbys of a tenant have just started or resumed sending. After an
+// outage both senders of a pair have a backlog older than the failover timeout, which would be
+// stored twice if the standby reconnected first.
 type standbyLog map[uint32]presence
 
-// answer records a request of a standby, and returns STANDBY_RETURNS if the standby has been
-// sending for less than the failover time. A pause right after the standby was told to wait does
-// not restart that time, or a sender that retries rarely would wait forever.
+// answer records a request of an HA standby, and returns STANDBY_RETURNS, which holds back its
+// samples, if it has been sending for less than the failover timeout. A pause while its samples are
+// held back does not restart that period, or a sender that retries rarely would wait forever.
 func (l standbyLog) answer(standby uint32, now time.Time, o *sendergroup.Options) peerpb.Outcome {
 	p, known := l[standby]
 	if o == nil || !known && len(l) >= standbysPerGroup*o.MaxGroups {

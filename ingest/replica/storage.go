@@ -11,12 +11,13 @@ import (
 
 // Storage stores the shares for which this node is a replica.
 type Storage interface {
-	// Append stores the samples of a share and writes the outcome of each to out, in order. repeat
-	// means that the samples may already be stored and must be compared first. replicated means
-	// that another replica has stored the series, so that the series limit does not apply. After an
-	// error, no sample is known to be stored, and a retry may succeed. Append retains neither the
-	// share nor its bytes. When ctx is done, it may skip work that it has not started. opening
-	// changes whenever the tenant's TSDB is opened, and born is the number of new series.
+	// Append stores the samples of a share and writes the outcome of each to the out slice, in
+	// order. The repeat flag means that the samples may already be stored and must be compared
+	// first. The replicated flag means that another replica has stored the series, so that the
+	// series limit does not apply. After an error, no sample is known to be stored, and a retry may
+	// succeed. Append retains neither the share nor its bytes. When ctx is done, it may skip work
+	// that it has not started. It returns a number that changes whenever the tenant's TSDB is
+	// opened, and the number of new series.
 	//
 	// If a series has a start timestamp and no stored sample between that time and the appended
 	// sample, Append stores a zero sample at the start timestamp. This never changes an outcome.
@@ -25,9 +26,9 @@ type Storage interface {
 	// although this node may have stored them. They count as new series when their next sample
 	// arrives.
 	Uncount(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader) error
-	// ReadSeries calls visit with iterators that together cover each series' samples in [mint,
-	// maxt]. Series are identified by their encoded labels. An iterator is valid only during the
-	// call.
+	// ReadSeries calls the visit callback with iterators that together cover each series' samples
+	// in [mint, maxt]. Series are identified by their encoded labels. An iterator is valid only
+	// during the call.
 	ReadSeries(ctx context.Context, tenant string, incarnation uint64, series [][]byte, mint, maxt int64, visit func(series int, it chunkenc.Iterator)) error
 	// AppendExemplars stores exemplars of existing series and writes the outcome of each into
 	// out. CONFLICT means out of order, BAD_LABELS that the exemplar's labels cannot be

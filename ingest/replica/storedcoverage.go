@@ -18,7 +18,8 @@ import (
 const (
 	// lookback is the longest usable scrape interval in milliseconds: Prometheus' default lookback.
 	lookback = 5 * 60_000
-	// storedReach is how far before and after a queried timestamp stored samples are read.
+	// storedReach is how far before and after a sample's timestamp the stored samples are read to
+	// check whether it is an HA duplicate.
 	storedReach = 2 * lookback
 )
 
@@ -26,21 +27,23 @@ const (
 // how long the tenant's writes are blocked.
 const storedBatch = 256
 
-// unsureSeries is a series with coverage queries that the in-memory runs cannot decide.
+// unsureSeries is a series whose HA duplicate checks cannot be decided from the in-memory records,
+// so that its stored samples must be read.
 type unsureSeries struct {
-	labels []byte // points into the share's frames
+	labels []byte // encoded labels of the series, pointing into the share's buffer
 	memory seriesCoverage
 	open   []openQuestion
 }
 
-// openQuestion is an undecided coverage query and the index of its outcome.
+// openQuestion is an HA duplicate check that needs the stored samples, and the index of its outcome
+// in the response.
 type openQuestion struct {
 	question
 	index int
 }
 
-// consultStored reads this node's stored samples to correct the outcomes of the undecided coverage
-// queries.
+// consultStored reads this node's stored samples to decide the HA duplicate checks that the
+// in-memory records could not decide, and corrects their outcomes.
 func (rep *Replica) consultStored(ctx context.Context, s *peerpb.Share, unsure []unsureSeries, out []peerpb.Outcome) error {
 	for batch := range slices.Chunk(unsure, storedBatch) {
 		series, mint, maxt := make([][]byte, len(batch)), int64(math.MaxInt64), int64(math.MinInt64)
@@ -68,7 +71,7 @@ func (rep *Replica) consultStored(ctx context.Context, s *peerpb.Share, unsure [
 	return nil
 }
 
-// span returns the time range of the stored samples that can affect the series' queries.
+// span returns the time range of the stored samples that can affect the series' duplicate checks.
 func (u *unsureSeries) span() (from, to int64) {
 	from, to = math.MaxInt64, math.MinInt64
 	for k := range u.open {
@@ -77,8 +80,8 @@ func (u *unsureSeries) span() (from, to int64) {
 	return from - storedReach, to + storedReach
 }
 
-// appendTimes appends the timestamps of stored samples, except for stale markers and samples in the
-// querying sender's own runs.
+// appendTimes appends the timestamps of stored samples, except for stale markers and samples that
+// are known to come from the HA sender that is being checked.
 func (u *unsureSeries) appendTimes(times []int64, it chunkenc.Iterator) []int64 {
 	from, to := u.span()
 	var h *histogram.FloatHistogram
@@ -99,7 +102,8 @@ func (u *unsureSeries) appendTimes(times []int64, it chunkenc.Iterator) []int64 
 	return times
 }
 
-// judge applies the rules of seriesCoverage.judge to the sorted timestamps of stored samples.
+// judge decides a series' HA duplicate checks from the sorted timestamps of its stored samples,
+// using the same rules as seriesCoverage.judge.
 func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
 	likely, mayBeGap := medianSpacing(times)
 	interval := likely
@@ -130,7 +134,8 @@ func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
 }
 
 // medianSpacing returns the median distance between sorted timestamps, or 0 if there are fewer than
-// two. A median above longInterval may be a gap, unless another distance is similar.
+// two. It also reports whether the median may span missed scrapes, which is the case if it exceeds
+// longInterval and no other distance is similar.
 func medianSpacing(times []int64) (median int64, mayBeGap bool) {
 	if len(times) < 2 {
 		return 0, false

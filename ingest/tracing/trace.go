@@ -32,8 +32,8 @@ const parentHeader = "traceparent"
 // Tracer traces writes. It does nothing if the embedded trace.Tracer is nil.
 type Tracer struct{ trace.Tracer }
 
-// Request starts the span of a request, within the sender's trace if there is one. Call end with
-// the status and body of the response.
+// Request starts the span of a request, within the sender's trace if there is one. Call the
+// returned function with the status and body of the response to end the span.
 func (t Tracer) Request(r *http.Request, tenant string) (_ *http.Request, end func(status int, a account.Request, message string)) {
 	if t.Tracer == nil {
 		return r, func(int, account.Request, string) {}

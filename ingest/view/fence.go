@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// Fence ensures that when this node announces revision R, no share admitted under an older revision
-// is still being stored. A share keeps the revision under which it was admitted until it is done.
-// New shares are admitted under the newest revision, so steady load never delays an announcement;
-// only a hanging share does.
+// Fence ensures that when this node announces revision R of the cluster state, that is, reports it
+// in its heartbeat, no share admitted under an older revision is still being stored. A share keeps
+// the revision under which it was admitted until it is done. New shares are admitted under the
+// newest revision, so steady load never delays an announcement; only a hanging share does.
 //
 //	view       40 ──────────▶ 41 ──────────▶ 42
 //	shares     a─────────────────┐  b────┐      a was admitted at 40, b at 41
@@ -23,16 +23,18 @@ type Fence struct {
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when the view changes
-	// revisions counts the shares being stored per revision, oldest first. The last entry is for
-	// the current view, and the earlier entries are kept until their shares are done.
+	// The revisions field counts the shares being stored per revision, oldest first. The last entry
+	// is for the current view of the cluster, and the earlier entries are kept until their shares
+	// are done.
 	revisions []*revisionShares
 
-	// previous holds the views from before recent slot changes, oldest first.
+	// The previous field holds the views of the cluster from before recent slot changes, oldest
+	// first.
 	previous []*previousView
-	// previousFor is how long this node keeps routing writes with a previous view; 0 disables
-	// previous views.
+	// previousFor is how long this node keeps routing writes with the old slot table after a
+	// change; 0 makes it switch immediately.
 	previousFor time.Duration
-	announce    func() // called when there may be a newer revision to announce
+	announce    func() // called when this node may have a newer revision to report in its heartbeat
 
 	waits *prometheus.HistogramVec
 }
@@ -43,8 +45,8 @@ type revisionShares struct {
 	shares   int
 }
 
-// NewFence returns a fence without a view. announce is called when there may be a newer revision to
-// announce; reg may be nil.
+// NewFence returns a fence that has no view of the cluster yet. The announce callback is called
+// when this node may have a newer revision to report in its heartbeat. reg may be nil.
 func NewFence(previousFor time.Duration, announce func(), reg prometheus.Registerer) *Fence {
 	return &Fence{
 		changed: make(chan struct{}), previousFor: previousFor, announce: announce,
@@ -55,8 +57,8 @@ func NewFence(previousFor time.Duration, announce func(), reg prometheus.Registe
 	}
 }
 
-// Waited records how long a share or write has waited for this node to see a newer view. what is
-// the value of the metric's "for" label.
+// Waited records how long a share or write has waited for this node to see a newer cluster state.
+// The first argument is the value of the metric's "for" label.
 func (f *Fence) Waited(what string, since time.Time) {
 	f.waits.WithLabelValues(what).Observe(time.Since(since).Seconds())
 }
@@ -111,8 +113,9 @@ func (f *Fence) dropFinished() {
 	f.revisions = append(f.revisions[:0], f.revisions[n:]...)
 }
 
-// Announced returns the newest revision for which all shares of older revisions are done, or 0
-// before the first view.
+// Announced returns the revision that this node may report in its heartbeats: the newest revision
+// for which all shares admitted under older revisions are done. It returns 0 before the first call
+// of Set.
 func (f *Fence) Announced() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -129,7 +132,8 @@ func (f *Fence) Watch() (*View, <-chan struct{}) {
 	return f.view.Load(), f.changed
 }
 
-// Await waits up to d for a view for which ok returns true, and reports whether one was found.
+// Await waits up to d for a view of the cluster that satisfies the given condition, and reports
+// whether one was found.
 func (f *Fence) Await(ctx context.Context, d time.Duration, ok func(*View) bool) bool {
 	v, changed := f.Watch()
 	if v != nil && ok(v) {

@@ -26,7 +26,7 @@ func TestFenceAnnouncesRevisionWhenOlderSharesAreDone(t *testing.T) {
 	if v.Revision != 42 || f.Announced() != 40 {
 		t.Fatalf("view %d, announced %d", v.Revision, f.Announced())
 	}
-	f.Leave(b) // share a is older and still running, so the announced revision stays
+	f.Leave(b) // an older share is still running, so the revision reported in heartbeats must not advance
 	if f.Announced() != 40 {
 		t.Fatalf("announced %d while a share of 40 hangs", f.Announced())
 	}
@@ -46,8 +46,8 @@ func TestFenceAcceptsAnotherViewOfTheSameRevision(t *testing.T) {
 	}
 }
 
-// TestFenceNeverAnnouncesTooEarly runs shares and changes of the view concurrently. A revision
-// must not be announced while a share of an older one is being stored.
+// TestFenceNeverAnnouncesTooEarly runs shares and changes of the view concurrently. A revision must
+// not be reported for heartbeats while a share admitted under an older one is being stored.
 func TestFenceNeverAnnouncesTooEarly(t *testing.T) {
 	f := NewFence(0, func() {}, nil)
 	f.Set(&View{Revision: 1})

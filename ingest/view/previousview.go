@@ -17,16 +17,16 @@ import (
 //	slots change there      ├────────────────────────────────────┤
 //
 // To the cluster this looks like a node that sees the change late: the shares are admitted under
-// the previous revision, so the new revision is not announced yet. Correctness does not depend on
-// the timing, because writes wait for a node that takes longer.
+// the previous revision, so the node does not announce the new revision in its heartbeats yet.
+// Correctness does not depend on the timing, because writes wait for a node that takes longer.
 type previousView struct {
 	view       *View
-	admitted   *revisionShares // counts this view like a running share, which delays the announcement
+	admitted   *revisionShares // counts this view like a running share, so that heartbeats do not report a newer revision yet
 	writeUntil time.Time       // when this node stops routing its writes with the view
 }
 
-// keepPrevious keeps old as a previous view if slots have changed between old and v. The caller
-// holds f.mu.
+// keepPrevious keeps the old view of the cluster in use for a short time if slots have changed
+// between it and the new view v. The caller holds f.mu.
 func (f *Fence) keepPrevious(old, v *View) {
 	if f.previousFor <= 0 || old == nil || old.Self == 0 || v.SlotsChanged <= old.Revision {
 		return
@@ -38,11 +38,12 @@ func (f *Fence) keepPrevious(old, v *View) {
 	time.AfterFunc(acceptFactor*f.previousFor, func() { f.dropPrevious(h) })
 }
 
-// acceptFactor is how many times longer this node accepts shares under a previous view than it
-// routes its own writes with that view. Other nodes may have seen the change later.
+// acceptFactor is how many times longer this node accepts shares that were routed with the old slot
+// table than it routes its own writes with that table. Other nodes may have seen the change later.
 const acceptFactor = 3
 
-// dropPrevious removes a previous view, which allows a newer revision to be announced.
+// dropPrevious stops using a view from before a slot change, which allows this node to report a
+// newer revision in its heartbeat.
 func (f *Fence) dropPrevious(h *previousView) {
 	f.mu.Lock()
 	f.previous = slices.DeleteFunc(f.previous, func(other *previousView) bool { return other == h })
@@ -66,9 +67,10 @@ func (f *Fence) WriteView() *View {
 	return f.view.Load()
 }
 
-// Admit registers a share that was routed at the revision seen, and returns the view to check it
-// against. That is a previous view if one is kept for that revision and the tenant is unchanged,
-// and otherwise the newest view. Call Leave afterwards.
+// Admit registers a share that was routed at the given revision, and returns the view of the
+// cluster to check it against. That is a view from before a recent slot change if one is still kept
+// for that revision and the tenant is unchanged, and otherwise the newest view. Call Leave
+// afterwards.
 func (f *Fence) Admit(seen uint64, tenant string) (*View, *revisionShares) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

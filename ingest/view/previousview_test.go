@@ -9,7 +9,8 @@ import (
 
 const settle = 100 * time.Millisecond
 
-// heldView returns a view at revision rev whose slots last changed at the revision moved.
+// heldView returns a view of the cluster, given its revision and the revision at which its slots
+// last changed.
 func heldView(rev, moved uint64, t Tenant) *View {
 	return &View{
 		Revision: rev, SlotsChanged: moved, Self: 1,
@@ -38,7 +39,7 @@ func TestPreviousViewIsUsedAfterSlotsHaveMoved(t *testing.T) {
 			}
 		}
 		f.Set(heldView(40, 7, tenant))
-		f.Set(heldView(41, 7, tenant)) // a change that moves no slots keeps no previous view
+		f.Set(heldView(41, 7, tenant)) // a change that moves no slots takes effect immediately
 		want("nothing has moved", 41, 41, 41, 41)
 
 		f.Set(heldView(42, 42, tenant))

@@ -10,8 +10,9 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// RenewAhead is how long before the accepted sample age expires a write with late samples renews
-// it. The cluster can be without a leader for that long without deferring late samples.
+// RenewAhead is how long in advance a write with late samples renews the cluster's permission to
+// accept samples of that age, which expires. The cluster can be without a leader for that long and
+// still accept late samples.
 const RenewAhead = 12 * time.Hour
 
 // MinWindow is the sample age that is always accepted, because clocks differ and retries take time.
@@ -50,7 +51,8 @@ func (v *View) Now(here time.Time) time.Time {
 	return here
 }
 
-// LateTime returns the time before which samples are so old that reads may not cover them yet.
+// LateTime returns the timestamp before which a sample is so old that the cluster must raise or
+// renew its maximum sample age, so that queries account for the sample.
 func (v *View) LateTime(now time.Time) int64 {
 	if v.MaxSampleAge == nil {
 		return math.MinInt64

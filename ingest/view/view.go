@@ -48,8 +48,8 @@ type View struct {
 	// SplitLabel is the label that names the tenant of a series; "" if all series of a request
 	// belong to one tenant.
 	SplitLabel string
-	// Admit returns an error if a request from the tenant from may not write series to the tenant
-	// id, which may be the same tenant. If Admit is nil, all writes are allowed. The error wraps
+	// Admit returns an error if a request sent by one tenant (from) may not write series to another
+	// or the same tenant (id). If Admit is nil, all writes are allowed. The error wraps
 	// ErrTenantRefused or ErrTenantName if a retry will not help. Admit may use a newer state than
 	// this view.
 	Admit func(ctx context.Context, from, id string) error
@@ -59,9 +59,9 @@ type View struct {
 	Ring func(id uint64) *Ring
 	// Store returns the member that owns a store.
 	Store func(ring.Store) (StoreOwner, bool)
-	// MaxSampleAge returns the maximum age of a sample that may be acknowledged at the given time,
-	// which is how far back reads cover late samples. Config.AcceptSampleAge increases it. If it is
-	// nil, the tenant's OutOfOrderWindow is the limit.
+	// MaxSampleAge returns the maximum age of a sample that may be acknowledged at the given time.
+	// Queries account for samples that arrive up to that late. Config.AcceptSampleAge increases it.
+	// If it is nil, the tenant's OutOfOrderWindow is the limit.
 	MaxSampleAge func(at time.Time) time.Duration
 	// ClockOffset is the difference between the cluster's clock and this node's; nil means
 	// none.
@@ -86,7 +86,7 @@ type Tenant struct {
 	Retention time.Duration
 	// FutureWindow is how far ahead of the cluster's clock a sample may be.
 	FutureWindow time.Duration
-	// ZeroSamples means that start timestamps are stored as zero samples.
+	// ZeroSamples is true if a series' start timestamp is stored as a sample with the value zero.
 	ZeroSamples bool
 	Limits      limits.Values
 	// Relabel holds the rules applied to the tenant's series before they are routed.
@@ -128,7 +128,7 @@ func (t Tenant) Refuses(id string) error {
 	switch {
 	case t.Unready != "":
 		return fmt.Errorf("tenant %q: %s", id, t.Unready)
-	case t.Suspended: // authentication saw a different state, and will decide on the retry
+	case t.Suspended: // authentication saw an active tenant, so use a retryable error and let it decide the retry
 		return fmt.Errorf("tenant %q is suspended", id)
 	}
 	return nil
@@ -193,13 +193,13 @@ type Holding struct {
 	TenantRing *Ring
 }
 
-// HoldsAllSlots reports whether this node holds every slot and no slot has changed since the
-// revision seen. In that case individual slots need no check.
+// HoldsAllSlots reports whether this node holds every slot and no slot has changed since the given
+// revision. In that case a share's series need not be checked slot by slot.
 func (h *Holding) HoldsAllSlots(seen uint64) bool {
 	return h.TenantRing.Whole.Has(h.Self) && h.TenantRing.Need <= seen
 }
 
-// Holding returns this node's Holding for a tenant.
+// Holding returns a description of which slots of a tenant's ring this node holds.
 func (v *View) Holding(tenant string) Holding {
 	h := Holding{Holding: ring.Holding{Self: v.Self, Revision: v.Revision}}
 	t, ok := v.Tenant(tenant)

@@ -48,7 +48,8 @@ func Combinations(outcomes []peerpb.Outcome, n int, f func([]peerpb.Outcome)) {
 	choose(0)
 }
 
-// Minutes formats the intervals of a response as minutes.
+// Minutes formats the time ranges in which a store has missed samples as Unix minutes, such as "3
+// 5-7".
 func Minutes(a *peerpb.MissedResponse) string {
 	var out []string
 	for _, in := range a.Times {

@@ -71,7 +71,8 @@ func Batch(t testing.TB, req *prompb.WriteRequest) *wire.Batch {
 	return b
 }
 
-// Frames returns the frames of a request and the number of its samples.
+// Frames returns the series of a request in the encoding that is sent to replicas, and the number
+// of its samples.
 func Frames(t testing.TB, req *prompb.WriteRequest) (frames []byte, samples int) {
 	t.Helper()
 	b := Batch(t, req)

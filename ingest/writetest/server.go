@@ -27,11 +27,12 @@ type Server struct {
 	register func(*grpc.Server)
 
 	mu       sync.Mutex
-	listener net.Listener // nil after Kill
+	listener net.Listener // nil while the server is stopped by Kill
 	stop     func()
 }
 
-// NewServer starts a server with the services that register adds. The caller has to call Kill.
+// NewServer starts a gRPC server with the services that the register callback adds. The caller has
+// to call Kill.
 func NewServer(t testing.TB, register func(*grpc.Server)) *Server {
 	t.Helper()
 	s := &Server{t: t, register: register}
@@ -84,7 +85,7 @@ func (s *Server) dial(ctx context.Context, _ string) (net.Conn, error) {
 	s.mu.Lock()
 	l := s.listener
 	s.mu.Unlock()
-	if l == nil { // a closed bufconn.Listener would allocate its buffers for each attempt
+	if l == nil { // fail early: dialling a closed bufconn.Listener would allocate buffers on each attempt
 		return nil, net.ErrClosed
 	}
 	if inMemory, ok := l.(*bufconn.Listener); ok {
