@@ -43,8 +43,8 @@ func writeBlock(tb testing.TB, dir string, mint int64, series int) ulid.ULID {
 	return writeSeries(tb, dir, mint, all, func(i, j int) float64 { return float64(i * j) })
 }
 
-// writeSeries writes a block with the given series. value returns the j-th sample of the i-th
-// series.
+// writeSeries writes a block with the given series. The value callback returns the j-th sample of
+// the i-th series.
 func writeSeries(tb testing.TB, dir string, mint int64, all []labels.Labels, value func(i, j int) float64) ulid.ULID {
 	tb.Helper()
 	opts := promtsdb.DefaultHeadOptions()

@@ -111,7 +111,7 @@ func configOf(conf []byte, config any) ([]byte, error) {
 			return inner, nil
 		}
 	}
-	return yaml.Marshal(config) // the section uses flow style, or aliases of other sections
+	return yaml.Marshal(config) // re-encode the config section if it uses YAML flow style or aliases of other sections
 }
 
 var (
@@ -131,7 +131,7 @@ func checkEndpoint(inner []byte) error {
 	return nil
 }
 
-// kitLog passes the providers' log lines to slog.
+// kitLog is a go-kit logger that forwards the log lines of the object storage clients to slog.
 type kitLog struct{ log *slog.Logger }
 
 // Log implements go-kit's Logger.

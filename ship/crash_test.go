@@ -21,9 +21,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// The child process is this test binary. It ships its blocks and sends itself SIGKILL at a chosen
-// object.
-const childEnv = "MUSTER_SHIP_CHILD" // holds the bucket root, data directory, upload log, kill position and kill mode
+// childEnv is the environment variable that makes this test binary run as a child process, which
+// uploads its blocks and sends itself SIGKILL at a chosen object.
+const childEnv = "MUSTER_SHIP_CHILD" // its value lists the bucket root, data directory, upload log, and when and how to kill the process
 
 func childMain() {
 	args := strings.Split(os.Getenv(childEnv), "\n")
@@ -121,7 +121,7 @@ func TestKilledAtEveryObjectOfACopy(t *testing.T) {
 	for i := range all {
 		all[i] = labels.FromStrings("__name__", "up", "tenant_id", fmt.Sprint(i))
 	}
-	killedAtEach(t, template, own(t, template, all...), 3) // chunks, index, meta.json
+	killedAtEach(t, template, own(t, template, all...), 3) // the block has three objects: chunks, index and meta.json
 }
 
 // killedAtEach ships a block of 60 series repeatedly, killing the process at each object in turn.

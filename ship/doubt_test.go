@@ -12,7 +12,8 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// Retention runs as soon as a node starts, and does not wait for the first test write.
+// Retention runs as soon as a node starts, before the bucket's ID has been verified. It must not
+// delete blocks until then.
 func TestNoBlockMayBeDeletedAfterARestartUntilTheBucketIsRecognized(t *testing.T) {
 	b := newBed(t, "a")
 	b.monitor(t, folderAt(t, b.root))
@@ -27,7 +28,8 @@ func TestNoBlockMayBeDeletedAfterARestartUntilTheBucketIsRecognized(t *testing.T
 	require.True(t, later.Safe("a", 7, id))
 }
 
-// On a full disk, retention must free space before the identity file can be written.
+// On a full disk, retention must be able to delete uploaded blocks even though the bucket's ID
+// cannot be saved locally.
 func TestBlocksAreSafeAlthoughTheIdentityCannotBeSaved(t *testing.T) {
 	b := newBed(t, "a")
 	writeBlock(t, b.sources[0].Dir, 0, 1)
@@ -38,7 +40,7 @@ func TestBlocksAreSafeAlthoughTheIdentityCannotBeSaved(t *testing.T) {
 	require.False(t, b.ledger.Doubted())
 }
 
-// staleListing is a bucket whose listing still has a marker that was deleted.
+// staleListing is a bucket whose listing still includes a deleted bucket ID marker object.
 type staleListing struct {
 	objstore.Bucket
 	deleted string

@@ -16,7 +16,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// writeFetched writes a fetched block that is marked as already shipped to the given bucket.
+// writeFetched writes a block that looks copied from another replica, with metadata recording that
+// its samples are already in the given bucket.
 func writeFetched(t *testing.T, dir, bucket string) ulid.ULID {
 	t.Helper()
 	id := writeBlock(t, dir, 0, 1)
@@ -73,7 +74,7 @@ func TestAdoptedBlocksAreShippedWithTheLabelsOfTheirStore(t *testing.T) {
 		require.True(t, b.safe(0, id))
 	}
 
-	next := newBed(t, "a") // the next node to keep the departed node's blocks
+	next := newBed(t, "a") // a second node, which takes over the same blocks of the removed node
 	next.bucket, next.sources[0].Adopted = b.bucket, src.Adopted
 	next.restart(t)
 	require.Zero(t, next.sync(t))

@@ -29,22 +29,24 @@ const (
 	markerSuffix   = ".txt"
 	markerText     = "muster recognizes its bucket by this object. Do not delete it.\n"
 
-	// identityFile is the file next to the ledger that stores a knownBucket.
+	// identityFile is the name of the local file, next to the upload ledger, that records which
+	// bucket this node uploads to.
 	identityFile = "bucket.json"
 )
 
-// errOtherBucket indicates that the configured bucket is not the bucket that holds the ledger's
-// blocks.
+// errOtherBucket indicates that the configured bucket is not the bucket to which this node has
+// uploaded its blocks.
 var errOtherBucket = errors.New("not the bucket that this node has used")
 
-// knownBucket identifies the bucket that holds the ledger's blocks.
+// knownBucket identifies the bucket to which this node has uploaded its blocks.
 type knownBucket struct {
 	ID       string `json:"id"`
-	Location string `json:"location"` // see locationOf
+	Location string `json:"location"` // hash of the settings that locate the bucket; see locationOf
 }
 
-// identity binds a ledger to one bucket by checking for the bucket's marker object. The marker is
-// missing from an empty mount point, behind a misrouted proxy, and in a recreated bucket.
+// identity verifies that the configured bucket is still the bucket to which this node has uploaded,
+// by checking for a marker object whose name is the bucket's ID. The marker is missing from an
+// empty mount point, behind a misrouted proxy, and in a recreated bucket.
 type identity struct {
 	bucket   objstore.Bucket
 	ledger   *Ledger
@@ -54,13 +56,13 @@ type identity struct {
 	confirmed atomic.Value // bucket ID as a string; empty until the marker object has been found
 }
 
-// id returns the bucket's ID, or "" if it is not confirmed.
+// id returns the bucket's ID, or "" if the bucket's marker object has not been found.
 func (i *identity) id() string {
 	id, _ := i.confirmed.Load().(string)
 	return id
 }
 
-// check returns an error unless the marker is in the bucket now.
+// check returns an error unless the marker object that identifies the bucket currently exists.
 func (i *identity) check(ctx context.Context) error {
 	if id := i.id(); id != "" {
 		if found, err := i.has(ctx, id); found || err != nil {
@@ -78,7 +80,7 @@ func (i *identity) has(ctx context.Context, id string) (bool, error) {
 	return found, nil
 }
 
-// resolve compares the bucket with the identity file, and updates the file.
+// resolve checks the bucket's ID against the ID saved on local disk, and updates the saved ID.
 func (i *identity) resolve(ctx context.Context) error {
 	if err := i.resolving.acquire(ctx); err != nil {
 		return err
@@ -102,7 +104,7 @@ func (i *identity) resolve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	i.ledger.doubted.Store(false) // even if saving the identity file fails, so that retention can free a full disk
+	i.ledger.doubted.Store(false) // allow block deletion even if saving the bucket's ID fails, so that retention can free a full disk
 	if now := (knownBucket{id, i.location}); now != known {
 		if err := durable.WriteJSON(file, now); err != nil {
 			return fmt.Errorf("save the bucket's ID: %w", err)
@@ -112,7 +114,8 @@ func (i *identity) resolve(ctx context.Context) error {
 	return nil
 }
 
-// recognize returns the bucket's ID, or an error if the ledger is not valid for this bucket.
+// recognize returns the bucket's ID, or an error if this node's recorded uploads went to a
+// different bucket.
 func (i *identity) recognize(ctx context.Context, known knownBucket) (string, error) {
 	if known.ID == "" {
 		if err := i.checkUsed(ctx); err != nil {
@@ -125,13 +128,13 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 	case err != nil:
 		return "", err
 	case found:
-		oldest, _ := i.oldest(ctx, known.ID) // uploads can continue if listing the markers fails
+		oldest, _ := i.oldest(ctx, known.ID) // uploads can continue if listing the bucket's ID marker objects fails
 		return cmp.Or(oldest, known.ID), nil
 	case known.Location == i.location:
 		return "", fmt.Errorf("%w (no %s%s%s)", errOtherBucket, identityPrefix, known.ID, markerSuffix)
 	}
-	// The operator has configured another bucket. The ledger is cleared before the identity file
-	// changes, so that a crash in between only repeats this step.
+	// The operator has configured another bucket. The upload ledger is cleared before the new
+	// bucket's ID is saved, so that a crash in between only repeats this step.
 	id, err := i.findOrCreate(ctx)
 	if err != nil {
 		return "", err
@@ -139,8 +142,9 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 	return id, i.ledger.clear()
 }
 
-// checkUsed refuses a bucket that has neither blocks nor muster's own objects if the ledger records
-// uploads. This covers upgrades from releases that kept no identity file.
+// checkUsed returns an error if this node has uploaded blocks, but the bucket has neither blocks
+// nor muster's own objects. This detects a wrong bucket after an upgrade from a release that did
+// not save the bucket's ID.
 func (i *identity) checkUsed(ctx context.Context) error {
 	if i.ledger.LastUpload().IsZero() {
 		return nil
@@ -162,9 +166,9 @@ func (i *identity) checkUsed(ctx context.Context) error {
 	return fmt.Errorf("%w (it has no blocks)", errOtherBucket)
 }
 
-// oldest returns the ID of the oldest marker, or "" if there is none. A listing may include deleted
-// objects, so it checks that the marker exists, unless it is the marker that the caller passed as
-// present.
+// oldest returns the ID in the bucket's oldest ID marker object, or "" if there is none. A listing
+// may include deleted objects, so each marker's existence is checked. The present argument is an ID
+// that needs no check.
 func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 	var ids []string
 	if present != "" {
@@ -194,7 +198,8 @@ func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 	return "", nil
 }
 
-// findOrCreate returns the bucket's ID, and creates a marker if there is none.
+// findOrCreate returns the bucket's ID. If the bucket has none, it generates an ID and stores it as
+// a marker object.
 func (i *identity) findOrCreate(ctx context.Context) (string, error) {
 	id, err := i.oldest(ctx, "")
 	if err != nil {

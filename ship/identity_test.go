@@ -39,7 +39,7 @@ func TestAnEmptyMountPointIsNotTheBucket(t *testing.T) {
 		t.Run(when, func(t *testing.T) {
 			b := newBed(t, "a")
 			var bucket *MonitoredBucket
-			if when != "after an upgrade" { // older releases leave a ledger but no identity file
+			if when != "after an upgrade" { // older releases recorded uploads but did not save the bucket's ID
 				bucket = b.monitor(t, folderAt(t, b.root))
 			}
 			first := writeBlock(t, b.sources[0].Dir, 0, 1)
@@ -118,7 +118,8 @@ func TestAnotherBucketGetsAllLocalBlocks(t *testing.T) {
 func TestNodesThatStartTogetherAgreeOnTheBucketsID(t *testing.T) {
 	bucket := objstore.NewInMemBucket()
 	first := newBed(t).monitor(t, bucket)
-	// The first node creates its marker after the second one has found none.
+	// Simulate a race: the first node writes a bucket ID object after the second node has found
+	// that the bucket has no ID.
 	overtake := sync.OnceValue(func() error { return first.Probe(t.Context()) })
 	second := newBed(t).monitor(t, &recorder{Bucket: bucket, refuse: func(string, string) error { return overtake() }})
 	require.NoError(t, second.Probe(t.Context()))

@@ -24,7 +24,8 @@ func withCancellation(b objstore.Bucket, err error) (objstore.Bucket, error) {
 	return cancelableBucket{b}, nil
 }
 
-// until returns the result of call, or ctx.Err() as soon as ctx is canceled.
+// until runs a function in a goroutine and returns its result, or ctx.Err() as soon as ctx is
+// canceled.
 func until[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	type result struct {
 		value T
@@ -55,7 +56,7 @@ func (b cancelableBucket) Upload(ctx context.Context, name string, r io.Reader, 
 // returned.
 type borrowedReader struct {
 	mu   sync.Mutex
-	from io.Reader // nil after Upload has returned
+	from io.Reader // the upload body; nil after Upload has returned
 }
 
 func (b *borrowedReader) giveBack() {

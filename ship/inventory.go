@@ -37,7 +37,7 @@ type inventoried struct {
 	bytes  int64
 }
 
-// inventoryReaders is how many objects are read at once.
+// inventoryReaders is the number of bucket objects that are read concurrently.
 const inventoryReaders = 16
 
 // List lists the blocks in the bucket.
@@ -94,8 +94,8 @@ func (n *Inventory) read(ctx context.Context, id ulid.ULID) (m Meta, err error) 
 	return m, nil
 }
 
-// Count computes the per-tenant sizes that Bytes returns. If ctx is canceled, the next call resumes
-// with the unread blocks.
+// Count reads the meta.json of all uncached blocks and sums the block sizes per tenant. If ctx is
+// canceled, the next call resumes with the unread blocks.
 func (n *Inventory) Count(ctx context.Context) error {
 	unread := slices.DeleteFunc(slices.Clone(n.listed), func(id ulid.ULID) bool {
 		_, seen := n.blocks[id]

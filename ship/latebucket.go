@@ -21,7 +21,7 @@ type lateBucket struct {
 	open     func() (objstore.Bucket, error)
 
 	mu      sync.Mutex
-	attempt *openAttempt // nil before the first attempt and after a failed attempt
+	attempt *openAttempt // running or successful attempt to open the bucket; nil if there is none
 }
 
 // openAttempt is one attempt to open a bucket. Its result is valid once done is closed.
@@ -58,7 +58,7 @@ func (b *lateBucket) opened(ctx context.Context) (objstore.Bucket, error) {
 	if a == nil {
 		a = &openAttempt{done: make(chan struct{})}
 		b.attempt = a
-		go func() { // the attempt continues even if ctx is canceled
+		go func() { // opening the bucket continues even if ctx is canceled
 			defer close(a.done)
 			if a.bucket, a.err = b.open(); a.err != nil {
 				b.mu.Lock()

@@ -30,9 +30,9 @@ import (
 // A Ledger is safe for concurrent use.
 type Ledger struct {
 	path    string
-	dropped int // number of corrupt lines that load skipped
+	dropped int // number of corrupt lines skipped when the ledger file was loaded
 
-	writing sync.Mutex // held while the file is written; guards the next three fields
+	writing sync.Mutex // held while the ledger file is written; guards file, lines and broken
 	file    *os.File
 	lines   int
 	broken  bool // the file may end in a partial line and must be rewritten before the next append
@@ -42,7 +42,7 @@ type Ledger struct {
 	entries map[blockKey]Entry
 	newest  time.Time // time of the most recent upload
 
-	doubted atomic.Bool   // see Doubted
+	doubted atomic.Bool   // true until the bucket is confirmed to be the one that holds the uploaded blocks
 	clears  atomic.Uint64 // number of times that the ledger was cleared
 }
 
@@ -51,11 +51,12 @@ type Entry struct {
 	Tenant      string    `json:"tenant"`
 	Incarnation uint64    `json:"incarnation"`
 	Block       ulid.ULID `json:"block"`
-	// Uploaded is the upload time in the block's meta.json, in UTC. It is zero for empty and
-	// Fetched blocks, which are not uploaded.
+	// Uploaded is the upload time in the block's meta.json, in UTC. It is zero for blocks that need
+	// no upload: empty blocks, and blocks fetched from replicas that had already uploaded the
+	// samples.
 	Uploaded time.Time `json:"uploaded"`
-	// Fetched is true if the block's samples are already in the bucket, in the blocks they were
-	// fetched from.
+	// Fetched is true if the block was copied from other replicas that had already uploaded its
+	// samples to the bucket.
 	Fetched bool `json:"fetched,omitempty"`
 	// Verified is when the block's meta.json was read back from the bucket.
 	Verified time.Time `json:"verified"`
@@ -151,8 +152,8 @@ func (l *Ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
 	return ok
 }
 
-// Doubted reports whether the configured bucket has not been confirmed as the bucket that holds the
-// ledger's blocks. No local block may be deleted while that is so.
+// Doubted reports whether it is still unconfirmed that the configured bucket is the bucket to which
+// this node uploaded its blocks. No local block may be deleted until that is confirmed.
 func (l *Ledger) Doubted() bool { return l.doubted.Load() }
 
 // LastUpload returns the time of this node's most recent upload, or the zero time if none is known.
@@ -192,8 +193,8 @@ func (l *Ledger) Record(e Entry) error {
 			return fmt.Errorf("record block %s: repair ledger: %w", e.Block, err)
 		}
 	}
-	// A crash before Sync returns may leave a partial line or no line. The block is then verified
-	// again.
+	// A crash before the fsync completes may leave the block's ledger line partial or missing. The
+	// block is then verified against the bucket again.
 	_, err := l.file.Write(appendLine(nil, e))
 	if err == nil {
 		err = l.file.Sync()
@@ -207,8 +208,8 @@ func (l *Ledger) Record(e Entry) error {
 	return nil
 }
 
-// Forget removes the entries for which gone returns true, because their blocks are no longer on
-// local disk.
+// Forget removes ledger entries whose blocks are no longer on local disk, as reported by the gone
+// callback.
 func (l *Ledger) Forget(gone func(Entry) bool) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -216,7 +217,7 @@ func (l *Ledger) Forget(gone func(Entry) bool) error {
 	maps.DeleteFunc(l.entries, func(_ blockKey, e Entry) bool { return gone(e) })
 	l.mu.Unlock()
 	if l.file == nil || l.lines < compactLines || l.lines < 2*len(l.entries) {
-		return nil // the obsolete lines stay in the file until it is compacted
+		return nil // obsolete lines stay in the ledger file until it is compacted
 	}
 	if err := l.rewrite(); err != nil {
 		return fmt.Errorf("rewrite ledger: %w", err)
@@ -242,7 +243,7 @@ func (l *Ledger) clear() error {
 	return nil
 }
 
-// Close closes the ledger file. Safe can still be called afterwards.
+// Close closes the ledger file. The Safe method can still be called afterwards.
 func (l *Ledger) Close() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()

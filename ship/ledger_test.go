@@ -83,7 +83,8 @@ func TestLedgerCutOffAtEveryByte(t *testing.T) {
 	}
 }
 
-// Each byte of the ledger file is flipped in turn. A block is safe only if its own line is intact.
+// Each byte of the upload ledger file is corrupted in turn. A block counts as uploaded only if its
+// own line is intact.
 func TestLedgerWithADamagedByte(t *testing.T) {
 	testkit.Long(t)
 	dir := t.TempDir()
@@ -137,7 +138,7 @@ func TestShipperForgetsDeletedBlocks(t *testing.T) {
 	b.sync(t)
 	must(t, os.RemoveAll(filepath.Join(b.sources[0].Dir, gone.String())))
 	all := b.sources
-	b.sources = all[:1] // tenant b is temporarily not a source
+	b.sources = all[:1] // the shipper temporarily does not see tenant b
 	b.sync(t)
 	b.sources = all
 	if !b.safe(0, kept) || b.safe(0, gone) || !b.safe(1, other) {
@@ -148,7 +149,8 @@ func TestShipperForgetsDeletedBlocks(t *testing.T) {
 	}
 }
 
-// Every query of an old block reads the ledger, and must not block on a slow disk.
+// Every query of an old block reads the upload ledger, so ledger reads must not block on a slow
+// disk.
 func TestReadingTheLedgerDoesNotWaitForTheDisk(t *testing.T) {
 	l := openLedger(t, t.TempDir())
 	must(t, l.Record(entry("a", 1)))

@@ -76,7 +76,8 @@ func metaOf(b blockdir.Block, external labels.Labels, now time.Time) (Meta, erro
 		Source:     "receive",
 		UploadTime: now.UTC(),
 	}}
-	// These fields describe only the local block. Tombstones are not uploaded.
+	// The compaction flags and the tombstone count apply only to the local block, so they are
+	// cleared for the upload.
 	m.Compaction.Failed, m.Compaction.Deletable, m.Stats.NumTombstones = false, false, 0
 	for name, value := range m.Thanos.Labels {
 		if value == "" {

@@ -19,7 +19,7 @@ import (
 const SnapshotPrefix = "muster/snapshots/"
 
 const (
-	// probeEvery is the time between two test writes.
+	// probeEvery is the interval between the test writes that check the bucket's health.
 	probeEvery = time.Minute
 	// retryEvery is the time between test writes after a failure.
 	retryEvery = 10 * time.Second
@@ -27,12 +27,12 @@ const (
 
 // MonitoredBucket is a bucket that tracks its own health. It is healthy while test writes can be
 // read back and block uploads succeed. Once a Shipper uses it, it refuses requests unless it is the
-// bucket that holds the ledger's blocks.
+// same bucket to which this node uploaded its earlier blocks.
 type MonitoredBucket struct {
 	*timedBucket
 	probe    string // name of the object used for test writes
 	location string
-	identity *identity // nil without a Shipper
+	identity *identity // verifies the bucket's ID; nil until a Shipper uses the bucket
 	probing  semaphore
 
 	mu         sync.Mutex
@@ -53,7 +53,8 @@ func Monitor(bucket objstore.Bucket, probe string) *MonitoredBucket {
 	return b
 }
 
-// bind ties the bucket to a ledger. It must be called before the bucket is used.
+// bind makes the bucket verify that it is the bucket whose uploads the given ledger records. It
+// must be called before the bucket is used.
 func (b *MonitoredBucket) bind(l *Ledger) {
 	l.doubted.Store(true)
 	b.identity = &identity{bucket: b.timedBucket, ledger: l, location: b.location, resolving: newSemaphore()}
@@ -83,8 +84,8 @@ func (b *MonitoredBucket) Failing() (since time.Time, err error) {
 	return time.Time{}, nil
 }
 
-// note stores err in field, which points to callErr or blockErr, and tracks when the failure
-// started.
+// note stores a request error or a block upload error in the given field, and tracks when the
+// bucket started failing.
 func (b *MonitoredBucket) note(field *error, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,7 +102,8 @@ func (b *MonitoredBucket) noteCall(ctx context.Context, err error) {
 	}
 }
 
-// Run tests the bucket until ctx ends. It calls failed if the first test fails.
+// Run periodically checks the bucket with a test write until ctx ends. The failed callback is
+// called if the first test write fails.
 func (b *MonitoredBucket) Run(ctx context.Context, failed func(error)) {
 	if err := b.Probe(ctx); err != nil && ctx.Err() == nil {
 		failed(err)
@@ -118,7 +120,7 @@ func (b *MonitoredBucket) Run(ctx context.Context, failed func(error)) {
 		due := b.callErr != nil || time.Since(b.probed) >= probeEvery
 		b.mu.Unlock()
 		if due {
-			_ = b.Probe(ctx) // Failing reports the error
+			_ = b.Probe(ctx) // the error is stored, and the Failing method returns it
 		}
 	}
 }
@@ -174,8 +176,8 @@ func writeAndRead(ctx context.Context, bucket objstore.Bucket, name, text string
 	return nil
 }
 
-// checkIdentity returns an error unless the bucket is currently the bucket that holds the ledger's
-// blocks.
+// checkIdentity returns an error unless the bucket is currently the same bucket to which this node
+// uploaded its earlier blocks.
 func (b *MonitoredBucket) checkIdentity(ctx context.Context) error {
 	if b.identity == nil {
 		return nil
@@ -185,7 +187,7 @@ func (b *MonitoredBucket) checkIdentity(ctx context.Context) error {
 	return err
 }
 
-// admit is like checkIdentity, but sends no request if the last check succeeded.
+// admit verifies the bucket's ID before a request, unless the last verification succeeded.
 func (b *MonitoredBucket) admit(ctx context.Context) error {
 	if b.ID() != "" {
 		return nil

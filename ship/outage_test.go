@@ -96,7 +96,8 @@ func TestATestWriteThatNeverReturnsIsAFailure(t *testing.T) {
 	})
 }
 
-// All nodes put their test writes under the same prefix.
+// All nodes write their bucket health check objects under the same prefix, and must not disturb
+// each other.
 func TestTestWritesOfSeveralNodesDoNotDisturbEachOther(t *testing.T) {
 	bucket := newBed(t).bucket.Bucket
 	var nodes sync.WaitGroup

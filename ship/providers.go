@@ -23,11 +23,11 @@ import (
 
 // provider opens the buckets of one type.
 type provider struct {
-	// config is the zero value of the provider's configuration type.
+	// The config field is the zero value of the provider's configuration type.
 	config any
 	open   func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error)
-	// connects is set to the provider's name if open contacts the object store or the instance
-	// metadata service.
+	// The connects field holds the provider's name if opening a bucket contacts the object store or
+	// the instance metadata service. Such buckets are opened on first use.
 	connects objstore.ObjProvider
 }
 
@@ -60,7 +60,8 @@ var providers = map[objstore.ObjProvider]provider{
 		return oci.NewBucket(log, conf, proxy.watch)
 	}},
 	objstore.OBS: {config: obs.Config{}, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
-		// This provider does not let its transport be wrapped.
+		// The OBS provider's HTTP transport cannot be wrapped, so its proxy is determined from the
+		// configured endpoint.
 		var c obs.Config
 		if yaml.Unmarshal(conf, &c) == nil {
 			if !strings.Contains(c.Endpoint, "://") {

@@ -245,7 +245,8 @@ func TestANodeStartsWithoutItsBucket(t *testing.T) {
 	}
 }
 
-// The COS client retries an upload if the body is seekable.
+// The Tencent COS client retries a failed upload only if the body is seekable, so muster's wrapper
+// must support Seek.
 func TestAnUploadToCOSIsRepeatedAtOnce(t *testing.T) {
 	s := newAnyStore(t)
 	path := filepath.Join(t.TempDir(), "index")

@@ -13,7 +13,8 @@ type proxyUse struct {
 	host atomic.Value // proxy host as a string, without credentials; empty if no proxy is used
 }
 
-// watch wraps a provider's transport, which must take its proxy from the environment.
+// watch wraps an HTTP transport to record which proxy each request uses. The transport must take
+// its proxy from the environment.
 func (p *proxyUse) watch(next http.RoundTripper) http.RoundTripper { return watchedTransport{next, p} }
 
 type watchedTransport struct {

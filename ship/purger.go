@@ -26,10 +26,11 @@ import (
 type Purger struct {
 	Bucket  objstore.Bucket
 	Uploads *Uploads
-	// Inventory lists the candidate blocks. It must have been listed after the tenants were
-	// deleted.
+	// Inventory holds the listing of the bucket's blocks. The listing must have been taken after
+	// the tenants were deleted.
 	Inventory *Inventory
-	// ReplicaLabel names an external label of this cluster's blocks.
+	// ReplicaLabel is the name of the external label that identifies the replica that uploaded a
+	// block.
 	ReplicaLabel string
 	// Now returns the current time. Default time.Now.
 	Now func() time.Time
@@ -38,26 +39,27 @@ type Purger struct {
 // Purge selects the blocks of a deleted tenant to mark for deletion.
 type Purge struct {
 	Tenant string
-	// Through is the tenant's most recent deleted incarnation.
+	// Through is the most recent deleted incarnation of the tenant. Each time a tenant name is
+	// created again, it gets a higher incarnation number.
 	Through uint64
 	// Replicas are the replica label values that an operator has declared to belong to this
 	// cluster.
 	Replicas []string
-	// Since is when the incarnation was deleted, or zero if unknown. Newer blocks do not belong to
-	// it.
+	// Since is when the tenant was deleted, or zero if unknown. Newer blocks belong to a later
+	// tenant of the same name.
 	Since time.Time
-	// Again is true if an earlier purge marked all blocks, so that no upload from before the
-	// deletion can still be unmarked.
+	// Again is true if an earlier purge already marked all of the tenant's blocks for deletion,
+	// including blocks whose upload was still running.
 	Again bool
 }
 
-// Purged is the result of a Purge.
+// Purged is the result of marking a deleted tenant's blocks for deletion.
 type Purged struct {
 	// Marked is the number of blocks that have a deletion mark, and New is how many this purge
 	// marked.
 	Marked, New int
-	// Others counts, by replica label, the tenant's blocks that were not marked because their
-	// origin is unknown.
+	// Others counts, by replica label, the blocks that have the tenant's label but were not marked
+	// for deletion, because they may belong to another cluster.
 	Others map[string]int
 }
 
@@ -66,7 +68,8 @@ const (
 	noCompactMark = "no-compact-mark.json"
 )
 
-// Mark marks the blocks of one tenant. progress, if not nil, is called after each block.
+// Mark writes deletion marks for the blocks of one deleted tenant. The progress callback, if not
+// nil, is called after each marked block.
 func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Purged, error) {
 	out := Purged{Others: map[string]int{}}
 	known, err := p.Uploads.of(ctx, of.Tenant, of.Through)
@@ -74,9 +77,9 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 		return out, fmt.Errorf("purge tenant %s: %w", of.Tenant, err)
 	}
 	blocks := p.candidates(of, known)
-	// An upload that started before the deletion may finish after the bucket was listed. Mark its
-	// block too, in advance if the upload is still running. Older releases did not record the end
-	// of an upload.
+	// An upload that started before the tenant's deletion may finish after the bucket was listed.
+	// Mark its block for deletion too, even if the upload is still running. Older releases did not
+	// record the end of an upload.
 	arriving := map[ulid.ULID]bool{}
 	for id := range known.ended {
 		if !p.Inventory.has(id) && !of.Again && p.now().Sub(id.Timestamp()) < maxUploadAge {
@@ -139,9 +142,9 @@ func (p *Purger) candidates(of Purge, known recordedBlocks) []ulid.ULID {
 type verdict int
 
 const (
-	foreign verdict = iota // belongs to another tenant or to a live incarnation
-	ours                   // belongs to the deleted tenant and must be marked
-	others                 // belongs to a tenant of the same name, possibly in another cluster
+	foreign verdict = iota // the block belongs to another tenant, or to a newer tenant of the same name
+	ours                   // the block belongs to the deleted tenant and must be marked for deletion
+	others                 // the block belongs to a tenant of the same name, possibly in another cluster
 )
 
 // classify classifies a block by its owner, and also returns its replica label.
@@ -161,8 +164,8 @@ func (p *Purger) classify(ctx context.Context, id ulid.ULID, of Purge, known rec
 	return classifySources(m.Compaction.Sources, known, claimed), replica, nil
 }
 
-// covers reports whether a block's sources are old enough to belong to the deleted tenant. A newer
-// tenant of the same name has the same labels.
+// covers reports whether all blocks from which a block was compacted predate the tenant's deletion.
+// Labels cannot decide this, because a newer tenant of the same name has the same labels.
 func (of Purge) covers(id ulid.ULID, sources []ulid.ULID) bool {
 	if len(sources) == 0 {
 		sources = []ulid.ULID{id}
@@ -170,8 +173,8 @@ func (of Purge) covers(id ulid.ULID, sources []ulid.ULID) bool {
 	return of.Since.IsZero() || !slices.ContainsFunc(sources, func(s ulid.ULID) bool { return s.Timestamp().After(of.Since) })
 }
 
-// classifySources classifies a block that has the tenant's label by its source blocks. A block with a
-// source from a live incarnation is never marked.
+// classifySources determines the owner of a block from the blocks it was compacted from. A block
+// that contains data of a newer tenant of the same name is never marked for deletion.
 func classifySources(sources []ulid.ULID, known recordedBlocks, claimed bool) verdict {
 	over, living := 0, 0
 	for _, s := range sources {
@@ -194,8 +197,8 @@ func classifySources(sources []ulid.ULID, known recordedBlocks, claimed bool) ve
 	}
 }
 
-// maxUploadAge is the maximum age of a block whose first upload is assumed to be possibly running.
-// A block that is uploaded later is marked by the next purge.
+// maxUploadAge limits how long after a block's creation a purge assumes that its upload may still
+// be running. A block that is uploaded later is marked for deletion by the next purge.
 const maxUploadAge = 24 * time.Hour
 
 func (p *Purger) now() time.Time {
@@ -205,7 +208,8 @@ func (p *Purger) now() time.Time {
 	return time.Now()
 }
 
-// isGone reports whether a listed block has since been deleted, leaving at most its marks.
+// isGone reports whether a block has been deleted from the bucket since the listing, leaving at
+// most its deletion and no-compact marks.
 func (p *Purger) isGone(ctx context.Context, id ulid.ULID) (bool, error) {
 	gone := true
 	err := p.Bucket.Iter(ctx, id.String()+objstore.DirDelim, func(name string) error {
@@ -216,11 +220,11 @@ func (p *Purger) isGone(ctx context.Context, id ulid.ULID) (bool, error) {
 	return gone, err
 }
 
-// mark marks a block for deletion, unless it is already marked or deleted. fresh is true if this
-// call marked it. arriving means that the block's upload may not have started yet. The no-compact
-// mark is written first, because the Compactor still compacts deletion-marked blocks for a day and
-// would merge them with the blocks of a newer tenant of the same name. After a crash between the
-// two writes, both are repeated.
+// mark marks a block for deletion, unless it is already marked or deleted. The fresh result is true
+// if this call marked it. If the arriving argument is true, the block's upload may not have started
+// yet, so it is marked even if absent. The no-compact mark is written first, because the Compactor
+// still compacts deletion-marked blocks for a day and would merge them with the blocks of a newer
+// tenant of the same name. After a crash between the two writes, both are repeated.
 func (p *Purger) mark(ctx context.Context, id ulid.ULID, of Purge, arriving bool) (marked, fresh bool, err error) {
 	name := path.Join(id.String(), deletionMark)
 	if marked, err = p.Bucket.Exists(ctx, name); err != nil || marked {

@@ -54,15 +54,15 @@ func (b *bed) marked(id ulid.ULID) bool {
 	return err == nil
 }
 
-// The purge marks the tenant's own blocks and the blocks compacted only from them. A matching
-// replica label alone is not enough.
+// Deleting a tenant marks for deletion the blocks that this cluster uploaded and the blocks
+// compacted only from them. A matching replica label alone is not enough.
 func TestOnlyBlocksOfThisClusterAreMarked(t *testing.T) {
 	testkit.Long(t)
 	b, p := purging(t)
 	first, second := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[0].Dir, 2*hour, 1)
 	neighbour := writeBlock(t, b.sources[1].Dir, 0, 1)
 	b.sync(t)
-	// Create a newer incarnation of the tenant.
+	// Create a new tenant with the same name as the deleted tenant.
 	b.sources[0].Incarnation, b.sources[0].Dir = 9, filepath.Join(b.data, "tenants", "a.9")
 	must(t, os.MkdirAll(b.sources[0].Dir, 0o700))
 	living := writeBlock(t, b.sources[0].Dir, 4*hour, 1)
@@ -99,8 +99,9 @@ func TestOnlyBlocksOfThisClusterAreMarked(t *testing.T) {
 		t.Errorf("mark %s", text)
 	}
 
-	// A second purge marks nothing twice. Naming the replica also marks the block of unknown
-	// origin, but never a block with a source from a live incarnation.
+	// A second purge writes no deletion mark twice. Because the operator declares that replica
+	// label n1 belongs to this cluster, it also marks the n1 block that has no upload record, but
+	// never a block with data of the newer tenant of the same name.
 	got, err = p.run(t, Purge{Tenant: "a", Through: 7, Replicas: []string{"n1"}}, nil)
 	must(t, err)
 	if got.Marked != 5 || got.New != 1 || !b.marked(stranger) || b.marked(living) {
@@ -108,7 +109,8 @@ func TestOnlyBlocksOfThisClusterAreMarked(t *testing.T) {
 	}
 }
 
-// The bucket fails at each upload in turn.
+// Writing deletion marks is interrupted by a bucket error at each write in turn, and must be
+// resumable.
 func TestAnInterruptedPurgeContinues(t *testing.T) {
 	testkit.Long(t)
 	b, p := purging(t)
@@ -129,7 +131,8 @@ func TestAnInterruptedPurgeContinues(t *testing.T) {
 		}
 	}
 	b.bucket.refuse = nil
-	// Another node, which has not listed the bucket yet, continues the purge.
+	// Another node, which has not listed the bucket yet, continues marking the tenant's blocks for
+	// deletion.
 	p = &Purger{Bucket: b.bucket, Uploads: p.Uploads, Inventory: &Inventory{Bucket: b.bucket, TenantLabel: "tenant_id"}, ReplicaLabel: "receive_replica"}
 	got, err := p.run(t, Purge{Tenant: "a", Through: 7}, nil)
 	must(t, err)
@@ -142,8 +145,8 @@ func TestAnInterruptedPurgeContinues(t *testing.T) {
 	}
 }
 
-// An upload was recorded before its tenant was confirmed, but the block is not yet in the bucket
-// when the purge lists it.
+// A block's upload was recorded before its tenant was deleted, but the block is not yet in the
+// bucket when the bucket is listed. It must still get a deletion mark.
 func TestAnUploadThatEndsAfterThePurgeIsMarked(t *testing.T) {
 	b, p := purging(t)
 	late := writeBlock(t, b.sources[0].Dir, 0, 1)
@@ -166,7 +169,8 @@ func TestAnUploadThatEndsAfterThePurgeIsMarked(t *testing.T) {
 	}
 }
 
-// The purge has listed the bucket, an upload begins and ends, and then the purge reads the records.
+// A block is uploaded after the purge of a deleted tenant has listed the bucket, but before it
+// reads the upload records. The block must still get a deletion mark.
 func TestAnUploadThatEndsDuringThePurgeIsMarked(t *testing.T) {
 	b, p := purging(t)
 	must(t, p.Inventory.List(t.Context()))
@@ -179,8 +183,8 @@ func TestAnUploadThatEndsDuringThePurgeIsMarked(t *testing.T) {
 	}
 }
 
-// Uploads by an older release are only in the ledger. The first scan of a newer release also
-// records them in the bucket.
+// An older release recorded its uploads only in the local ledger. The first scan of a newer release
+// also records them in the bucket.
 func TestUploadsOfAnOlderReleaseAreRecorded(t *testing.T) {
 	b, p := purging(t)
 	uploads := b.shipper.cfg.Uploads
@@ -202,8 +206,8 @@ func TestUploadsOfAnOlderReleaseAreRecorded(t *testing.T) {
 	}
 }
 
-// Failed upload records must be retried, even though a fully shipped tenant is normally not
-// rescanned until it has new blocks.
+// If recording a tenant's uploads in the bucket fails, it must be retried, even though a tenant
+// whose blocks are all uploaded is normally not rescanned until it has new blocks.
 func TestUploadsAreRecordedUntilItSucceeds(t *testing.T) {
 	b, p := purging(t)
 	dir := b.sources[0].Dir
@@ -229,8 +233,8 @@ func TestUploadsAreRecordedUntilItSucceeds(t *testing.T) {
 	}
 }
 
-// A new tenant of the same name has blocks with the same replica label, whose upload may
-// not be recorded yet.
+// Purging a deleted tenant's blocks by replica label must spare a new tenant of the same name,
+// whose blocks have the same labels and may have no upload record yet.
 func TestANamedReplicaIsPurgedOnlyForTheDeletedTenant(t *testing.T) {
 	b, p := purging(t)
 	before := b.put(t, "a", "n1")
@@ -247,8 +251,8 @@ func TestANamedReplicaIsPurgedOnlyForTheDeletedTenant(t *testing.T) {
 	}
 }
 
-// The Compactor has merged and deleted the first block, and deletes the second during the purge.
-// Marks for deleted blocks would stay in the bucket forever.
+// The Compactor has merged and deleted one block of a deleted tenant, and deletes another while
+// deletion marks are being written. Neither may get a mark, which would stay in the bucket forever.
 func TestNoMarksAreLeftOfBlocksThatAreGone(t *testing.T) {
 	b, p := purging(t)
 	merged, going := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[0].Dir, 2*hour, 1)

@@ -35,8 +35,9 @@ func (s *Shipper) recordUploads(ctx context.Context, src Source, state *sourceSt
 	return nil
 }
 
-// recordEnd records that uploads have finished, so that a purge does not expect the blocks to
-// arrive after they were deleted from the bucket. A failure only causes unnecessary deletion marks.
+// recordEnd records in the bucket that uploads have finished. Otherwise, when the tenant is
+// deleted, blocks that the Compactor has since removed would look like running uploads. A failure
+// only causes unnecessary deletion marks.
 func (s *Shipper) recordEnd(ctx context.Context, src Source, shipped []ulid.ULID, state *sourceState) {
 	if s.cfg.Uploads == nil || len(shipped) == 0 {
 		return

@@ -57,7 +57,7 @@ func labelNames(ctx context.Context, b blockdir.Block) ([]string, error) {
 	}
 	names, err := r.LabelNames(ctx)
 	for i, name := range names {
-		names[i] = strings.Clone(name) // the names are valid until the reader is closed
+		names[i] = strings.Clone(name) // the index reader's strings become invalid when it is closed
 	}
 	if err = errors.Join(err, r.Close()); err != nil {
 		return nil, fmt.Errorf("read the index: %w", err)
@@ -70,7 +70,7 @@ func haveAny(stored []string, names exported.Names) bool {
 }
 
 // copyRenamed copies a block's chunks and index with renamed labels, and returns the copy's
-// statistics. stored holds all label names in the block.
+// statistics. The stored argument lists all label names in the block.
 func copyRenamed(ctx context.Context, src, dst string, names exported.Names, stored []string) (stats promtsdb.BlockStats, err error) {
 	if err := errors.Join(os.RemoveAll(dst), os.MkdirAll(dst, 0o700)); err != nil {
 		return stats, err
@@ -111,7 +111,7 @@ func copySymbols(from *promtsdb.Block, to *index.Writer, names exported.Names, s
 		return err
 	}
 	defer r.Close()
-	shown, err := names.List(stored, func(...string) (bool, error) { return true, nil }) // an unused symbol is harmless
+	shown, err := names.List(stored, func(...string) (bool, error) { return true, nil }) // list every possible new label name, since unused symbols in the index are harmless
 	if err != nil {
 		return err
 	}
@@ -196,8 +196,9 @@ func (w *blockWriter) writeSeries(s storage.ChunkSeries) error {
 	return nil
 }
 
-// verifyRenamed verifies a block in the bucket that differs from b because an earlier attempt
-// uploaded a relabeled copy. Files and statistics may differ; all other metadata must match.
+// verifyRenamed verifies an uploaded block that differs from the local block because an earlier
+// attempt uploaded a copy with renamed labels. Files and statistics may differ; all other metadata
+// must match.
 func verifyRenamed(ctx context.Context, bucket objstore.Bucket, b blockdir.Block, want Meta) (Meta, error) {
 	stored, err := labelNames(ctx, b)
 	if err != nil {

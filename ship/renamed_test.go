@@ -127,8 +127,8 @@ func TestOneSeriesUnderTwoNames(t *testing.T) {
 	}
 }
 
-// The bucket already has a complete relabeled copy that is not in the ledger, or a block that an
-// earlier release uploaded without renaming.
+// The bucket already has a complete block that is missing from the upload ledger: either a copy
+// with renamed labels, or the original that an earlier release uploaded.
 func TestACrashAfterARenamedBlock(t *testing.T) {
 	series := labels.FromStrings("__name__", "m", "tenant_id", "x")
 	for _, earlier := range []bool{false, true} {

@@ -38,8 +38,8 @@ func (s s3Reasons) RoundTrip(req *http.Request) (*http.Response, error) {
 
 var tags = regexp.MustCompile(`(?s)<(style|script|title).*?</(style|script|title)>|<[^>]*>`)
 
-// reasonOf extracts the message from an error response body. It returns "" if the client's own
-// message is better.
+// reasonOf extracts the message from an S3 error response body. It returns "" if the MinIO client's
+// default message is more informative.
 func reasonOf(body []byte) string {
 	var e struct{ Code, Message string }
 	if xml.Unmarshal(body, &e) == nil && e.Code != "" {

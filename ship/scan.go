@@ -17,29 +17,33 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// Source is one tenant's directory on this node.
+// Source describes the local directories from which one tenant's blocks are uploaded.
 type Source struct {
 	Tenant      string
 	Incarnation uint64
 	// Dir contains the tenant's blocks; see tsdb.BlocksIn.
 	Dir string
-	// Labels are the external labels of its blocks in the bucket. They must not be empty.
+	// Labels are the external labels with which the tenant's blocks are uploaded. They must not be
+	// empty.
 	Labels labels.Labels
-	// Adopted lists the directories with the tenant's blocks from departed nodes, which are shipped
-	// together with Dir.
+	// Adopted lists additional directories with blocks of this tenant that were taken over from
+	// nodes that have left the cluster. These blocks are uploaded too.
 	Adopted []AdoptedDir
 }
 
-// AdoptedDir is a directory of blocks that this node keeps for a departed node.
+// AdoptedDir is a directory of blocks that this node took over from a node that has left the
+// cluster.
 type AdoptedDir struct {
 	Dir string
-	// Labels replace Source.Labels. Every node that gets such a block must use the same labels.
+	// Labels are the external labels for this directory's blocks, instead of Source.Labels. Every
+	// node that takes over such a block must use the same labels.
 	Labels labels.Labels
-	// Check replaces Config.Check. Required.
+	// Check verifies the integrity of a block in this directory, instead of Config.Check. Required.
 	Check func(context.Context, ulid.ULID) error
 }
 
-// adoptedDir returns the adopted directory that contains a block, or nil.
+// adoptedDir returns the directory that contains a block taken over from a former node, or nil if
+// the block is this node's own.
 func (s Source) adoptedDir(id ulid.ULID) *AdoptedDir {
 	for i, a := range s.Adopted {
 		if _, err := os.Stat(filepath.Join(a.Dir, id.String())); err == nil {
@@ -49,7 +53,7 @@ func (s Source) adoptedDir(id ulid.ULID) *AdoptedDir {
 	return nil
 }
 
-// dirs returns the directories that contain the source's blocks.
+// dirs returns all local directories that contain the tenant's blocks.
 func (s Source) dirs() []string {
 	dirs := []string{s.Dir}
 	for _, a := range s.Adopted {
@@ -58,17 +62,18 @@ func (s Source) dirs() []string {
 	return dirs
 }
 
-// found is the result of scanning a source's directories.
+// found is the result of scanning a tenant's local block directories.
 type found struct {
-	// blocks holds the blocks that are not yet safe in the bucket, oldest first.
+	// The blocks field holds the blocks that are not yet uploaded and verified, oldest first.
 	blocks []blockdir.Block
-	// unread holds the IDs of blocks whose meta.json cannot be read.
+	// The unread field holds the IDs of blocks whose meta.json cannot be read.
 	unread []ulid.ULID
-	// present holds the ID of every local block. It is nil if some blocks could not be read.
+	// The present field holds the ID of every local block. It is nil if some blocks could not be
+	// read.
 	present map[ulid.ULID]bool
 }
 
-// scan lists a source's finished blocks. Unreadable blocks are reported in the error, and the
+// scan lists a tenant's finished local blocks. Unreadable blocks are reported in the error, and the
 // readable blocks are still returned.
 func scan(src Source, safe func(ulid.ULID) bool) (found, error) {
 	f := found{present: map[ulid.ULID]bool{}}
@@ -123,9 +128,9 @@ func removeCopies(dir string) error {
 // mtimeMargin is an upper bound on the resolution of file modification times.
 const mtimeMargin = 2 * time.Second
 
-// changes holds the sum and the maximum of the modification times of a source's directories, in
-// Unix nanoseconds. A second change within mtimeMargin may go undetected. The sum also detects a
-// change made after the clock was set back.
+// changes detects changes to a tenant's block directories. It holds the sum and the maximum of
+// their modification times, in Unix nanoseconds. A second change within mtimeMargin may go
+// undetected. The sum also detects a change made after the clock was set back.
 type changes struct{ sum, latest int64 }
 
 func lastChanges(src Source) (at changes) {

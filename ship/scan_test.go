@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// archiveBlock moves a block to the archive.
+// archiveBlock moves a block into the tenant's archive directory.
 func archiveBlock(t *testing.T, src Source, id ulid.ULID) {
 	t.Helper()
 	must(t, os.MkdirAll(archiveOf(src), 0o700))
@@ -66,8 +66,8 @@ func TestShippedDirectoriesAreReadAgainWhenTheyChange(t *testing.T) {
 	}
 }
 
-// The archive was last modified while the clock was ahead. Blocks created after the clock is
-// corrected are still found.
+// The archive directory was last modified while the clock was ahead. Blocks created after the clock
+// is corrected are still found.
 func TestBlocksAreFoundAfterTheClockWasAhead(t *testing.T) {
 	b := newBed(t, "a")
 	src := b.sources[0]
@@ -107,8 +107,8 @@ func TestBlocksStayForAnHour(t *testing.T) {
 	}
 }
 
-// A temporarily unreadable archive has lost no blocks. If the ledger forgot them, blocks that the
-// Compactor has already merged would be uploaded again.
+// The upload ledger must keep the blocks of a temporarily unreadable directory. Otherwise, blocks
+// that the Compactor has already merged would be uploaded again.
 func TestTheLedgerKeepsBlocksOfAnUnreadableDirectory(t *testing.T) {
 	b := newBed(t, "a")
 	src := b.sources[0]

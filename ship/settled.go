@@ -11,8 +11,8 @@ import (
 // can serve the block.
 const keepAfterUpload = time.Hour
 
-// DelayedLedger is a Ledger that reports a block as safe only an hour after its upload. The upload
-// times are persisted, so restarts do not affect the delay.
+// DelayedLedger is a Ledger that allows a local block to be deleted only an hour after its upload.
+// The upload times are persisted, so restarts do not affect the delay.
 type DelayedLedger struct {
 	*Ledger
 	// Now returns the current time. Default time.Now.
@@ -22,7 +22,7 @@ type DelayedLedger struct {
 // Safe reports whether the block has been in the bucket long enough for its readers to discover it.
 func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
 	if s.doubted.Load() {
-		return false // the bucket that holds the blocks may have been lost
+		return false // keep all local blocks, because the bucket that they were uploaded to may have been lost
 	}
 	now := time.Now
 	if s.Now != nil {
@@ -31,7 +31,7 @@ func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, ok := s.entries[blockKey{tenant, incarnation, block}]
-	// A block without samples is not uploaded.
+	// A block without samples is never uploaded, so it may be deleted without delay.
 	return ok && (e.Uploaded.IsZero() && !e.Fetched || now().Sub(e.Verified) >= keepAfterUpload)
 }
 

@@ -178,7 +178,7 @@ func TestBlockOfTheBucketIsRecordedNotUploaded(t *testing.T) {
 	b := newBed(t, "a")
 	id := writeBlock(t, b.sources[0].Dir, 0, 5)
 	b.sync(t)
-	must(t, os.RemoveAll(filepath.Join(b.data, "ledger"))) // the ledger is lost
+	must(t, os.RemoveAll(filepath.Join(b.data, "ledger"))) // simulate the loss of the upload ledger
 	b.restart(t)
 	if b.safe(0, id) {
 		t.Fatal("an empty ledger knows the block")
@@ -373,8 +373,8 @@ func TestEveryIsAQuarterAtMostHalfAMinute(t *testing.T) {
 	}
 }
 
-// No block of a source is shipped until Confirm has succeeded. Confirm is called once per source
-// and scan.
+// None of a tenant's blocks is uploaded until the Confirm callback has verified that the tenant
+// still exists. It is called once per tenant and scan.
 func TestUnconfirmedTenantsAreNotShipped(t *testing.T) {
 	testkit.Long(t)
 	b := newBed(t, "a", "b")

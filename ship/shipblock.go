@@ -18,8 +18,8 @@ import (
 )
 
 // shipBlock uploads a block unless it is already in the bucket, verifies it, and records it in the
-// ledger. The block may be moved to the archive once, at any time; the upload is then retried from
-// there.
+// upload ledger. The TSDB may move the block into its archive directory once, at any time; the
+// upload is then retried from there.
 func (s *Shipper) shipBlock(ctx context.Context, src Source, b blockdir.Block) (uploaded bool, err error) {
 	if s.shippedBySources(b) {
 		s.m.skipped.WithLabelValues("fetched").Inc()
@@ -68,7 +68,8 @@ func (s *Shipper) shipFrom(ctx context.Context, src Source, b blockdir.Block) (u
 	if err != nil {
 		return false, err
 	}
-	// After an error, leave the block for the next scan, because it may already be in the bucket.
+	// If the existence check fails, do not upload: the block may already be in the bucket. The next
+	// scan tries again.
 	exists, err := s.cfg.Bucket.Exists(ctx, path.Join(b.ULID.String(), metaName))
 	if err != nil {
 		return false, bucketError{fmt.Errorf("look for %s: %w", metaName, err)}

@@ -20,14 +20,14 @@ import (
 
 // Config configures a Shipper.
 type Config struct {
-	// Bucket receives the blocks. A MonitoredBucket is bound to the Ledger and tested before
-	// uploads.
+	// Bucket receives the blocks. If it is a MonitoredBucket, its ID is verified and a test write
+	// is made before uploads.
 	Bucket objstore.Bucket
 	Ledger *Ledger
 	// Sources lists the directories to ship from. It is called for each scan. Required.
 	Sources func() []Source
-	// Confirm checks that a source's tenant still exists before new blocks are uploaded. After an
-	// error, the blocks wait for the next scan. If Confirm is nil, no check is made.
+	// Confirm checks that a tenant still exists before its new blocks are uploaded. After an error,
+	// the blocks wait for the next scan. If Confirm is nil, no check is made.
 	Confirm func(context.Context, Source) error
 	// Check verifies a block before it is uploaded, and when its meta.json cannot be read. After an
 	// error, the block is not uploaded. If Check is nil, blocks are assumed to be intact.
@@ -35,7 +35,7 @@ type Config struct {
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of
 	// deleted tenants cannot be distinguished from other clusters' blocks.
 	Uploads *Uploads
-	// Every is the time between two scans; see the function Every. Default 30s.
+	// Every is the interval between scans for new blocks. Default 30s.
 	Every time.Duration
 	// Drain is how long running uploads may continue after Run's context has ended. Default
 	// 10s.
@@ -55,12 +55,13 @@ const (
 	// request latency, not bandwidth.
 	workers = 4
 
-	// forgetAfter is the age at which the ledger drops the entries of a tenant that is no longer a
-	// source.
+	// forgetAfter is the age at which the upload ledger drops the entries of a tenant that this
+	// node no longer has.
 	forgetAfter = 90 * 24 * time.Hour
 
-	// confirmationTTL is how long failed uploads are retried without calling Config.Confirm
-	// again, which costs a Raft log entry. A purge finds such blocks through Config.Uploads.
+	// confirmationTTL is how long failed uploads are retried without checking again that the tenant
+	// exists, which costs a Raft log entry. If the tenant is deleted meanwhile, its blocks are
+	// still found through the upload records in the bucket.
 	confirmationTTL = 15 * time.Minute
 
 	// logFailureEvery is how often a lasting failure is logged.
@@ -75,21 +76,21 @@ type Shipper struct {
 
 	mu sync.Mutex // serializes calls to Sync
 
-	statesMu sync.Mutex // guards states and their pending lists
+	statesMu sync.Mutex // guards the per-tenant states and their lists of pending blocks
 	states   map[sourceKey]*sourceState
 }
 
-// sourceState is the state that the shipper keeps for a source between scans.
+// sourceState is the state that the shipper keeps for one tenant between scans.
 type sourceState struct {
-	pending  []blockdir.Block // finished blocks that are not yet safe in the bucket
-	recorded bool             // whether all of the source's blocks are recorded in Config.Uploads
-	// shipped holds the directories' modification times at the last scan that found no block to
-	// upload. The directories are not scanned again until they change, because there may be ten
-	// thousand, with two hundred blocks each.
+	pending  []blockdir.Block // finished blocks that are not yet uploaded and verified
+	recorded bool             // whether all of the tenant's local blocks are listed in the bucket's upload records
+	// The shipped field holds the modification times of the tenant's directories at the last scan
+	// that found no block to upload. The directories are not scanned again until they change,
+	// because there may be ten thousand, with two hundred blocks each.
 	shipped changes
-	clears  uint64 // value of Ledger.clears for which recorded and shipped are valid
+	clears  uint64 // ledger reset count at the last scan; a change forces a full rescan
 
-	confirmed   []ulid.ULID // the blocks that were pending at the last confirmation
+	confirmed   []ulid.ULID // blocks that were pending when the tenant's existence was last checked
 	confirmedAt time.Time
 }
 
@@ -131,8 +132,8 @@ func (s *Shipper) monitor() *MonitoredBucket {
 	return m
 }
 
-// Run scans and uploads until ctx is canceled. Running uploads then have Config.Drain to finish,
-// and the remaining blocks are uploaded after the next start.
+// Run scans for new blocks and uploads them until ctx is canceled. Running uploads may then
+// continue for the Config.Drain period, and the remaining blocks are uploaded after the next start.
 func (s *Shipper) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Every)
 	defer tick.Stop()
@@ -165,7 +166,7 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	sources := s.cfg.Sources()
 	s.keepStates(sources)
 	results := make([]result, len(sources))
-	var held error // the first error of Confirm
+	var held error // first error from checking that a tenant still exists
 	waiting := 0
 
 	work, done := withGrace(ctx, s.cfg.Drain)
@@ -221,7 +222,7 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	return uploaded, nil
 }
 
-// Pending returns the number of known finished blocks that are not yet safe in the bucket.
+// Pending returns the number of known finished blocks that are not yet uploaded and verified.
 func (s *Shipper) Pending() int {
 	n, _ := s.pendingBlocks()
 	return n
@@ -251,7 +252,7 @@ func (s *Shipper) pendingBlocks() (n int, oldest int64) {
 	return n, oldest
 }
 
-// keepStates drops the state and metrics of sources and tenants that no longer exist.
+// keepStates drops the scan state and metrics of tenants that this node no longer has.
 func (s *Shipper) keepStates(sources []Source) {
 	states, tenants := make(map[sourceKey]*sourceState, len(sources)), map[string]bool{}
 	for _, src := range sources {
@@ -268,17 +269,17 @@ func (s *Shipper) keepStates(sources []Source) {
 	s.states = states
 }
 
-// result is the outcome of scanning one source.
+// result is the outcome of scanning and uploading one tenant's blocks.
 type result struct {
 	uploaded    int
 	present     map[ulid.ULID]bool // IDs of all local blocks; nil if the directories were not fully read
 	errs        scanErrors
-	unconfirmed error // the error of Config.Confirm
+	unconfirmed error // error from checking that the tenant still exists
 }
 
-// ship scans one source and uploads its blocks. No upload starts after ctx is canceled; running
-// uploads use the work context. Pending blocks are counted even if the bucket is down. probe
-// returns the result of this scan's test write.
+// ship scans one tenant's directories and uploads its blocks. No upload starts after ctx is
+// canceled; running uploads use the work context. Pending blocks are counted even if the bucket is
+// down. The probe callback returns the result of this scan's test write to the bucket.
 func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error) (r result) {
 	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTimeout) {
 		return r
@@ -323,7 +324,7 @@ func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error
 			return r
 		}
 	}
-	// Uploads must be recorded before Confirm is called; see Uploads.
+	// Record uploads before checking that the tenant exists, so that deleting it finds them all.
 	r.errs.add(s.recordUploads(ctx, src, state, found))
 	if len(r.errs)+len(found.blocks) == 0 && began.Sub(changed.newest()) >= mtimeMargin {
 		state.shipped = changed
@@ -339,7 +340,7 @@ func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error
 	return r
 }
 
-// shipPending ships the pending blocks of a source, and adds the outcome to r.
+// shipPending uploads the pending blocks of one tenant, and adds the outcome to r.
 func (s *Shipper) shipPending(ctx, work context.Context, src Source, state *sourceState, r *result) {
 	var shipped []ulid.ULID
 	for _, b := range slices.Clone(state.pending) {
@@ -366,7 +367,8 @@ func (s *Shipper) shipPending(ctx, work context.Context, src Source, state *sour
 	s.recordEnd(work, src, shipped, state)
 }
 
-// confirm calls Config.Confirm, unless a recent confirmation covers all pending blocks.
+// confirm checks that the tenant still exists, unless it was checked recently and no block has
+// become pending since.
 func (s *Shipper) confirm(ctx context.Context, src Source, state *sourceState) error {
 	if time.Since(state.confirmedAt) >= confirmationTTL {
 		state.confirmed = nil

@@ -25,7 +25,7 @@ const (
 type timedBucket struct {
 	objstore.Bucket
 	limit  time.Duration // timeout of one request
-	proxy  *proxyUse     // may be nil
+	proxy  *proxyUse     // adds the HTTP proxy's address to errors; may be nil
 	failed func(context.Context, error)
 }
 

@@ -46,8 +46,8 @@ func (u *Uploads) folder(tenant string) string {
 	return uploadsPrefix + u.Cluster() + "/" + tenant + "/"
 }
 
-// Note records a source's existing blocks (made) and the blocks that are about to be uploaded
-// (uploading).
+// Note records in the bucket which blocks this node has created for a tenant. The made argument
+// lists existing blocks, and the uploading argument lists the blocks that are about to be uploaded.
 func (u *Uploads) Note(ctx context.Context, src Source, made, uploading []ulid.ULID) error {
 	if u.Cluster() == "" {
 		return fmt.Errorf("record uploads of tenant %s: the cluster's id is not known yet", src.Tenant)
@@ -77,8 +77,8 @@ func (u *Uploads) Note(ctx context.Context, src Source, made, uploading []ulid.U
 	return nil
 }
 
-// add merges a record into its object in the bucket. After a crash, the next scan repeats this
-// before uploading any block.
+// add merges a list of block IDs into an upload record object in the bucket. After a crash, the
+// next scan repeats this before uploading any block.
 func (u *Uploads) add(ctx context.Context, name string, r *uploadRecord) error {
 	old, err := u.read(ctx, name)
 	if err != nil && !u.Bucket.IsObjNotFoundErr(err) {
@@ -112,12 +112,12 @@ func (u *Uploads) read(ctx context.Context, name string) (r uploadRecord, err er
 
 // recordedBlocks holds the blocks that this cluster has created for one tenant name.
 type recordedBlocks struct {
-	ended     map[ulid.ULID]bool // blocks of deleted incarnations
-	uploading []ulid.ULID        // blocks of deleted incarnations whose upload may be in progress
-	live      map[ulid.ULID]bool // blocks of newer incarnations
+	ended     map[ulid.ULID]bool // blocks of deleted tenants with this name
+	uploading []ulid.ULID        // blocks of deleted tenants whose upload may be in progress
+	live      map[ulid.ULID]bool // blocks of newer tenants with the same name
 }
 
-// of reads a tenant's upload records from all stores.
+// The of method reads the records of which blocks each store has uploaded for a tenant.
 func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (recordedBlocks, error) {
 	m := recordedBlocks{ended: map[ulid.ULID]bool{}, live: map[ulid.ULID]bool{}}
 	err := u.walk(ctx, tenant, func(incarnation uint64, name string) error {
@@ -138,7 +138,8 @@ func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (record
 	return m, err
 }
 
-// walk calls f with the incarnation and object name of each of a tenant's upload records.
+// walk calls f for each object that records a tenant's uploads, with the tenant's incarnation
+// number and the object name.
 func (u *Uploads) walk(ctx context.Context, tenant string, f func(incarnation uint64, name string) error) error {
 	folder := u.folder(tenant)
 	return u.Bucket.Iter(ctx, folder, func(name string) error {
@@ -151,7 +152,8 @@ func (u *Uploads) walk(ctx context.Context, tenant string, f func(incarnation ui
 	}, objstore.WithRecursiveIter())
 }
 
-// Forget removes the upload records of a tenant's deleted incarnations.
+// Forget removes from the bucket the upload records of a deleted tenant, up to and including the
+// given incarnation of the tenant.
 func (u *Uploads) Forget(ctx context.Context, tenant string, through uint64) error {
 	var names []string
 	err := u.walk(ctx, tenant, func(incarnation uint64, name string) error {
