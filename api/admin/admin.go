@@ -36,8 +36,8 @@ type Node interface {
 	Leader() (string, bool)
 	Init(ctx context.Context, r entry.InitRequest) (*entry.InitResult, error)
 	Join(ctx context.Context, r entry.JoinRequest) error
-	// Promise returns the founder that this node has agreed to wait for, or nil. The founder is the
-	// node chosen to create the cluster. SetPromise clears or replaces the promise.
+	// Promise returns the node that this node has agreed will create the cluster, or nil if there
+	// is no such agreement. SetPromise clears or replaces the agreement.
 	Promise() *entry.Promise
 	SetPromise(old, next *entry.Promise) error
 	// CheckInit and CheckJoin are the dry runs of Init and Join.
@@ -78,11 +78,12 @@ type Config struct {
 	// Waiting describes what a node is waiting for before it joins or creates a cluster
 	// automatically. It returns "" if the node does neither, which is the default.
 	Waiting func() string
-	// Reports maps route patterns to the handlers of reports, which aggregate measurements from the
-	// members.
+	// Reports maps HTTP route patterns to the handlers of endpoints that aggregate measurements
+	// from all members.
 	Reports map[string]Report
-	// Expiring counts a tenant's blocks that end before beforeMs. The tenant "" selects all tenants
-	// with the default retention. If Expiring is nil, nothing is counted.
+	// Expiring counts a tenant's blocks that end before beforeMs, to preview a retention change.
+	// The tenant "" selects all tenants with the default retention. If Expiring is nil, nothing is
+	// counted.
 	Expiring func(ctx context.Context, tenant string, beforeMs int64) Expiring
 	Log      *slog.Logger
 }
@@ -93,7 +94,8 @@ type api struct {
 	cfg  Config
 	log  *slog.Logger
 	mux  *http.ServeMux
-	// key is a random per-process HMAC key. It lets a retried request derive the same token secret.
+	// The key field is a random per-process HMAC key. It lets a retried request to create a token
+	// derive the same token secret.
 	key   []byte
 	plans sharedPlans
 }
@@ -133,8 +135,8 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mux.ServeHTTP(w, r)
 }
 
-// action returns the handler for an operation that does more than change the control state. do
-// returns the response body.
+// action returns the HTTP handler for an operation that does more than change the control state.
+// The do callback performs the operation and returns the response body.
 func (a *api) action(do func(w http.ResponseWriter, r *http.Request, dry bool) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var body any

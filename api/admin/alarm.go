@@ -17,7 +17,7 @@ type Step struct {
 	Command string `json:"command"`
 }
 
-// problem adds an alarm that makes the cluster unhealthy.
+// The problem method adds an alarm to the status that makes the cluster unhealthy.
 func (o *Status) problem(next []Step, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	o.Problems = append(o.Problems, text)
@@ -31,11 +31,11 @@ func (o *Status) warn(next []Step, format string, args ...any) {
 	o.Alarms = append(o.Alarms, Alarm{false, text, append([]Step{}, next...)})
 }
 
-// onNode returns a single step that runs command on the given node.
+// onNode returns the advice to run a command on the given node, for use in a status alarm.
 func onNode(node, command string) []Step { return []Step{{On: node, Command: command}} }
 
-// reviveNode returns the steps for an unresponsive node: start it or, if removable is set, remove
-// it. Removing a node requires a leader.
+// reviveNode returns the commands that the status suggests for an unresponsive node: start it or,
+// if removable is set, remove it. Removing a node requires a leader.
 func reviveNode(node string, removable bool) []Step {
 	next := []Step{{When: "start it", On: node, Command: "systemctl start muster"}}
 	if removable {
@@ -44,10 +44,11 @@ func reviveNode(node string, removable bool) []Step {
 	return next
 }
 
-// ringSteps returns the steps for diagnosing a ring's under-replicated slots.
+// ringSteps returns the command that the status suggests for diagnosing a ring's under-replicated
+// slots.
 func ringSteps(ring string) []Step {
 	return []Step{{When: "shows the affected slots and their nodes", Command: "muster ring show " + ring}}
 }
 
-// readLog returns a step that shows a node's most recent log lines.
+// readLog returns the command that the status suggests for showing a node's most recent log lines.
 func readLog(node string) []Step { return onNode(node, "journalctl -u muster -n 50 --no-pager") }

@@ -18,10 +18,10 @@ import (
 type role int
 
 const (
-	noRole   role = iota // may access only unauthenticated routes
-	viewer               // may read
-	operator             // may also change the cluster
-	admin                // may also access tokens, certificates, snapshots and profiles
+	noRole   role = iota // callers without a role may access only unauthenticated endpoints
+	viewer               // viewers may only read
+	operator             // operators may read and change the cluster
+	admin                // admins may also access tokens, certificates, snapshots and profiles
 )
 
 func (r role) String() string { return [...]string{"nobody", "viewer", "operator", "admin"}[r] }
@@ -172,8 +172,9 @@ func requiredRole(r *http.Request) role {
 	}
 }
 
-// isTrialPath reports whether path is a ring plan or a relabelling trial, both of which are
-// read-only. It matches by position, because a ring may itself be named "plan".
+// isTrialPath reports whether a URL path previews a ring change or relabelling rules, both of which
+// are read-only. It checks the position of each path segment, because a ring may itself be named
+// "plan".
 func isTrialPath(path string) bool {
 	rest, _ := strings.CutPrefix(path, "/api/v1/")
 	kind, rest, _ := strings.Cut(rest, "/")

@@ -140,7 +140,7 @@ var roleCases = []struct {
 	{"GET", "/api/v1/certificates", "", 403, 403, 200},
 	{"POST", "/api/v1/certificates", "{}", 403, 403, 400},
 	{"POST", "/api/v1/certificates/rotate", "{\"finish\":true}", 403, 403, 404},
-	{"GET", "/api/v1/queries", "", 404, 404, 404}, // 404 means authorized: this test has no report handlers
+	{"GET", "/api/v1/queries", "", 404, 404, 404}, // 404 means authorized: this test has no handler for listing queries
 	{"DELETE", "/api/v1/queries/n1-x", "", 403, 404, 404},
 	{"POST", "/api/v1/tenants/t/relabel", "{}", 404, 404, 404},
 	{"GET", "/metrics", "", 200, 200, 200},
@@ -279,8 +279,8 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 	if len(want) != len(routes) {
 		t.Errorf("%d routes, %d are listed here", len(routes), len(want))
 	}
-	// Only a POST to a ring's plan or a tenant's relabel path is read-only. Similar paths, such as
-	// a ring named "plan", need the operator role.
+	// Only a POST to /rings/{name}/plan or /tenants/{id}/relabel is a read-only preview. Similar
+	// paths, such as a ring named "plan", need the operator role.
 	for _, line := range []string{
 		"PUT /api/v1/rings/plan", "DELETE /api/v1/rings/plan", "POST /api/v1/rings/plan", "PUT /api/v1/rings/default/plan",
 		"POST /api/v1/tenants/relabel", "PUT /api/v1/tenants/a/relabel", "POST /api/v1/tenants/a/plan",

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// objects returns a hash of all objects that an operator can change.
+// The objects method returns a hash of all API objects that an operator can change.
 func (b *testNode) objects() string {
 	b.t.Helper()
 	h := sha256.New()
@@ -117,7 +117,7 @@ var badInputs = []struct{ method, path, body, field string }{
 	{"PUT", "/rings/r", `{"tenants":["a/b*"],"replication_factor":1}`, "tenants"},
 	{"PUT", "/rings/r", `{"tenants":["` + longText + `*"],"replication_factor":1}`, "tenants"},
 	{"PUT", "/rings/r", `{"tenants":["a","a"],"replication_factor":1}`, "tenants"},
-	{"PUT", "/rings/r", `{"replication_factor":1}`, "tenants"}, // a second catch-all ring
+	{"PUT", "/rings/r", `{"replication_factor":1}`, "tenants"}, // invalid: only one ring may omit the tenant list and catch all tenants
 	{"PUT", "/rings/r", ringWith(`"nodes":["n9"]`), "nodes"},
 	{"PUT", "/rings/r", ringWith(`"nodes":["n1","n1"]`), "nodes"},
 	{"PUT", "/rings/r", `{"tenants":["x"],"replication_factor":2,"nodes":["n1"]}`, "nodes"},

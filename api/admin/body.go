@@ -15,7 +15,8 @@ import (
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// maxBody is the maximum request body size in bytes. A ring with 10,000 patterns needs 1.3 MB.
+// maxBody is the maximum request body size in bytes. A ring definition with 10,000 tenant name
+// patterns needs 1.3 MB.
 const maxBody = 4 << 20
 
 // bodyLimit returns the maximum body size in bytes for a request.

@@ -12,12 +12,13 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// issuedObject is the API representation of a reader or writer certificate.
+// issuedObject is the API representation of a client certificate that the cluster issued for
+// reading or writing samples.
 type issuedObject struct {
 	Serial  string `json:"serial"`
 	Role    string `json:"role"`
 	Name    string `json:"name"`
-	Tenant  string `json:"tenant,omitempty"` // empty means all tenants
+	Tenant  string `json:"tenant,omitempty"` // tenant that the certificate is restricted to; empty means all tenants
 	Created string `json:"created"`
 	By      string `json:"created_by,omitempty"`
 	Expires string `json:"expires"`

@@ -24,7 +24,7 @@ type caObject struct {
 // MemberCertificate describes a member's certificate, as reported by that member.
 type MemberCertificate struct {
 	Node    string `json:"node"`
-	Serial  string `json:"serial,omitempty"` // set only for the responding node
+	Serial  string `json:"serial,omitempty"` // certificate serial number; set only for the node that sent the response
 	Expires string `json:"expires,omitempty"`
 	RenewAt string `json:"renew_at,omitempty"`
 	CA      string `json:"ca,omitempty"` // prefix of the CA's fingerprint

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Thresholds beyond which a verification check fails.
+// Thresholds beyond which a check of `muster cluster verify` fails.
 const (
 	maxEpochAge     = time.Hour
 	maxSnapshotAge  = 26 * time.Hour // snapshots are written daily
@@ -27,8 +27,8 @@ const (
 	minFreeSampleBytes = durable.MinFree
 )
 
-// result returns a check that passes with the detail fine if found is empty, and otherwise fails
-// with the findings and the next step.
+// result builds the outcome of one cluster check. If no problems were found, the check passes with
+// the given success text. Otherwise it fails, listing the problems and the suggested next step.
 func result(name, fine string, found []string, next string) check {
 	if len(found) == 0 {
 		return check{Name: name, OK: true, Detail: fine}
@@ -36,7 +36,7 @@ func result(name, fine string, found []string, next string) check {
 	return check{Name: name, Detail: strings.Join(found, "; "), Next: next}
 }
 
-// each calls f with the health of each member and collects the non-empty results.
+// The each method calls f with the health of every member and collects the non-empty results.
 func (s clusterView) each(f func(name string, h *clusterpb.Health) string) (found []string) {
 	for _, m := range s.st.Members() {
 		if what := f(m.GetName(), s.health(m.GetName())); what != "" {
@@ -122,7 +122,7 @@ func (s clusterView) checkState() check {
 		case r.GetCheckRevision() < s.checked:
 			return fmt.Sprintf("%s has not reported its state at revision %d", name, s.checked)
 		case r.GetCheckRevision() > s.checked:
-			return "" // the report is for a later state check, which the leader compares itself
+			return "" // the node reported its state hash for a later revision, which the leader compares itself
 		case at == "":
 			hash, at = r.GetCheckHash(), name
 		case hash != r.GetCheckHash():
@@ -347,7 +347,8 @@ func (s clusterView) checkTombstones() check {
 	n, old := 0, 0
 	s.st.WalkTombstones(func(t *clusterpb.Tombstone) bool {
 		n++
-		// The tombstone of a reversible deletion is kept at least until the deletion becomes final.
+		// A deleted tenant's tombstone is kept at least as long as the deletion can be undone, so
+		// its age counts from that deadline.
 		if s.now.Sub(time.UnixMilli(max(t.GetTimeMs(), t.GetUntilMs()))) > maxTombstoneAge {
 			old++
 		}

@@ -88,7 +88,7 @@ func TestThreeNodes(t *testing.T) {
 			return st.Rings[0].Moving == 0 && st.node("n1").Slots+st.node("n2").Slots+st.node("n3").Slots == 32
 		})
 		n1.call("DELETE", "/cluster/members/n3?dry_run=true", "", 200)
-		n1.refused("DELETE", "/cluster/members/n3?force=true", "", 409, "") // force is refused while the node still responds
+		n1.refused("DELETE", "/cluster/members/n3?force=true", "", 409, "") // forced removal is refused while the node still responds
 		n3.stop()
 		testkit.Until(t, "n3 is removed", func() bool {
 			r := ask(t, n1.socket, "http://muster/api/v1/cluster/members/n3?force=true", "DELETE", "")

@@ -23,7 +23,8 @@ type Loss struct {
 	Text  string `json:"text"` // human-readable one-line summary
 }
 
-// AcceptedLosses is the response to an accept-loss request.
+// AcceptedLosses is the response to `muster cluster accept-loss`, with which an operator
+// acknowledges that samples are permanently lost.
 type AcceptedLosses struct {
 	Outcome
 	Losses []Loss `json:"losses"`
@@ -48,7 +49,8 @@ func (a *api) coverage() *health.Coverage {
 	return health.CoverageOf(a.node.State(), healthsOf(a.node), a.node.Time().UnixMilli())
 }
 
-// acceptLoss accepts the sample losses that the cluster status currently reports.
+// acceptLoss records the operator's acknowledgement that the samples currently reported as lost are
+// gone, so that queries succeed again with a warning.
 func (a *clusterAPI) acceptLoss(r *http.Request) (change, error) {
 	limit, err := a.timeoutOf(r)
 	if err != nil {
@@ -83,7 +85,7 @@ func (o *Status) addCopies(st *state.State, c *health.Coverage) {
 	}
 }
 
-// checkCopies fails if any sample coverage finding makes the cluster unhealthy.
+// checkCopies fails if lost, unreadable or under-replicated samples make the cluster unhealthy.
 func (s clusterView) checkCopies() check {
 	var found, noted []string
 	next := "start the nodes that are not responding, and wait for the repairs that `muster cluster status` shows"

@@ -74,19 +74,20 @@ type Deletion struct {
 	// Deleted and Until are set while the deletion can be undone.
 	Deleted string `json:"deleted,omitempty"`
 	Until   string `json:"until,omitempty"`
-	// Bucket is the progress of marking the tenant's blocks. It is set for a few days after the
-	// deletion becomes final.
+	// Bucket is the progress of writing Thanos deletion marks for the tenant's blocks. It is set
+	// for a few days after the deletion becomes final.
 	Bucket *purgeObject `json:"bucket,omitempty"`
 }
 
-// purgeObject is the progress of marking a deleted tenant's blocks in the bucket.
+// purgeObject is the progress of writing Thanos deletion marks for a deleted tenant's blocks in the
+// bucket.
 type purgeObject struct {
 	// Marked counts the blocks with a deletion mark.
 	Marked uint64 `json:"marked"`
-	// Done is the time at which all blocks had been marked; empty until then.
+	// Done is the time at which all of the tenant's blocks had a deletion mark; empty until then.
 	Done    string `json:"done,omitempty"`
 	Problem string `json:"problem,omitempty"`
-	// Others counts blocks that are left unmarked because they may belong to another cluster.
+	// Others counts blocks that get no deletion mark because they may belong to another cluster.
 	Others []otherBlocks `json:"others,omitempty"`
 }
 

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// drainObject is the progress of a drain.
+// drainObject is the progress of draining a node, which takes it out of service so that it can be
+// stopped safely.
 type drainObject struct {
 	Since  string `json:"since"`
 	Reason string `json:"reason,omitempty"`
@@ -27,7 +28,7 @@ type drainObject struct {
 	Repairs []string `json:"repairs,omitempty"`
 }
 
-// removalObject is the progress of a removal.
+// removalObject is the progress of removing a member from the cluster.
 type removalObject struct {
 	Since          string   `json:"since"`
 	Reason         string   `json:"reason,omitempty"`
@@ -82,7 +83,7 @@ type DepartureOutcome struct {
 		Before int `json:"before"`
 		After  int `json:"after"`
 	} `json:"failure_tolerance"`
-	Slots    int      `json:"slots"` // slot replicas that the member holds
+	Slots    int      `json:"slots"` // number of slot replicas that the member holds
 	Warnings []string `json:"warnings"`
 }
 
@@ -100,7 +101,7 @@ func (a *clusterAPI) drainMember(r *http.Request) (change, error) {
 	}}), nil
 }
 
-// undrainMember ends a drain.
+// undrainMember returns a drained node to service.
 func (a *clusterAPI) undrainMember(r *http.Request) (change, error) {
 	name := r.PathValue("name")
 	return change{

@@ -32,8 +32,8 @@ func (d Difference) String() string {
 	return fmt.Sprintf("%s is missing samples of tenant %s from %s to %s: at least %d, which are on %s", d.Node, d.Tenant, d.From, d.To, d.Samples, others)
 }
 
-// AddSamples adds the result of comparing the replicas' samples to the verification, as the
-// "samples" check.
+// AddSamples adds the result of comparing the replicas' samples to the output of `muster cluster
+// verify`, as the check named "samples".
 func (v *Verification) AddSamples(since string, d Differences) {
 	const most = 10
 	found := append([]string{}, d.Incomplete...)

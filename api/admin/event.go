@@ -28,8 +28,8 @@ type fieldChange struct {
 	After  string `json:"after"`
 }
 
-// events lists the audit events, oldest first. The `since` parameter, an RFC 3339 time or a
-// duration before now, excludes earlier events.
+// The events method lists the audit events, oldest first. The `since` parameter, an RFC 3339 time
+// or a duration before now, excludes earlier events.
 func (a *clusterAPI) events(r *http.Request, st *state.State) (object, error) {
 	since, err := sinceOf(r.URL.Query().Get("since"), time.Now())
 	if err != nil {

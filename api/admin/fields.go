@@ -18,7 +18,7 @@ type Field struct {
 	Type        FieldType
 	Values      []string // allowed values; nil allows any value of the type
 	Minimum     *int64   // minimum of a numeric field
-	Default     string   // empty if the default comes from the cluster settings
+	Default     string   // default value; empty if the default comes from the cluster settings
 	Description string
 	ReadOnly    bool // whether the server computes the value
 }

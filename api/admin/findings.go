@@ -10,8 +10,8 @@ import (
 
 // Thresholds beyond which a node needs attention.
 const (
-	// minCertificateLife is the remaining validity below which a certificate's renewal must be
-	// overdue.
+	// minCertificateLife is the remaining validity below which a node's certificate is reported as
+	// overdue for renewal.
 	minCertificateLife = 5 * 24 * time.Hour
 	maxRaftStall       = 10 * time.Second
 	// limitWarning is the percentage of an operating system limit at which the status warns. The
@@ -22,12 +22,12 @@ const (
 // finding is a condition on one node that needs attention. It appears as a warning in the status
 // and fails the corresponding verification check.
 type finding struct {
-	check   string // name of the verification check that fails, if any
+	check   string // name of the `muster cluster verify` check that this condition fails, if any
 	command string // command to run on that node to diagnose or fix the condition
 	text    string
 }
 
-// findingsOf evaluates a node's latest health report.
+// findingsOf returns the conditions that need attention in a node's latest health report.
 func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	r, g := h.GetReport(), h.GetReport().GetGuards()
 	add := func(check, command, format string, args ...any) {
@@ -71,7 +71,8 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	return all
 }
 
-// found returns the text of every member's findings for the named check.
+// The found method returns the descriptions of all problems on any member that fail the named
+// cluster check.
 func (s clusterView) found(check string) (texts []string) {
 	for _, h := range s.healths {
 		for _, f := range findingsOf(h, s.now) {

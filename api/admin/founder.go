@@ -6,8 +6,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// FormerFounder is the response to forget-founder. It identifies the node that had been chosen to
-// create the cluster.
+// FormerFounder is the response to a request to stop waiting for another node to create the
+// cluster. It identifies that other node.
 type FormerFounder struct {
 	Founder string `json:"founder"`
 	Address string `json:"address"`

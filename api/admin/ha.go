@@ -31,7 +31,8 @@ func haOf(o *clusterpb.HAOptions) *haObject {
 	}
 }
 
-// options converts the object for the control state. prefix is the path of its fields in the body.
+// The options method converts the HA settings to their protobuf form. The prefix argument is their
+// JSON path in the request body, for error messages.
 func (o *haObject) options(prefix string) (*clusterpb.HAOptions, error) {
 	if o == nil {
 		return nil, nil //nolint:nilnil // an omitted field stays omitted.
@@ -44,13 +45,13 @@ func (o *haObject) options(prefix string) (*clusterpb.HAOptions, error) {
 	return &clusterpb.HAOptions{Enabled: &enabled, ReplicaLabel: o.ReplicaLabel, ClusterLabels: o.ClusterLabels, FailoverMs: failover, MaxGroups: o.MaxGroups}, err
 }
 
-// SenderGroups lists HA sender groups, most recently elected first. All fields are omitted if there
-// are no groups.
+// SenderGroups lists groups of redundant (HA) senders, such as Prometheus pairs, ordered by the
+// latest choice of a preferred sender. All fields are omitted if there are no groups.
 type SenderGroups struct {
 	Groups      []SenderGroup `json:"sender_groups,omitempty"`
 	GroupsTotal int           `json:"sender_groups_total,omitempty"`
-	// FullTenants lists the tenants that have reached ha.max_groups. Their additional groups are
-	// not deduplicated.
+	// FullTenants lists the tenants that have reached ha.max_groups. Samples from any further HA
+	// sender groups of these tenants are not deduplicated.
 	FullTenants []string `json:"tenants_at_max_groups,omitempty"`
 }
 
@@ -108,8 +109,8 @@ func whyPreferred(g *clusterpb.SenderGroup) string {
 	}
 }
 
-// addSenderGroups adds the most recently elected HA sender groups to the status, and warns about
-// tenants that have reached their group limit.
+// addSenderGroups adds to the status the HA sender groups whose preferred sender was chosen most
+// recently, and warns about tenants that have reached their group limit.
 func (o *Status) addSenderGroups(st *state.State) {
 	o.SenderGroups = SenderGroupsOf(st, "", statusGroups)
 	for _, id := range o.FullTenants {

@@ -82,7 +82,7 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitReques
 		}
 		settings.TenantAuth = auth
 		if auth == clusterpb.TenantAuth_AUTH_CERTIFICATE {
-			settings.TenantCertificateField = "commonName" // certificate authentication needs a field; PUT /settings can change it
+			settings.TenantCertificateField = "commonName" // certificate authentication needs a subject field that names the tenant; PUT /settings can change it
 		}
 	}
 	if o.TenantLabel != "" {
@@ -138,7 +138,7 @@ func (a *lifecycleAPI) join(_ http.ResponseWriter, r *http.Request, dry bool) (a
 	}
 	var losses []Loss
 	if o.Replace && !dry {
-		a.awaitApplied(ctx) // wait for fresh health reports, which include the members' gaps
+		a.awaitApplied(ctx) // wait for fresh health reports, which list the time ranges in which members are missing samples
 		losses = namedLosses(a.coverage())
 	}
 	st := a.node.State()
@@ -197,8 +197,8 @@ func (a *lifecycleAPI) awaitApplied(ctx context.Context) (o Outcome) {
 	return o
 }
 
-// pollReports calls done until it returns true or a timeout expires. The timeout scales with
-// Timing.Fresh and is five seconds in production.
+// pollReports waits for new health reports by polling the done callback until it returns true or a
+// timeout expires. The timeout scales with Timing.Fresh and is five seconds in production.
 func pollReports(ctx context.Context, node Node, done func() bool) {
 	fresh := health.RecentContact(node.Health()...)
 	ctx, cancel := context.WithTimeout(ctx, fresh*5/3)

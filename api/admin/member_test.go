@@ -29,7 +29,7 @@ func TestMembersAndEvents(t *testing.T) {
 		b.refused("PUT", "/cluster/members/n9", `{"weight":1}`, 404, "")
 		b.refused("GET", "/cluster/members/n9", "", 404, "")
 		b.refused("DELETE", "/cluster/members/n1?force=perhaps", "", 400, "force")
-		b.refused("DELETE", "/cluster/members/n1?force=true", "", 409, "") // n1 is the last member and is still responding
+		b.refused("DELETE", "/cluster/members/n1?force=true", "", 409, "") // removal is refused because n1 is the last member and is still responding
 
 		var events struct{ Events []Event }
 		b.call("GET", "/cluster/events", "", 200).as(&events)

@@ -11,7 +11,7 @@ import (
 
 // Move is the progress of moving a ring's slots.
 type Move struct {
-	State         string       `json:"state"` // moving, waiting or cancelled
+	State         string       `json:"state"` // status of the slot move: "moving", "waiting" or "cancelled"
 	Cause         string       `json:"cause"`
 	Nodes         []string     `json:"nodes,omitempty"`
 	By            string       `json:"by,omitempty"`
@@ -28,7 +28,7 @@ type Move struct {
 	Text          string       `json:"text"` // human-readable one-line summary
 }
 
-// gainObject counts the slots and series that a node has yet to receive in a move.
+// gainObject counts the slots and series that a node has yet to receive while a ring is rebalanced.
 type gainObject struct {
 	Node   string `json:"node"`
 	Slots  int    `json:"slots"`
@@ -69,7 +69,7 @@ func moveOf(st *state.State, r *state.Ring, plan state.Planner, healths []*clust
 
 // rebalance makes the leader move a ring's slots to match its nodes, weights and zones.
 // `?cancel=true` leaves the slots where they are. It responds once the command is committed. A dry
-// run responds with the plan.
+// run responds with a preview of the slot moves.
 func (a *ringAPI) rebalance(w http.ResponseWriter, r *http.Request) {
 	cancel, err := boolParameter(r, "cancel")
 	var dry bool

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// nextStep suggests a command for an error that has no next step of its own. exists reports whether
-// the object in the URL path exists.
+// nextStep suggests a CLI command for an error response that has no advice of its own. The exists
+// argument is true if the object named in the URL path exists.
 func nextStep(r *http.Request, code int, exists bool) string {
 	list, one := commandsFor(r.URL.EscapedPath())
 	switch {

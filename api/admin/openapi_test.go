@@ -28,7 +28,7 @@ func newDocument(t *testing.T) *document {
 	return d
 }
 
-// at returns the value at a path in the document.
+// The at method returns the value at a path of keys in the OpenAPI document.
 func (d *document) at(keys ...string) any {
 	var v any = d.root
 	for _, k := range keys {
@@ -101,7 +101,7 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 	}
 }
 
-// answer returns the schema of an operation's response for a status code.
+// The answer method returns the schema of an operation's response for a status code.
 func (d *document) answer(op map[string]any, code string) map[string]any {
 	responses, _ := op["responses"].(map[string]any)
 	resp, found := responses[code].(map[string]any)
@@ -303,7 +303,7 @@ func TestOpenAPIMatchesTheAnswers(t *testing.T) {
 		d.call(b, "POST", "/cluster/recover", "/cluster/recover", `{"as_sole_voter":true,"confirm":"prod"}`, 400)
 
 		for key := range d.operations() {
-			if !d.done[key] && !slices.Contains(reportRoutes, strings.Replace(key, " ", " /api/v1", 1)) { // report routes are covered by TestReportsFitOpenAPI
+			if !d.done[key] && !slices.Contains(reportRoutes, strings.Replace(key, " ", " /api/v1", 1)) { // endpoints that aggregate measurements from members are covered by TestReportsFitOpenAPI
 				t.Errorf("%s is not proven", key)
 			}
 		}
@@ -356,7 +356,8 @@ func (d *document) tenantsAndRings(b *testNode) {
 	d.call(b, "DELETE", "/rings/{name}", "/rings/pair", "", 200)
 }
 
-// founder exercises the forget-founder operation of the API.
+// The founder method exercises the API operation that makes a node stop waiting for another node to
+// create the cluster.
 func (d *document) founder(b *testNode) {
 	d.t.Helper()
 	const at = "/cluster/founder"
@@ -370,7 +371,7 @@ func (d *document) founder(b *testNode) {
 	d.call(b, "DELETE", at, at, "", 404)
 }
 
-// moves exercises the ring operations while a slot move is paused.
+// The moves method exercises the ring operations of the API while a slot move is paused.
 func (d *document) moves(b *testNode) {
 	d.t.Helper()
 	settings := b.call("GET", "/settings", "", 200).text

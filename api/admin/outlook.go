@@ -26,7 +26,8 @@ func markLateAsFailed(healths []*clusterpb.Health) []*clusterpb.Health {
 }
 
 // outlookOf describes what currently does not work or, if everything works, what the next node
-// failure would break. healths must come from markLateAsFailed.
+// failure would break. The health reports must already count briefly silent members as failed
+// (markLateAsFailed).
 func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health, now int64) string {
 	var slots, unwritable, unreadable int
 	for _, r := range st.Rings() {

@@ -11,7 +11,7 @@ import (
 )
 
 // outlookCluster returns a four-node cluster with one ring on n1 alone and one ring with three
-// replicas. silent maps node names to the milliseconds since their last contact.
+// replicas. The silent argument maps node names to the milliseconds since their last contact.
 func outlookCluster(t *testing.T, silent map[string]int64) (*state.State, []*clusterpb.Health) {
 	t.Helper()
 	b := statetest.New(t, time.Now, nil)

@@ -137,7 +137,8 @@ func (p *plannedRing) setReplicationFactor(o planRequest) error {
 	return nil
 }
 
-// answer computes the new slot placement and compares the ring before and after the change.
+// The answer method computes the new slot placement and compares the ring before and after the
+// planned change.
 func (p *plannedRing) answer(healths []*clusterpb.Health) (Plan, error) {
 	now, quorum := p.r.Table, p.r.QuorumFor(p.rf)
 	target := ring.Plan(now, p.nodes, p.rf)
@@ -159,7 +160,7 @@ func (p *plannedRing) answer(healths []*clusterpb.Health) (Plan, error) {
 	return o, nil
 }
 
-// holders returns the ring's nodes, plus any other nodes that still hold its slots.
+// The holders method returns the ring's nodes, plus any other nodes that still hold its slots.
 func (p *plannedRing) holders() []ring.Node {
 	nodes := p.st.Eligible(p.r)
 	for store := range p.r.Table.Held() {

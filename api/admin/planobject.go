@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Plan is the response to a ring plan request. It is only a preview and is not stored.
+// Plan is a preview of how a change to a ring would move its slots. It is not stored.
 type Plan struct {
 	Name              string `json:"name"`
 	Slots             int    `json:"slots"`
@@ -16,11 +16,11 @@ type Plan struct {
 	WriteQuorum       int    `json:"write_quorum"`
 	// Moves counts the slot replicas that would move to a node.
 	Moves        int     `json:"moves"`
-	MovedPercent float64 `json:"moved_percent"` // Moves as a percentage of all slot replicas after the change
+	MovedPercent float64 `json:"moved_percent"` // percentage of all slot replicas, counted after the change, that would move
 	Steps        int     `json:"steps"`         // number of steps, each of which moves one replica
-	Rounds       int     `json:"rounds"`        // number of rounds of concurrent steps, with at most one step per slot
+	Rounds       int     `json:"rounds"`        // number of rounds needed if each round moves at most one replica per slot
 	// NewSeries estimates how many series the nodes would receive. Seconds is the minimum duration
-	// of the move at Pace, which is in series per second per node.
+	// of the slot move at the rate limit in Pace, which is in series per second per node.
 	NewSeries int64       `json:"new_series"`
 	Pace      int64       `json:"move_series_per_second"`
 	Seconds   int64       `json:"seconds"`
@@ -43,7 +43,8 @@ type PlanNode struct {
 	NewSeries int64 `json:"new_series"`
 }
 
-// PlanOutlook describes how balanced a slot table is and which failures it tolerates.
+// PlanOutlook describes how evenly a ring's slots are spread over its nodes, and which failures the
+// placement tolerates.
 type PlanOutlook struct {
 	Nodes       int                `json:"nodes"`
 	Least       int                `json:"least"` // lowest number of slots on any node
@@ -88,7 +89,8 @@ func percentOf(part, of int) float64 {
 	return math.Round(float64(part)/float64(of)*10_000) / 100
 }
 
-// name returns the node name for a store, which may be an existing or a planned store.
+// The name method returns the name of the node that has a store, which may exist or be added by the
+// planned change.
 func (p *plannedRing) name(store ring.Store) string {
 	if name, planned := p.names[store]; planned {
 		return name

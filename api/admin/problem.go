@@ -20,7 +20,7 @@ import (
 // problem is the JSON body of an error response.
 type problem struct {
 	code    int
-	version uint64 // version of Current, sent as the ETag
+	version uint64 // version of the object returned in a 412 response, sent as the ETag
 	unknown bool   // true if it is unknown whether the change was applied
 
 	Message string   `json:"error"`
@@ -29,7 +29,8 @@ type problem struct {
 	Voters  []string `json:"voters,omitzero"`  // all voters; set only if there is no leader
 	Missing []string `json:"missing,omitzero"` // voters that are not responding
 	Since   string   `json:"since,omitempty"`  // time since which there has been no leader, in RFC 3339
-	// Unreachable describes the missing voters. Needed and Reachable are counts of voters.
+	// Unreachable describes the voters that are not responding. Needed is the number of voters
+	// required for a quorum, and Reachable is the number that respond.
 	Unreachable []UnreachableVoter `json:"unreachable,omitempty"`
 	Needed      int                `json:"needed,omitempty"`
 	Reachable   int                `json:"reachable,omitempty"`
@@ -86,7 +87,7 @@ func problemOf(err error) *problem {
 	case errors.As(err, new(*http.MaxBytesError)), errors.Is(err, state.ErrCommandTooLarge):
 		return &problem{code: http.StatusRequestEntityTooLarge, Message: err.Error()}
 	case errors.Is(err, pki.ErrToken):
-		return bad("token", "%v", err) // the error does not include the token
+		return bad("token", "%v", err) // safe to return, because the error does not include the token
 	case errors.Is(err, entry.ErrPromised):
 		return &problem{code: http.StatusConflict, Message: err.Error()}
 	case errors.Is(err, entry.ErrExists):

@@ -12,7 +12,7 @@ import (
 // object is the response body for a single object or a list.
 type object struct {
 	body    any
-	version uint64 // sent as the ETag unless 0
+	version uint64 // object version, sent as the ETag unless 0
 }
 
 // read returns the handler for a request that only reads the control state. The read is

@@ -15,9 +15,8 @@ type Recovery struct {
 	DryRun    bool                 `json:"dry_run,omitempty"`
 }
 
-// recover makes this node the only voter of the cluster's next incarnation, after the cluster has
-// lost most of its voters. A dry run reports which nodes remain and whether this node may perform
-// the recovery.
+// recover rebuilds the Raft cluster with this node as its only voter, after most voters have been
+// lost. A dry run reports which nodes remain and whether this node may perform the recovery.
 func (a *lifecycleAPI) recover(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	var o struct {
 		AsSoleVoter bool   `json:"as_sole_voter"`

@@ -70,7 +70,8 @@ type loss struct {
 	nodes          []string
 }
 
-// lossesOf aggregates the losses that live nodes report, largest first.
+// lossesOf aggregates the refused requests and dropped samples that live nodes report, largest
+// count first.
 func lossesOf(healths []*clusterpb.Health) []loss {
 	var all []loss
 	for _, h := range healths {

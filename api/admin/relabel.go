@@ -19,8 +19,8 @@ func relabelOf(rules *clusterpb.RelabelRules) *[]*clusterpb.RelabelRule {
 	return &list
 }
 
-// relabelRules validates the rules with Prometheus' relabel package. field is their path in the
-// request body.
+// relabelRules validates the rules with Prometheus' relabel package. The field argument is their
+// JSON path in the request body, for error messages.
 func relabelRules(field string, list *[]*clusterpb.RelabelRule) (*clusterpb.RelabelRules, error) {
 	if list == nil {
 		return nil, nil //nolint:nilnil // an omitted field stays omitted.

@@ -16,23 +16,23 @@ import (
 )
 
 const (
-	// maxTrialSeries limits the number of series in a relabelling trial, and maxTrialText limits
-	// the bytes per series.
+	// maxTrialSeries limits the number of series in a request to preview relabelling rules, and
+	// maxTrialText limits the bytes per series.
 	maxTrialSeries = 100
 	maxTrialText   = 16 << 10
-	// maxTrialSteps limits the size of a regular expression in a trial, and thus its matching cost
-	// per input character.
+	// maxTrialSteps limits the size of a regular expression in a request to preview relabelling
+	// rules, and thus its matching cost per input character.
 	maxTrialSteps = 4000
 )
 
 // RelabelTrial is a request to preview the effect of relabelling rules on series.
 type RelabelTrial struct {
-	Rules  []*relabel.Config // nil selects the tenant's own rules
+	Rules  []*relabel.Config // rules to try; nil selects the tenant's own rules
 	Series []labels.Labels
 	Texts  []string // series as written in the request
 }
 
-// RelabelResults is the response to a RelabelTrial.
+// RelabelResults is the response to a request to preview relabelling rules.
 type RelabelResults struct {
 	Results []RelabelResult `json:"results"`
 }
@@ -45,7 +45,7 @@ type RelabelResult struct {
 	Rule    int    `json:"rule"` // 1-based number of the rule that dropped the series, or 0
 }
 
-// ReadRelabelTrial parses and validates the request body of a relabelling trial.
+// ReadRelabelTrial parses and validates the body of a request to preview relabelling rules.
 func ReadRelabelTrial(r *http.Request) (t RelabelTrial, err error) {
 	var o struct {
 		Rules  *[]*clusterpb.RelabelRule `json:"rules"`

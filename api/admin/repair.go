@@ -9,7 +9,7 @@ import (
 
 // Repair is a node's progress in fetching the samples that its store is missing.
 type Repair struct {
-	State      string `json:"state"` // "fetching", "waiting", "pending" or "away"
+	State      string `json:"state"` // repair status: "fetching", "waiting", "pending", or "away" if the node is down
 	Backfill   bool   `json:"backfill,omitempty"`
 	Since      string `json:"since,omitempty"`
 	Minutes    int64  `json:"minutes"`

@@ -2,12 +2,13 @@ package admin
 
 import "net/http"
 
-// Report handles a request and returns a response body to send as JSON. It may return an error from
-// BadInput or Missing.
+// Report is the handler of an endpoint that aggregates measurements from the members. It returns a
+// response body to send as JSON, or an error such as those built by BadInput (400) and Missing
+// (404).
 type Report func(r *http.Request) (any, error)
 
-// reportRoutes are the routes served by Config.Reports. Unlike other routes, reports need
-// measurements from the members in addition to the control state.
+// reportRoutes are the HTTP routes whose handlers are supplied in Config.Reports. Unlike other
+// routes, they need measurements from the members in addition to the control state.
 var reportRoutes = []string{
 	"GET /api/v1/history",
 	"GET /api/v1/usage",
@@ -33,7 +34,8 @@ func LimitOf(r *http.Request) (limit int, err error) {
 	return limit, err
 }
 
-// reportAPI serves the routes in reportRoutes.
+// reportAPI serves the endpoints that aggregate measurements from the members, such as usage and
+// running queries.
 type reportAPI struct{ *api }
 
 func (a *reportAPI) routes() map[string]http.Handler {

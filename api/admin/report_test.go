@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// CheckReports validates sample responses of the report routes, keyed by pattern, against the
-// OpenAPI document. An external test calls it, because the packages that produce the responses
-// import this package.
+// CheckReports validates example responses of the endpoints that aggregate measurements, keyed by
+// route pattern, against the OpenAPI document. An external test calls it, because the packages that
+// produce the responses import this package.
 func CheckReports(t *testing.T, answers map[string]any) {
 	t.Helper()
 	d := newDocument(t)
@@ -27,7 +27,7 @@ func CheckReports(t *testing.T, answers map[string]any) {
 	}
 }
 
-// relabelTrial exercises the relabelling trial operation of the API.
+// relabelTrial exercises the API operation that previews relabelling rules.
 func (d *document) relabelTrial(b *testNode) {
 	d.t.Helper()
 	const pattern, path = "/tenants/{id}/relabel", "/tenants/a/relabel"

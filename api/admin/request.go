@@ -73,9 +73,9 @@ func digestOf(r *http.Request, body []byte) uint64 {
 	return binary.BigEndian.Uint64(h.Sum(nil)) | 1
 }
 
-// secretReader returns the source of random bytes for a secret that the request creates. A retry
-// handled by the same process gets the same bytes, so its response contains the secret that was
-// stored.
+// secretReader returns the source of random bytes for a token that the request creates. A retry
+// handled by the same process gets the same bytes, so its response contains the token that the
+// first attempt stored.
 func (a *api) secretReader(r *http.Request) io.Reader {
 	ask, ok := r.Context().Value(requestKeyKey{}).(requestKey)
 	if !ok {

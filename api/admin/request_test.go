@@ -55,7 +55,8 @@ func TestARepeatedRequestGetsTheSameToken(t *testing.T) {
 			if one.Token == two.Token || one.ID == two.ID {
 				t.Errorf("%s: two requests have one token", path)
 			}
-			// Another process cannot derive the secret, so it returns an error.
+			// A retry sent to another process fails, because that process cannot derive the token's
+			// secret.
 			elsewhere := New(b.node, Config{Name: "n1"}).(*api)
 			was := b.swap(elsewhere)
 			if e := b.refused("POST", path, body, 409, "", requestHeader, id); !strings.Contains(e.Error, one.ID) || e.Next == "" {
@@ -107,7 +108,7 @@ func TestARepeatedTokenExpiresWithTheFirst(t *testing.T) {
 	})
 }
 
-// lost is a fake node whose proposals always have an unknown outcome.
+// The lost type is a fake node whose Raft proposals always have an unknown outcome.
 type lost struct{ Node }
 
 func (lost) Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error) {

@@ -13,7 +13,7 @@ import (
 type Expiring struct {
 	Blocks int64 `json:"blocks"`
 	Bytes  int64 `json:"bytes"`
-	// NotInBucket is the number of these blocks that have not been uploaded.
+	// NotInBucket is the number of blocks to be deleted that have not been uploaded to the bucket.
 	NotInBucket int64 `json:"not_in_bucket"`
 	// Unmeasured lists the nodes that did not respond.
 	Unmeasured []string `json:"unmeasured,omitempty"`
@@ -31,8 +31,8 @@ type ShorterRetention struct {
 	Until string `json:"until,omitempty"`
 }
 
-// skipsRetentionDelay parses the `now` parameter. It returns false in older cluster versions, which
-// have no delay to skip.
+// skipsRetentionDelay parses the `now` parameter, which applies a shorter retention immediately
+// instead of after a delay. It returns false in older cluster versions, which have no such delay.
 func (a *api) skipsRetentionDelay(r *http.Request) (bool, error) {
 	now, err := boolParameter(r, "now")
 	return now && a.node.State().Supports(state.DelayedRetention), err
@@ -64,14 +64,14 @@ func (a *api) shorterRetention(ctx context.Context, cmd *clusterpb.Command, tena
 // PutOutcome is the response to a change of a tenant or of the settings.
 type PutOutcome struct {
 	Outcome
-	// EndedDeletion is set if this change made the deletion of an earlier tenant with the same ID
-	// final. It is the former deadline for undoing that deletion.
+	// EndedDeletion is set if creating this tenant means that the deletion of an earlier tenant
+	// with the same ID can no longer be undone. It holds the former deadline for undoing it.
 	EndedDeletion    string            `json:"ended_deletion,omitempty"`
 	ShorterRetention *ShorterRetention `json:"shorter_retention,omitempty"`
 }
 
-// putAnswer returns the response builder for a command that changes a tenant, or the settings if
-// tenant is "".
+// putAnswer returns a function that builds the response to a change of a tenant, or of the cluster
+// settings if tenant is "".
 func (a *api) putAnswer(ctx context.Context, cmd *clusterpb.Command, tenant string) func(Outcome) any {
 	answer := PutOutcome{ShorterRetention: a.shorterRetention(ctx, cmd, tenant)}
 	if ts := a.node.State().Tombstone(tenant); ts.GetKept() != nil {

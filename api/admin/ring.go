@@ -100,7 +100,8 @@ func checkPatterns(patterns []string, existing *state.Ring) error {
 	return nil
 }
 
-// put converts the ring into a command. prefix is the path of its fields in the body.
+// The put method converts a ring definition into a Raft command. The prefix argument is the ring's
+// JSON path in the request body, for error messages.
 func (o ringObject) put(prefix string) (*clusterpb.PutRing, error) {
 	put := &clusterpb.PutRing{
 		Name: o.Name, Tenants: o.Tenants, ReplicationFactor: state.DefaultReplicationFactor, Nodes: o.Nodes, Slots: o.Slots,

@@ -58,7 +58,7 @@ func TestRings(t *testing.T) {
 			t.Errorf("rebalanced: %+v", done)
 		}
 		b.call("DELETE", "/rings/hard", "", 200)
-		b.refused("DELETE", "/rings/default", "", 409, "") // no other ring would claim tenant b-1
+		b.refused("DELETE", "/rings/default", "", 409, "") // deleting the ring is refused because tenant b-1 would match no other ring
 	})
 }
 

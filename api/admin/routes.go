@@ -23,7 +23,8 @@ func (a *api) routes() map[string]http.Handler {
 // clusterAPI serves the routes for members, settings and cluster health.
 type clusterAPI struct {
 	*api
-	// stateCheck is the latest comparison of the members' control states.
+	// stateCheck is the latest comparison of the members' control state hashes, shared between
+	// verify requests.
 	stateCheck sharedStateCheck
 }
 

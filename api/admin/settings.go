@@ -80,7 +80,7 @@ func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 
 func (o settingsObject) settings() (*clusterpb.Settings, error) {
 	s := state.DefaultSettings()
-	s.TenantLabel, s.ReplicaLabel = "", "" // an empty value leaves each label unchanged
+	s.TenantLabel, s.ReplicaLabel = "", "" // an empty tenant_label or replica_label leaves that setting unchanged
 	override(&s.DefaultTenant, o.DefaultTenant)
 	override(&s.TenantLabel, o.TenantLabel)
 	override(&s.ReplicaLabel, o.ReplicaLabel)

@@ -11,28 +11,28 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// planTTLFactor is the cache lifetime of a slot plan, as a multiple of the time it took to compute. Open
-// consoles poll every two seconds, and this limits their planning to 1% of a CPU. Planning for a
-// thousand nodes takes about 0.2s.
+// planTTLFactor is how long a computed slot placement is cached, as a multiple of the time it took
+// to compute. Open web consoles poll every two seconds, and the cache limits the cost to 1% of a
+// CPU. Computing the placement for a thousand nodes takes about 0.2s.
 const planTTLFactor = 100
 
-// sharedPlans caches the target slot placement of each ring for local reads. The progress of a move
-// is still current. Only the remaining count may be off by a few slots, because a newer plan can
-// choose different slots.
+// sharedPlans caches the desired slot placement of each ring for reads with `?consistency=local`.
+// The reported progress of a slot move is still current. Only the number of slots left to move may
+// be slightly off, because a new computation can choose different slots.
 type sharedPlans struct {
 	mu    sync.Mutex
-	rings map[uint64]sharedPlan // keyed by ring ID
+	rings map[uint64]sharedPlan // cached slot placements by ring ID
 }
 
 type sharedPlan struct {
 	nodes  []ring.Node
 	rf     int
-	target []ring.Set // immutable, shared between requests
+	target []ring.Set // desired replicas of each slot; immutable, because requests share it
 	until  time.Time
 }
 
-// forRequest returns the planner for a request: the cache for local reads, otherwise a fresh
-// computation.
+// forRequest returns the function that computes a ring's desired slot placement. It uses the cache
+// only for reads with `?consistency=local`.
 func (p *sharedPlans) forRequest(r *http.Request) state.Planner {
 	if local, err := isLocal(r); err == nil && local {
 		return p.plan
@@ -40,7 +40,8 @@ func (p *sharedPlans) forRequest(r *http.Request) state.Planner {
 	return state.PlanSlots
 }
 
-// plan implements state.Planner using the cache.
+// plan returns a ring's desired slot placement, from the cache if possible. It implements
+// state.Planner.
 func (p *sharedPlans) plan(r *state.Ring, nodes []ring.Node) []ring.Set {
 	began := time.Now()
 	p.mu.Lock()

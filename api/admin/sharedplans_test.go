@@ -26,8 +26,8 @@ func TestLocalReadsShareAPlanAndSeeEachStep(t *testing.T) {
 		require.Equal(t, "n2 joined", before.Cause)
 		require.Equal(t, 2, before.Left)
 
-		// The fake clock does not advance during planning, so the cached plan would expire
-		// immediately. Extend its lifetime.
+		// A slot placement is cached for a multiple of its computation time, which is zero on the
+		// fake clock. Extend the cache entry's lifetime so that it does not expire immediately.
 		kept := p.rings[id]
 		kept.until = time.Now().Add(time.Minute)
 		p.rings[id] = kept

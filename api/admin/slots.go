@@ -34,7 +34,8 @@ type slotObject struct {
 	Replicas []string `json:"replicas"`
 	Quorum   int      `json:"quorum"`
 	Changed  uint64   `json:"changed"`
-	// OpenEpochs counts this slot's open epochs. The slot cannot move again while it has any.
+	// OpenEpochs counts this slot's previous epochs that some node may still use for writes. The
+	// slot cannot move again while there are any.
 	OpenEpochs int `json:"open_epochs,omitempty"`
 }
 

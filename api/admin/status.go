@@ -24,8 +24,8 @@ type Status struct {
 	// FailureTolerance is the number of additional nodes, chosen arbitrarily, that can fail while
 	// changes and writes continue and query results stay complete.
 	FailureTolerance int `json:"failure_tolerance"`
-	// ToleranceLimit describes which query results a failure would make incomplete, if that is why
-	// FailureTolerance is 0.
+	// ToleranceLimit describes which query results one more node failure would make incomplete. It
+	// is set only if that is the reason why FailureTolerance is 0.
 	ToleranceLimit string `json:"tolerance_limit,omitempty"`
 	// Outlook describes what currently does not work or, if everything works, what the next node
 	// failure would break.
@@ -87,7 +87,7 @@ type NodeStatus struct {
 	Series        int64  `json:"series"`
 	DiskFreeBytes int64  `json:"disk_free_bytes"`
 	Version       string `json:"version"`
-	// Leaving is the progress of a drain or removal.
+	// Leaving describes the progress of draining or removing the node.
 	Leaving string `json:"leaving,omitempty"`
 	// Repair is the node's progress in fetching missing samples; omitted if none are missing.
 	Repair *Repair `json:"repair,omitempty"`
@@ -148,8 +148,8 @@ func healthsOf(n Node) []*clusterpb.Health {
 	return all
 }
 
-// statusOf evaluates the cluster from the members' health reports to the leader. stale is the
-// reason why the state may be outdated, or nil if it is current.
+// statusOf evaluates the cluster from the members' health reports to the leader. The stale argument
+// is the reason why this node's control state may be outdated, or nil if it is current.
 func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale error, plan state.Planner, at time.Time) Status {
 	sure, now := markLateAsFailed(healths), at.UnixMilli()
 	o := Status{
@@ -194,7 +194,8 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	return o
 }
 
-// missingVoters returns the steps that restart the missing voters so that a leader can be elected.
+// missingVoters returns the commands that an operator should run to restart the unresponsive
+// voters, so that a leader can be elected.
 func missingVoters(err *cluster.NoLeaderError) (next []Step) {
 	for _, v := range err.Voters {
 		if v.Missing {
@@ -318,8 +319,8 @@ func supportedVersion(healths []*clusterpb.Health) uint32 {
 	return newest
 }
 
-// warnOf adds warnings for the findings of a responding node, except findings that the status
-// already shows.
+// warnOf adds a warning for each problem in a responding node's health report, unless the status
+// already shows that problem elsewhere.
 func (o *Status) warnOf(n NodeStatus, h *clusterpb.Health) {
 	for _, f := range findingsOf(h, time.Now()) {
 		shown := f.check == "readiness" && (n.NotReadyReason == n.Diverged || n.Leaving != "") || f.check == "state" && f.text == n.NotReadyReason

@@ -73,8 +73,8 @@ func effectiveWindow(ms *int64) *int64 {
 	return &least
 }
 
-// spec converts the settings for the control state. prefix is the path of the fields in the
-// body.
+// The spec method converts tenant settings to their protobuf form. The prefix argument is their
+// JSON path in the request body, for error messages.
 func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	retention, err1 := o.Retention.milliseconds(prefix + "retention")
 	outOfOrder, err2 := o.OutOfOrderWindow.milliseconds(prefix + "out_of_order_window")
@@ -86,7 +86,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 		return nil, err
 	}
 	if o.Query != nil && o.Query.ExperimentalFunctions == nil {
-		o.Query = nil // omit empty options, which older cluster versions do not support
+		o.Query = nil // omit empty query options, because older cluster versions do not support the field
 	}
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,

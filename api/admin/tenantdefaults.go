@@ -58,8 +58,8 @@ func jsonObject(v any) (fields map[string]any, err error) {
 	return fields, err
 }
 
-// removeFields deletes the fields in set from the object from, along with any nested objects that
-// become empty.
+// removeFields deletes from the first JSON object every field that the second has, along with any
+// nested objects that become empty.
 func removeFields(from, set map[string]any) {
 	for name, value := range set {
 		inner, _ := from[name].(map[string]any)

@@ -13,8 +13,8 @@ import (
 type TenantRing struct {
 	ID   string `json:"id"`
 	Ring string `json:"ring"`
-	// Claim is the name or pattern by which the ring claims the tenant. It is "" for the catch-all
-	// ring.
+	// Claim is the entry in the ring's tenant list, a name or a pattern, that matches this tenant.
+	// It is "" for the catch-all ring.
 	Claim   string      `json:"claim"`
 	Since   string      `json:"since"`
 	Past    []pastRoute `json:"past"`
@@ -55,8 +55,8 @@ func showTenantRing(id string) func(*state.State) (object, error) {
 	}
 }
 
-// putTenantRing moves a tenant to a ring, which then claims the tenant by name. If-Match refers to
-// the tenant's version.
+// putTenantRing moves a tenant to a ring, and adds its name to that ring's tenant list. If-Match
+// refers to the tenant's version.
 func (a *tenantAPI) putTenantRing(r *http.Request) (change, error) {
 	id := r.PathValue("id")
 	var o struct {

@@ -31,10 +31,10 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
-// leaderTimeout is how long call waits for a leader.
+// leaderTimeout is how long test requests are retried while there is no leader.
 const leaderTimeout = 20 * time.Second
 
-// fast holds the shortened intervals and timeouts of test clusters.
+// The fast variable holds the shortened intervals and timeouts of test clusters.
 var fast = timing.Timing{
 	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second,
 	Report: 50 * time.Millisecond, Round: 50 * time.Millisecond, Fresh: 3 * time.Second, Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond,
@@ -153,7 +153,7 @@ type reply struct {
 	whole  string // response body including surrounding whitespace
 }
 
-// as decodes the response body into v.
+// The as method decodes the JSON response body into v.
 func (r reply) as(v any) {
 	r.t.Helper()
 	if err := json.Unmarshal([]byte(r.text), v); err != nil {
@@ -174,8 +174,8 @@ func (r reply) keys() []string {
 	return keys
 }
 
-// call sends a request over the socket and checks the status code. header holds name and value
-// pairs. The request is retried while there is no leader.
+// call sends a request over the socket and checks the status code. The header arguments are name
+// and value pairs. The request is retried while there is no leader.
 func (b *testNode) call(method, path, body string, want int, header ...string) reply {
 	b.t.Helper()
 	try := func() reply { return ask(b.t, b.socket, "http://muster/api/v1"+path, method, body, header...) }

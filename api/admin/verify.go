@@ -29,16 +29,17 @@ type check struct {
 	Next   string `json:"next,omitempty"`
 }
 
-// clusterView holds the inputs of a cluster verification.
+// clusterView holds the inputs to the checks of `muster cluster verify`.
 type clusterView struct {
 	st      *state.State
 	healths []*clusterpb.Health
 	servers cluster.Servers
 	leader  string
-	// stale is the reason why the state may be outdated, or nil if it is current.
+	// The stale field is the reason why this node's control state may be outdated, or nil if it is
+	// current.
 	stale error
-	// checked is the revision at which all nodes were asked to report their state hash, or 0 if
-	// that request failed.
+	// The checked field is the revision at which all nodes were asked to report their state hash,
+	// or 0 if that request failed.
 	checked uint64
 	now     time.Time
 }
@@ -62,19 +63,20 @@ func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 	send(w, http.StatusOK, s.verify())
 }
 
-// checkEvery is how long verifications reuse a state check. This limits the Raft log entries that a
-// viewer can cause by requesting verifications.
+// checkEvery is how long verify requests reuse a comparison of the nodes' state hashes. Each
+// comparison appends a Raft entry, so this limits the entries that a read-only user can cause.
 const checkEvery = 3 * time.Second
 
-// sharedStateCheck records the latest Raft entry at which the nodes' states were compared. turn is
-// a semaphore of size one, held by the request that commits the next entry.
+// sharedStateCheck records the latest Raft entry at which the nodes' state hashes were compared.
+// The turn field is a semaphore of size one, held by the request that commits the next such entry.
 type sharedStateCheck struct {
 	turn     chan struct{}
 	at       time.Time
 	revision uint64
 }
 
-// checkState returns the revision of a recent state check, or commits a new one.
+// checkState returns the revision of a recent Raft entry at which all nodes report their state
+// hash, committing a new entry if necessary.
 func (a *clusterAPI) checkState(ctx context.Context, c caller) (uint64, error) {
 	select {
 	case a.stateCheck.turn <- struct{}{}:
@@ -83,7 +85,7 @@ func (a *clusterAPI) checkState(ctx context.Context, c caller) (uint64, error) {
 		return 0, ctx.Err()
 	}
 	if a.stateCheck.revision != 0 && time.Since(a.stateCheck.at) < checkEvery {
-		// Even when reusing a state check, confirm that there is a leader.
+		// Even when reusing a recent comparison of state hashes, confirm that there is a leader.
 		_, err := a.node.Barrier(ctx)
 		return a.stateCheck.revision, err
 	}

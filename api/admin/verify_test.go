@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// healthyView returns the clusterView of a healthy single-node cluster.
+// healthyView returns the inputs to `muster cluster verify` for a healthy single-node cluster.
 func healthyView(t *testing.T) clusterView {
 	t.Helper()
 	b := newCluster(t)
@@ -134,7 +134,8 @@ func TestChecksOfTheStateItself(t *testing.T) {
 		if c := s.checkTombstones(); c.OK {
 			t.Errorf("an old tombstone: %+v", c)
 		}
-		// Change a slot's quorum, which leaves an open epoch because no node confirms the change.
+		// Change a slot's quorum. Its previous epoch never closes, because no node confirms the
+		// change.
 		r := s.st.Ring(state.DefaultRing)
 		c := statetest.From(t, time.Now, s.st)
 		c.Apply(

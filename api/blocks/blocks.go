@@ -15,8 +15,8 @@ import (
 // not apply.
 type Node struct {
 	Node string `json:"node"`
-	// The Local fields cover the blocks on the member's disk, and the Uploaded fields cover the
-	// subset that is also in the bucket.
+	// The fields whose names start with Local count the blocks on the member's disk. The fields
+	// that start with Uploaded count the subset that is also in the bucket.
 	LocalBlocks    int64 `json:"local_blocks"`
 	LocalBytes     int64 `json:"local_bytes"`
 	Bucket         bool  `json:"bucket"` // whether a bucket is configured
@@ -45,7 +45,8 @@ type Reporter struct {
 	question members.Question[struct{}, Node]
 }
 
-// New registers the block report with the group. local returns the report for this node.
+// New returns a Reporter and registers the handler through which other members request this node's
+// block report, which the local callback builds.
 func New(group *members.Group, local func() Node) *Reporter {
 	return &Reporter{members.Handle(group, "blocks", func(context.Context, struct{}) (Node, error) { return local(), nil })}
 }

@@ -34,8 +34,8 @@ var contentTypes = map[string]string{
 	".woff2": "font/woff2",
 }
 
-// headers are sent with every file. They restrict the page to its own scripts and its own server,
-// and prevent other pages from framing it.
+// The headers map holds the HTTP headers sent with every console file. They restrict the page to
+// its own scripts and its own server, and prevent other pages from framing it.
 var headers = map[string]string{
 	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; " +
 		"connect-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -50,7 +50,7 @@ type file struct {
 	contentType string
 	hash        string
 	text        []byte
-	compressed  []byte // nil if compression does not help
+	compressed  []byte // gzip-compressed content; nil if compression does not help
 }
 
 // files maps URL paths to the console's files. They are compressed once, on first use.

@@ -42,8 +42,8 @@ type Local struct {
 	show func(address string)
 }
 
-// NewLocal returns a console for a loopback listener and calls show with its URL. Each URL works
-// once; after it is used, show is called with a new one.
+// NewLocal returns a console for a loopback listener and passes its URL to the show callback. Each
+// URL works once; after it is used, the callback is called with a new URL.
 func NewLocal(l net.Listener, node Node, show func(address string)) *Local {
 	s := &Local{
 		listener: l, address: l.Addr().String(), token: rand.Text(), once: rand.Text(), show: show, files: Handler(),
@@ -67,7 +67,7 @@ func (s *Local) Run(ctx context.Context) error {
 	err := srv.Serve(s.listener)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.show = func(string) {} // a request may still be in progress
+	s.show = func(string) {} // disable the URL callback, because a request may still be in progress
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-metrics/muster/api/members"
 )
 
-// Answer is the cluster's recent history. All lists have the same length and end at EndMS.
+// Answer holds the cluster's statistics over the recent past, for the console's graphs. All lists
+// of values have the same length and end at EndMS.
 type Answer struct {
 	StepSeconds int     `json:"step_seconds"`
 	EndMS       int64   `json:"end_ms"`
@@ -26,13 +27,13 @@ type Answer struct {
 	Missing []string `json:"missing"`
 }
 
-// Cluster holds the sums over all members.
+// Cluster holds the time series of each statistic, summed over all members.
 type Cluster struct {
 	Samples  List `json:"samples_per_second"`
 	Refused  List `json:"refused_per_second"`
 	Deferred List `json:"deferred_per_second"`
 	Late     List `json:"late_per_second"`
-	Series   List `json:"series"` // each series counted once, regardless of replication
+	Series   List `json:"series"` // number of series, each counted once regardless of replication
 	Queries  List `json:"queries_per_second"`
 	// WriteP99 is the 99th percentile of the duration of all writes, computed from the sum of the
 	// members' histograms. Using the slowest member's percentile would let one rare write represent
@@ -40,7 +41,7 @@ type Cluster struct {
 	WriteP99 List `json:"write_seconds_p99"`
 }
 
-// Node is the history of one member.
+// Node holds the time series of one member's statistics.
 type Node struct {
 	Samples  List `json:"samples_per_second"`
 	Series   List `json:"series"`
@@ -72,7 +73,7 @@ func (l List) MarshalJSON() ([]byte, error) {
 	return append(out, ']'), nil
 }
 
-// Answer collects and merges the points that all members recorded after the given time.
+// Answer collects and merges the statistics that all members recorded after the given time.
 func (h *History) Answer(ctx context.Context, since time.Time, nodes bool) Answer {
 	after := stepOf(since)
 	q := query{After: after, Nodes: nodes}
@@ -87,13 +88,13 @@ func (h *History) Answer(ctx context.Context, since time.Time, nodes bool) Answe
 	return out
 }
 
-// maxLagSteps is how many steps a member may lag behind this node and still hold back the end of
-// the result. Otherwise the newest point would be missing that member's part, and clients never
-// request a point twice.
+// maxLagSteps is how many 10-second steps a member's statistics may lag behind this node's, and
+// still make the merged graph end earlier to wait for them. Otherwise the newest sum would be
+// missing that member's value, and clients never request a data point twice.
 const maxLagSteps = 2
 
-// merge sums the members' points. newest is this node's last step, and bounds are the bucket bounds
-// of its write histogram.
+// merge sums the members' statistics for each 10-second step. The newest argument is the last step
+// that this node recorded, and bounds are the bucket bounds of its write duration histogram.
 func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bounds []float64) Answer {
 	out := Answer{StepSeconds: int(Step / time.Second), Missing: []string{}}
 	end := newest
@@ -119,7 +120,7 @@ func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bo
 	w := window{from, int(max(end-from+1, 0))}
 	out.EndMS = end * Step.Milliseconds()
 	sums := map[string]List{}
-	for _, bound := range bounds { // members omit the buckets that had no writes
+	for _, bound := range bounds { // create every histogram bucket, because members omit buckets that had no writes
 		sums[bucketName(bound)] = w.unknown()
 	}
 	if nodes {
@@ -147,9 +148,9 @@ func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bo
 	return out
 }
 
-// window is the range of steps that a result covers.
+// window is the range of 10-second steps that the merged statistics cover.
 type window struct {
-	from   int64 // the first step
+	from   int64 // number of the first 10-second step, counted from the Unix epoch
 	length int
 }
 
@@ -161,8 +162,9 @@ func (w window) unknown() List {
 	return l
 }
 
-// add adds a member's list, which ends at the step end, to sum. Unknown points are skipped, because
-// the member was not running at that time.
+// add adds one member's values of a statistic to the cluster-wide sums. The end argument is the
+// step of the last value. Unknown values are skipped, because the member was not running at that
+// time.
 func (w window) add(sum List, end int64, list []byte) {
 	first := end - int64(len(list)/4) + 1
 	for step := max(first, w.from); step <= min(end, w.from+int64(w.length)-1); step++ {
@@ -177,9 +179,9 @@ func (w window) add(sum List, end int64, list []byte) {
 	}
 }
 
-// addSeries adds a member's share of the series count. While the member is down, its last share is
-// carried forward, because the other replicas still have these series but count only their own
-// shares.
+// addSeries adds a member's contribution to the cluster's series count, which is its head series
+// divided by the number of replicas. While the member is down, its last contribution is carried
+// forward, because the series still exist but the other replicas count only their own fraction.
 func (w window) addSeries(sum List, p Points) {
 	list, end := slices.Clone(p.Lists[distinct]), p.End
 	if len(list) == 0 {

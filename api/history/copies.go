@@ -10,15 +10,15 @@ import (
 	"github.com/muster-metrics/muster/api/members"
 )
 
-// copyQuery requests a member's copy of another member's points.
+// copyQuery requests the backup copy that a member keeps of another member's recorded statistics.
 type copyQuery struct {
 	query
 	Of string `json:"of"`
 }
 
-// holderOffsets returns the positions, relative to a member, of the members that hold copies of its
-// points, among n members sorted by name. One of the two holders is usually in another zone,
-// whether or not the names alternate between zones.
+// holderOffsets determines which members keep backup copies of a member's recorded statistics. It
+// returns their positions relative to that member, among n members sorted by name. One of the two
+// is usually in another zone, whether or not the names alternate between zones.
 func holderOffsets(n int) []int {
 	if n < 3 {
 		return []int{1}[:max(n-1, 0)]
@@ -26,8 +26,8 @@ func holderOffsets(n int) []int {
 	return []int{1, max(n/2, 2)}
 }
 
-// neighbours returns the members that hold copies of the named member's points (direction 1), or
-// the members whose points it holds (direction -1).
+// neighbours returns the members that keep backup copies of the named member's statistics
+// (direction 1), or the members whose statistics it backs up (direction -1).
 func neighbours(all []string, name string, direction int) (found []string) {
 	if at, ok := slices.BinarySearch(all, name); ok {
 		for _, offset := range holderOffsets(len(all)) {
@@ -43,10 +43,10 @@ func (h *History) memberNames() (all, live []string) {
 	return slices.Sorted(slices.Values(slices.Concat(live, silent))), live
 }
 
-// keepCopies fetches the new points of this node's neighbours after each step, until ctx is
-// canceled.
+// keepCopies periodically fetches the new statistics of the members that this node backs up, until
+// ctx is canceled.
 func (h *History) keepCopies(ctx context.Context) {
-	const delay = time.Second // gives the neighbours time to record the step
+	const delay = time.Second // gives the other members time to record their newest data point
 	for {
 		select {
 		case <-ctx.Done():
@@ -77,17 +77,18 @@ func (h *History) updateCopy(ctx context.Context, name string) {
 	h.mu.Unlock()
 	p, err := h.question.Ask(ctx, name, query{After: last, Nodes: true})
 	if err != nil {
-		return // the next step requests these points again
+		return // the next update requests the same data points again
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p.End < last || r.extend(p) != nil { // the member's clock went backwards, or its points are malformed
+	if p.End < last || r.extend(p) != nil { // discard the backup copy if the member's clock went backwards or its data is malformed
 		r.clear(0)
 	}
 }
 
-// copyAfter handles a copyQuery. The response always includes the last point, which is needed to
-// carry the series count forward.
+// copyAfter serves this node's backup copy of another member's statistics. The response always
+// includes the last data point, so that the member's series count can be carried forward while it
+// is down.
 func (h *History) copyAfter(_ context.Context, q copyQuery) (Points, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -98,7 +99,8 @@ func (h *History) copyAfter(_ context.Context, q copyQuery) (Points, error) {
 	return r.after(min(q.After, r.last-1), q.Nodes), nil
 }
 
-// askCopies returns the points of the missing members for which other members have copies.
+// askCopies fetches the statistics of unresponsive members from the members that keep backup copies
+// of them.
 func (h *History) askCopies(ctx context.Context, q query, missing []string) []members.Answer[Points] {
 	all, _ := h.memberNames()
 	found := make([]members.Answer[Points], len(missing))

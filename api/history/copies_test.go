@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
 
-// startMembers runs a History on each member of a cluster in which every member acknowledges 10
-// samples per second and counts a third of its 300 series.
+// startMembers records statistics on each member of a cluster in which every member acknowledges 10
+// samples per second and holds 300 series with three replicas.
 func startMembers(t *testing.T, names ...string) (histories map[string]*History, kill map[string]func()) {
 	t.Helper()
 	cluster := statetest.New(t, time.Now, nil)

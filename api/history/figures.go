@@ -9,8 +9,8 @@ import (
 
 // Reading is a snapshot of a node's statistics.
 type Reading struct {
-	// Counts of samples and queries since the process started, across all tenants. Late samples are
-	// counted by each of their replicas.
+	// Counts of samples and queries since the process started, across all tenants. A sample that
+	// arrives late is counted by every replica that stores it.
 	Acknowledged, Refused, Deferred, Late, Queries float64
 	// Writes is a histogram of write durations since the process started. Each count corresponds to
 	// the bound at the same index in Config.WriteBounds, and the last count covers slower writes.
@@ -29,13 +29,14 @@ type Reading struct {
 	at time.Time // time of the reading on this node's monotonic clock
 }
 
-// A statistic defines one list of points and how to derive its values from a Reading.
+// A statistic defines one graphed time series and how to derive its values from a snapshot of the
+// node's counters and gauges.
 type statistic struct {
-	name   string // name used in messages between members and on disk
+	name   string // name of the statistic in messages between members and on disk
 	value  func(Reading) float64
-	rate   bool // whether the points are a counter's rate per second
-	shared bool // whether to divide by Reading.Copies, so that the sum over all nodes is free of duplicates
-	local  bool // whether the statistic is needed only for per-node lists
+	rate   bool // whether the statistic is a counter that is recorded as a rate per second
+	shared bool // whether to divide by the number of replicas, so that the sum over all nodes is free of duplicates
+	local  bool // whether the statistic appears only in per-node graphs, not in cluster totals
 	bucket bool // whether the statistic is a bucket of the write duration histogram
 }
 
@@ -51,7 +52,7 @@ const (
 	memory       = "memory"
 	diskUsed     = "disk_used"
 	diskFree     = "disk_free"
-	writes       = "writes_" // prefix, followed by the bucket's upper bound
+	writes       = "writes_" // name prefix of the write duration histogram buckets, followed by the upper bound
 )
 
 func bucketName(bound float64) string { return writes + strconv.FormatFloat(bound, 'g', -1, 64) }

@@ -16,23 +16,24 @@ import (
 
 // Config configures a History. Members, Now and Read are required.
 type Config struct {
-	// MinInterval lengthens the interval between points, to save CPU time in simulations.
+	// MinInterval lengthens the interval at which statistics are recorded, to save CPU time in
+	// simulations.
 	MinInterval time.Duration
 	Members     *members.Group
 	// Now returns the cluster's time.
 	Now func() time.Time
-	// Read returns this node's current statistics. It is called at every step.
+	// Read returns this node's current statistics. It is called each time a data point is recorded.
 	Read func() Reading
-	// WriteBounds are the upper bounds of Reading.Writes, in seconds.
+	// WriteBounds are the upper bounds of the write duration histogram's buckets, in seconds.
 	WriteBounds []float64
-	// File is the path at which the points are saved across restarts. If it is empty, they are not
-	// saved.
+	// File is the path at which the recorded statistics are saved across restarts. If it is empty,
+	// they are not saved.
 	File string
 	Log  *slog.Logger
 }
 
-// saveEvery is how often the points are saved. A crash loses the points recorded since the last
-// save.
+// saveEvery is how often the recorded statistics are saved to disk. A crash loses the data points
+// recorded since the last save.
 const saveEvery = time.Minute
 
 // History records this node's statistics and serves the history of the entire cluster.
@@ -43,18 +44,19 @@ type History struct {
 
 	mu     sync.Mutex
 	ring   *ring
-	copies map[string]*ring // copies of the points of at most two other members, by name
+	copies map[string]*ring // backup copies of the statistics of at most two other members, by name
 }
 
-// query requests a member's points after a given step.
+// query requests the statistics that a member recorded after a given 10-second step.
 type query struct {
 	After int64 `json:"after"`
-	// Nodes requests the statistics for per-node lists in addition to those for the cluster totals.
+	// Nodes requests the statistics for per-node graphs in addition to the statistics for cluster
+	// totals.
 	Nodes bool `json:"nodes,omitempty"`
 }
 
-// New returns a History and registers its reports with the member group. Call Run to start
-// recording points.
+// New returns a History and registers the handlers through which other members request this node's
+// statistics. Call Run to start recording.
 func New(cfg Config) *History {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -73,14 +75,14 @@ func (h *History) after(step int64, nodes bool) Points {
 	return h.ring.after(step, nodes)
 }
 
-// Run records a point at every step until ctx is canceled.
+// Run records this node's statistics every ten seconds until ctx is canceled.
 func (h *History) Run(ctx context.Context) error {
 	h.load()
 	now := h.read()
 	h.mu.Lock()
 	h.ring.begin(stepOf(h.cfg.Now()), now)
 	h.mu.Unlock()
-	var background sync.WaitGroup // saving and copying run in separate goroutines, because a disk or a member may hang
+	var background sync.WaitGroup // saving to disk and backing up other members' statistics run in separate goroutines, because either may hang
 	defer background.Wait()
 	background.Go(func() { h.keepSaved(ctx) })
 	background.Go(func() { h.keepCopies(ctx) })
@@ -99,10 +101,10 @@ func (h *History) Run(ctx context.Context) error {
 	}
 }
 
-// interval returns the time between two points.
+// interval returns the time between two recordings of this node's statistics.
 func (h *History) interval() time.Duration { return max(Step, h.cfg.MinInterval) }
 
-// untilStep returns the time from now until the next point is due.
+// untilStep returns the time until this node's statistics are next due to be recorded.
 func (h *History) untilStep(now time.Time) time.Duration {
 	return h.interval() - time.Duration(now.UnixNano()%int64(h.interval()))
 }
@@ -114,7 +116,7 @@ func (h *History) read() Reading {
 	return now
 }
 
-// keepSaved saves the points periodically, and once more when ctx is canceled.
+// keepSaved saves the recorded statistics to disk periodically, and once more when ctx is canceled.
 func (h *History) keepSaved(ctx context.Context) {
 	if h.cfg.File == "" {
 		return
@@ -136,7 +138,7 @@ func (h *History) keepSaved(ctx context.Context) {
 	}
 }
 
-// load restores the saved points. If that fails, the history starts empty.
+// load restores the recorded statistics from disk. If that fails, the history starts empty.
 func (h *History) load() {
 	if h.cfg.File == "" {
 		return

@@ -45,7 +45,7 @@ func startNode(t *testing.T, file string) (n *node, stop func()) {
 	return n, func() { cancel(); require.NoError(t, <-ended) }
 }
 
-// step changes the node's statistics and waits until the next point has been recorded.
+// step changes the node's statistics and waits until they have been recorded.
 func (n *node) step(change func(*Reading)) {
 	n.mu.Lock()
 	change(&n.now)
@@ -58,7 +58,7 @@ func (n *node) answer(since time.Time, nodes bool) Answer {
 	return n.Answer(context.Background(), since, nodes)
 }
 
-// same requires two lists to be equal, treating NaN as equal to NaN.
+// The same helper requires two lists to be equal, treating NaN as equal to NaN.
 func same(t *testing.T, want, got List) {
 	t.Helper()
 	require.Len(t, got, len(want), "%v", got)
@@ -73,7 +73,7 @@ func same(t *testing.T, want, got List) {
 
 func TestCountersBecomeRatesAndGaugesStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(3 * time.Second) // start in the middle of a step
+		time.Sleep(3 * time.Second) // start between two recording times, which are ten seconds apart
 		n, stop := startNode(t, "")
 		defer stop()
 		began := time.Now()
@@ -144,7 +144,7 @@ func TestAnHourIsKept(t *testing.T) {
 	})
 }
 
-// A restarted node has no points for its downtime, and its earlier points are preserved.
+// A restarted node has no statistics for its downtime, and its earlier statistics are preserved.
 func TestARestartKeepsThePoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "history.json")
@@ -184,11 +184,11 @@ func TestMembersAreMergedByTime(t *testing.T) {
 	const end = 1000
 	answers := []members.Answer[Points]{
 		{Node: "n1", Body: pointsOf(end, 1, 2, 3, 4)},
-		{Node: "n2", Body: pointsOf(end, 10)},         // joined just now
-		{Node: "n3", Body: pointsOf(end-1, 100, 200)}, // has not recorded the last step yet
-		{Node: "n4", Body: pointsOf(end-50, 7)},       // has a wrong clock
+		{Node: "n2", Body: pointsOf(end, 10)},         // n2 joined just now and has only one data point
+		{Node: "n3", Body: pointsOf(end-1, 100, 200)}, // n3 has not recorded the newest data point yet
+		{Node: "n4", Body: pointsOf(end-50, 7)},       // n4's clock is far behind
 		{Node: "n5", Body: Points{End: end, Lists: map[string][]byte{distinct: make([]byte, 4), held: make([]byte, 3)}}},
-		{Node: "n6", Body: Points{End: end}}, // has no points
+		{Node: "n6", Body: Points{End: end}}, // n6 has recorded no statistics
 	}
 	a := merge(answers, end-10, end, true, []float64{.1, 1})
 	require.Equal(t, []string{"n5"}, a.Missing)
@@ -216,7 +216,7 @@ func TestClocksThatJump(t *testing.T) {
 	}
 	r.record(101, after(10, 10))
 	r.record(100, after(15, 15)) // the clock went back slightly, so nothing is recorded until it catches up
-	r.record(104, after(40, 70)) // the process was stopped for two steps
+	r.record(104, after(40, 70)) // the process was paused and missed two recording times
 	same(t, List{1, 2, 2, 2}, list())
 	r.record(50, after(50, 80))
 	same(t, nil, list())

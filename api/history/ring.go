@@ -9,26 +9,27 @@ import (
 )
 
 const (
-	// Step is the interval between points. All nodes record their points when the cluster's time is
-	// a multiple of Step.
+	// Step is the interval at which statistics are recorded. All nodes record a data point when the
+	// cluster's time is a multiple of Step.
 	Step = 10 * time.Second
-	// points is the number of points kept per statistic, which covers one hour.
+	// points is the number of data points kept per statistic, which covers one hour.
 	points = 360
-	// clockJump is how many steps the clock may go backwards before the ring is cleared. After a
-	// smaller jump, nothing is recorded until the clock has caught up.
+	// clockJump is how many 10-second steps the clock may go backwards before the recorded
+	// statistics are discarded. After a smaller jump, nothing is recorded until the clock has
+	// caught up.
 	clockJump = 6
 )
 
-// stepOf returns the number of the step that contains t, counted from the Unix epoch.
+// stepOf returns the number of the 10-second interval that contains t, counted from the Unix epoch.
 func stepOf(t time.Time) int64 { return t.UnixMilli() / Step.Milliseconds() }
 
-// ring is a ring buffer of the most recent points of each statistic.
+// ring is a circular buffer of the last hour's values of each statistic.
 type ring struct {
 	statistics []statistic
-	rows       [][points]float32 // indexed by statistic and step; NaN means unknown
-	first      int64             // oldest step ever recorded
-	last       int64             // newest recorded step; the ring is empty if first > last
-	before     Reading           // reading taken at the end of the newest step
+	rows       [][points]float32 // values indexed by statistic and 10-second step; NaN means unknown
+	first      int64             // number of the oldest 10-second step ever recorded
+	last       int64             // number of the newest recorded step; the buffer is empty if first > last
+	before     Reading           // counter values at the newest recorded step, from which the next rates are computed
 }
 
 func newRing(statistics []statistic) *ring {
@@ -37,7 +38,7 @@ func newRing(statistics []statistic) *ring {
 	return r
 }
 
-// clear removes all points.
+// clear removes all recorded values from the buffer.
 func (r *ring) clear(last int64) {
 	r.first, r.last = last+1, last
 	for f := range r.rows {
@@ -47,8 +48,8 @@ func (r *ring) clear(last int64) {
 	}
 }
 
-// begin starts recording at the end of the given step. The points since the last recorded step are
-// marked as unknown.
+// begin starts recording statistics at the end of the given 10-second step. The values since the
+// last recorded step are marked as unknown.
 func (r *ring) begin(step int64, now Reading) {
 	if r.first > r.last || step < r.last || step-r.last >= points {
 		r.clear(step)
@@ -57,7 +58,8 @@ func (r *ring) begin(step int64, now Reading) {
 	r.last, r.before = step, now
 }
 
-// skip marks the points after the last recorded step, up to the given step, as unknown.
+// skip marks all statistics as unknown from the last recorded step, exclusive, up to the given
+// step.
 func (r *ring) skip(step int64) {
 	for s := max(r.last+1, step-points+1); s <= step; s++ {
 		for f := range r.rows {
@@ -66,8 +68,8 @@ func (r *ring) skip(step int64) {
 	}
 }
 
-// record adds the points for the end of a step. If steps were skipped because the process was
-// delayed, they get the same rates, and their gauges stay unknown.
+// record stores the value of each statistic at the end of a 10-second step. If steps were skipped
+// because the process was delayed, they get the same rates, and their gauges stay unknown.
 func (r *ring) record(step int64, now Reading) {
 	if step <= r.last {
 		if step < r.last-clockJump {
@@ -97,18 +99,19 @@ func (r *ring) record(step int64, now Reading) {
 	r.last, r.before = step, now
 }
 
-// Points holds equally long lists of points, keyed by statistic name. Each point is a 4-byte
-// little-endian float32. This format is used both between members and on disk.
+// Points holds equally long lists of recorded values, keyed by statistic name. Each value is a
+// 4-byte little-endian float32. This format is used both between members and on disk.
 type Points struct {
-	// End is the number of the last step, counted from the Unix epoch.
+	// End is the number of the last value's 10-second step, counted from the Unix epoch.
 	End   int64             `json:"end"`
 	Lists map[string][]byte `json:"lists"`
 
-	copied bool // whether the points come from another member's copy, because their owner is down
+	copied bool // whether the values come from a backup copy on another member, because the member that recorded them is down
 }
 
-// after returns the points after the given step. If all is true, it includes the statistics that
-// only per-node lists need. Histogram buckets without any writes are omitted.
+// The after method returns the values recorded after the given 10-second step. If all is true, it
+// includes the statistics that only per-node graphs need. Histogram buckets without any writes are
+// omitted.
 func (r *ring) after(step int64, all bool) Points {
 	p := Points{End: r.last, Lists: map[string][]byte{}}
 	from := max(step+1, r.first, r.last-points+1)
@@ -134,7 +137,7 @@ func (r *ring) after(step int64, all bool) Points {
 
 var errPoints = errors.New("lists of points differ in length")
 
-// length returns the number of points in each list.
+// length returns the number of recorded values per statistic.
 func (p Points) length() (n int, err error) {
 	for name, list := range p.Lists {
 		if n == 0 {
@@ -147,13 +150,13 @@ func (p Points) length() (n int, err error) {
 	return n, nil
 }
 
-// at decodes the point at index k of an encoded list.
+// The at function decodes the k-th float32 value of an encoded list.
 func at(list []byte, k int) float64 {
 	return float64(math.Float32frombits(binary.LittleEndian.Uint32(list[4*k:])))
 }
 
-// extend appends points that were loaded from disk or received from another member. Statistics that
-// are absent from p stay unknown.
+// extend appends recorded values that were loaded from disk or received from another member.
+// Statistics that are absent from p stay unknown.
 func (r *ring) extend(p Points) error {
 	n, err := p.length()
 	from := p.End - int64(n) + 1

@@ -21,7 +21,7 @@ type Dual struct {
 	net.Listener
 	config *tls.Config
 	ready  chan net.Conn
-	closed context.Context // canceled by Close
+	closed context.Context // context that is canceled when the listener is closed
 	stop   context.CancelFunc
 }
 
@@ -81,7 +81,7 @@ func (d *Dual) Close() error {
 	return d.Listener.Close()
 }
 
-// peekedConn is a connection that replays the first byte, which detect has already consumed.
+// peekedConn is a connection that replays its first byte, which was already read to detect TLS.
 type peekedConn struct {
 	net.Conn
 	all io.Reader

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// NewHTTPServer returns a server with timeouts for headers, bodies and idle connections. It logs
-// failed TLS handshakes and panics to refusals.
+// NewHTTPServer returns a server with timeouts for headers, bodies and idle connections. It writes
+// failed TLS handshakes and panics to the given RefusalLog.
 func NewHTTPServer(h http.Handler, refusals *RefusalLog) *http.Server {
 	return &http.Server{
 		ErrorLog:          refusals.serverLog(),

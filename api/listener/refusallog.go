@@ -38,7 +38,8 @@ func NewRefusalLog(log *slog.Logger, door string) *RefusalLog {
 	return &RefusalLog{log: log, door: door, last: map[string]time.Time{}}
 }
 
-// Refused logs that the port refused what, such as "a TLS handshake", from a client address.
+// Refused logs that the port refused a client. The what argument names the refused action, such as
+// "a TLS handshake".
 func (l *RefusalLog) Refused(from, what, reason string) {
 	if !l.due(reason, time.Now()) {
 		return

@@ -39,12 +39,12 @@ const (
 	grpcPrefixBytes = 5
 )
 
-// NewServer returns the server for OTLP over gRPC. It is a plain HTTP/2 server, because grpc-go reads
-// a whole message before a handler can refuse it. Here the message becomes the body of a request to
-// the write handler, which checks the tenant and the size and reserves memory before it reads the
-// body.
+// NewServer returns the server for OTLP over gRPC. It is a plain HTTP/2 server, because grpc-go
+// reads a whole message before a handler can refuse it. Here the message becomes the body of a
+// request to the write handler, which checks the tenant and the size and reserves memory before it
+// reads the body.
 //
-// uncompressed marks the context of a request whose body is not compressed.
+// The uncompressed callback marks the context of a request whose body is not compressed.
 func NewServer(write http.Handler, uncompressed func(context.Context) context.Context, refusals *listener.RefusalLog) *http.Server {
 	s := listener.NewHTTPServer(exportHandler{write, uncompressed}, refusals)
 	s.Protocols = new(http.Protocols)

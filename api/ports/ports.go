@@ -55,8 +55,8 @@ type Config struct {
 
 // Services are the handlers and gRPC servers behind the ports.
 type Services struct {
-	Write    http.Handler // also serves the exports that arrive on the OTLP port
-	Operator http.Handler // also serves the Unix socket
+	Write    http.Handler // handler of the write port; also serves the exports that arrive on the OTLP port
+	Operator http.Handler // handler of the operator port and the Unix socket
 	Members  *grpc.Server
 	// NewStore builds the server of the store port with the given TLS options.
 	NewStore func([]grpc.ServerOption) *grpc.Server
@@ -89,7 +89,8 @@ type Ports struct {
 	web             *tlsconfig.WebFile // nil without --web.config.file
 }
 
-// New returns ports that are not bound yet. peer is the member port, which the caller closes.
+// New returns ports that are not bound yet. The peer argument is the port for traffic between
+// members, which the caller closes.
 func New(cfg Config, peer *door.Door) *Ports {
 	return &Ports{cfg: cfg, log: cfg.Log, peer: peer, listeners: map[string]net.Listener{}}
 }
@@ -128,7 +129,7 @@ func (p *Ports) Open(ctx context.Context) error {
 
 // bind listens on all TCP ports.
 func (p *Ports) bind(ctx context.Context) error {
-	var errs []error // all bind errors, because another server may hold every port
+	var errs []error // collect all bind errors, because another server may be using every one of the ports
 	for name, address := range map[string]string{"write": p.cfg.Write, "http": p.cfg.HTTP, "grpc": p.cfg.GRPC, "otlp": p.cfg.OTLP} {
 		if address == "" && name == "otlp" {
 			continue
@@ -156,7 +157,7 @@ var doorNames = map[string]string{"write": "write", "http": "operator", "grpc": 
 // because this process holds the lock on the data directory.
 func (p *Ports) bindSocket(ctx context.Context, path string) error {
 	if full, err := filepath.Abs(path); err == nil && len(full) <= maxSocketPath {
-		path = full // lets commands run from other directories find the socket in /proc/net/unix
+		path = full // an absolute path lets commands run from other directories find the socket in /proc/net/unix
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -190,7 +191,7 @@ func (p *Ports) wrapTLS() (err error) {
 			if s != p.otlp { // gRPC clients would not understand the added headers and the HTTP 429 responses
 				s.Handler = p.web.Wrap(s.Handler)
 			}
-			s.TLSConfig = p.web.WriteTLS() // required for HTTP/2
+			s.TLSConfig = p.web.WriteTLS() // net/http needs a TLSConfig on the server to enable HTTP/2
 		}
 	}
 	p.listeners["http"] = listener.NewDual(p.listeners["http"].(*listener.Limited), conf)

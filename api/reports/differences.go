@@ -33,17 +33,18 @@ type DifferencesConfig struct {
 	Members *members.Group
 	// Compare compares this node's store with the other replicas.
 	Compare func(context.Context, repair.Period) ([]repair.Difference, error)
-	// Missed receives the minutes in which this store is missing samples, so that they are repaired.
+	// Missed records the one-minute time ranges in which a comparison found this store to be
+	// missing samples, so that they are fetched from other replicas.
 	Missed repair.Misses
 }
 
-// Differences finds the minutes in which replicas differ. Each member compares its own store with
-// the other replicas.
+// Differences finds the one-minute time ranges in which replicas have different samples. Each
+// member compares its own store with the other replicas.
 type Differences struct {
 	cfg      DifferencesConfig
 	question members.Question[repair.Period, memberDifferences]
-	// running is a semaphore that allows one comparison at a time, because a comparison keeps one CPU
-	// busy on every member.
+	// The running field is a semaphore that allows one replica comparison at a time, because a
+	// comparison keeps one CPU busy on every member.
 	running chan struct{}
 }
 
@@ -52,15 +53,16 @@ type memberDifferences struct {
 	Error string              `json:"error,omitempty"` // why the comparison is incomplete
 }
 
-// NewDifferences registers this node's part of the comparison with the members.
+// NewDifferences registers the handler through which other members ask this node to compare its
+// store with the other replicas.
 func NewDifferences(cfg DifferencesConfig) *Differences {
 	d := &Differences{cfg: cfg, running: make(chan struct{}, 1)}
 	d.question = members.Handle(cfg.Members, "differences", d.own).Within(compareTimeout)
 	return d
 }
 
-// own compares this node's store with the other replicas and schedules a repair of the missing
-// samples.
+// The own method compares this node's store with the other replicas and schedules a repair of the
+// missing samples.
 func (d *Differences) own(ctx context.Context, p repair.Period) (out memberDifferences, _ error) {
 	select {
 	case d.running <- struct{}{}:

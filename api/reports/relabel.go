@@ -13,18 +13,19 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// trialTimeout is the timeout of a relabeling trial, including the wait for other trials.
+// trialTimeout is the timeout of a request to try relabeling rules on example series, including the
+// wait for other such requests.
 const trialTimeout = 5 * time.Second
 
 var errTrialTimeout = fmt.Errorf("relabeling trial timed out after %v, including the wait for other trials: try again, or use fewer series and rules: %w",
 	trialTimeout, context.DeadlineExceeded)
 
-// relabelTrials is a semaphore for relabeling trials. Only one trial runs at a time, because any
-// user with read access can submit rules.
+// relabelTrials is a semaphore for requests to try relabeling rules on example series. Only one
+// runs at a time, because any user with read access can submit rules.
 type relabelTrials chan struct{}
 
-// start waits until no other trial runs and returns a context with the trial's timeout. The caller
-// must call done after the trial.
+// start waits until no other relabeling preview is running, and returns a context with the
+// preview's timeout. The caller must call the returned done function afterwards.
 func (t relabelTrials) start(ctx context.Context) (trial context.Context, done func(), err error) {
 	trial, cancel := context.WithTimeoutCause(ctx, trialTimeout, errTrialTimeout)
 	select {
@@ -38,8 +39,8 @@ func (t relabelTrials) start(ctx context.Context) (trial context.Context, done f
 
 // Trial applies relabeling rules to example series.
 type Trial interface {
-	// Run returns the relabeled series, which is empty if the series is dropped. rule is then the
-	// 1-based number of the rule that dropped it, or 0 if no label was left.
+	// Run returns the relabeled series, which is empty if the series is dropped. The rule result is
+	// then the 1-based number of the rule that dropped it, or 0 if no label was left.
 	Run(ctx context.Context, series labels.Labels) (result labels.Labels, rule int, err error)
 }
 
@@ -50,7 +51,8 @@ type Relabel struct {
 	trials   relabelTrials
 }
 
-// NewRelabel returns a Relabel. newTrial gets the rules from the request, if it has any.
+// NewRelabel returns a handler for previewing relabeling rules. The newTrial callback receives the
+// rules from the request, if it has any.
 func NewRelabel(current func() *state.State, newTrial func(tenant string, rules []*relabel.Config) (Trial, error)) *Relabel {
 	return &Relabel{state: current, newTrial: newTrial, trials: make(relabelTrials, 1)}
 }

@@ -23,10 +23,10 @@ const (
 
 // Writes provides the statistics of the write requests that this node has received.
 type Writes interface {
-	// Senders returns at most limit senders with the highest rates, and the number of all senders.
-	// Nodes is not set.
+	// Senders returns at most limit senders with the highest sample rates, and the total number of
+	// senders. It leaves each sender's Nodes field unset.
 	Senders(tenant string, limit int) (top []admin.Sender, total int)
-	// Refusals returns a tenant's recent refusals. Node is not set.
+	// Refusals returns a tenant's recently refused writes. It leaves each entry's Node field unset.
 	Refusals(tenant string) []admin.Refusal
 }
 
@@ -50,7 +50,8 @@ type memberSenders struct {
 	Total   int            `json:"total"`
 }
 
-// NewSenders registers this node's part of both reports with the members.
+// NewSenders registers the handlers through which other members request this node's senders and
+// refused writes.
 func NewSenders(group *members.Group, current func() *state.State, writes Writes) *Senders {
 	s := &Senders{members: group, state: current, writes: writes}
 	s.senders, s.refusals = members.Handle(group, "senders", s.ownSenders), members.Handle(group, "refusals", s.ownRefusals)

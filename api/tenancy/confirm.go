@@ -11,15 +11,16 @@ import (
 )
 
 const (
-	// readPointValidity is how long the control state counts as current after a read point. A
-	// change is acknowledged only once all live nodes have applied it, and a node counts as live
-	// for three seconds after its last contact. A client therefore cannot obtain a new token within
-	// this time without this node knowing about it.
+	// readPointValidity is how long the control state counts as current after a linearizable read
+	// barrier. A change is acknowledged only once all live nodes have applied it, and a node counts
+	// as live for three seconds after its last contact. A client therefore cannot obtain a new
+	// token within this time without this node knowing about it.
 	readPointValidity = time.Second
-	// readPointTimeout is how long a request waits for a read point, roughly the duration of a
-	// leader election. After that, senders retry.
+	// readPointTimeout is how long a request waits for a linearizable read barrier, roughly the
+	// duration of a leader election. After that, senders retry.
 	readPointTimeout = 4 * time.Second
-	// maxWaiting is the maximum number of requests that may wait for a read point.
+	// maxWaiting is the maximum number of requests that may wait for the leader to confirm that
+	// this node's control state is current.
 	maxWaiting = 1000
 )
 
@@ -28,8 +29,8 @@ const (
 // partitioned from the leader.
 //
 // Requests with unknown tokens cannot overload Raft: all refusals within one second share the
-// result of one read point, successful or not, and concurrent refusals share a barrier (see
-// cluster.Node.Barrier). There are thus at most two barriers per second.
+// result of one linearizable read barrier, successful or not, and concurrent refusals wait for the
+// same barrier (see cluster.Node.Barrier). There are thus at most two barriers per second.
 type confirmer struct {
 	// readPoint blocks until the control state includes every change acknowledged before the call.
 	// If it is nil, the state is always current.
@@ -37,8 +38,8 @@ type confirmer struct {
 	timing    timing.Timing
 
 	mu         sync.Mutex
-	validUntil time.Time // expiry time of the cached result
-	err        error     // cached result of the last read point
+	validUntil time.Time // when the cached result of the last read barrier expires
+	err        error     // cached result of the last read barrier
 	waiting    int
 }
 
@@ -57,13 +58,13 @@ func (c *confirmer) Confirm(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, c.timing.Stretch(readPointTimeout))
 	defer cancel()
 	_, err = c.readPoint(wait)
-	canceled := err != nil && ctx.Err() != nil // a client disconnect is not a failure of the read point, so do not cache it
+	canceled := err != nil && ctx.Err() != nil // a client disconnect is not a failure of the read barrier, so do not cache it
 	c.record(began, err, !canceled)
 	return err
 }
 
-// cached returns the cached result if it is still valid. Otherwise it counts the caller as waiting,
-// and the caller must call record.
+// The cached method returns the result of the last read barrier if it is still valid. Otherwise it
+// counts the caller as waiting, and the caller must then call the record method.
 func (c *confirmer) cached() (known bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,9 +78,9 @@ func (c *confirmer) cached() (known bool, err error) {
 	return false, nil
 }
 
-// record caches the result of a read point, unless keep is false. A success is valid from the time
-// the read point was requested. A failure is valid from now, but does not replace a cached result
-// that is still valid.
+// record caches the result of a linearizable read barrier, unless keep is false. A success is valid
+// from the time the barrier was requested. A failure is valid from now, but does not replace a
+// cached result that is still valid.
 func (c *confirmer) record(began time.Time, err error, keep bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,12 +18,13 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// staleNode simulates a node that has an old control state until a read point brings it up to date.
+// staleNode simulates a node that has an old control state until a linearizable read barrier brings
+// it up to date.
 type staleNode struct {
 	mu     sync.Mutex
 	old    *state.State
 	newest func() *state.State
-	err    error // error that the read point returns, or nil for success
+	err    error // error that the read barrier returns, or nil for success
 	takes  time.Duration
 	asked  int
 }
@@ -169,8 +170,8 @@ func TestKnownTenantsNeedNoReadPoint(t *testing.T) {
 	}
 }
 
-// TestUnknownTokensCauseFewReadPoints sends a hundred unknown tokens per second for a minute, with
-// and without a leader.
+// TestUnknownTokensCauseFewReadPoints checks that a hundred unknown tokens per second for a minute
+// cause few Raft read barriers, with and without a leader.
 func TestUnknownTokensCauseFewReadPoints(t *testing.T) {
 	stranger := testRequest{header: header("Authorization", "Bearer "+unknownToken(t))}
 	for _, c := range []struct {

@@ -36,7 +36,7 @@ func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time)
 	var known *clusterpb.TenantToken
 	for _, token := range tenant.GetTokens() {
 		if pki.Matches(token.GetHash(), text) {
-			known = token // no break, so that the duration does not depend on the token
+			known = token // keep looping after a match, so that timing does not reveal which token matched
 		}
 	}
 	if known == nil {

@@ -16,21 +16,24 @@ import (
 type refusal struct {
 	code    int
 	message string
-	tenant  string // set if the tenant is suspended
-	// final is true if the request itself is invalid, so that no newer control state would accept
-	// it.
+	tenant  string // name of the tenant, set only if it is suspended
+	// The final field is true if the request itself is invalid, so that no newer control state
+	// would accept it.
 	final bool
 }
 
-// refuse returns a refusal that depends on the control state, and is therefore not final.
+// refuse returns an error response that is based on the control state, so the state must be
+// confirmed as current before it is sent.
 func refuse(code int, format string, args ...any) *refusal {
 	return &refusal{code: code, message: fmt.Sprintf(format, args...)}
 }
 
-// asFinal marks the refusal as independent of the control state.
+// asFinal marks the refusal as independent of the control state, so that it is sent without
+// checking with the leader.
 func (r *refusal) asFinal() *refusal { return r.finalUnless(false) }
 
-// finalUnless marks the refusal as final unless a newer state could accept the request.
+// finalUnless marks the refusal to be sent without checking with the leader, unless a newer control
+// state could accept the request.
 func (r *refusal) finalUnless(mayChange bool) *refusal {
 	r.final = !mayChange
 	return r

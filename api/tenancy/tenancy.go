@@ -20,17 +20,18 @@ type Config struct {
 	// TenantHeader is the trusted header that names the tenant. If it is unset or absent from a
 	// request, THANOS-TENANT and then X-Scope-OrgID are used.
 	TenantHeader string
-	// OnRefusal, if set, is called with the status code and message of each refused write. tenant
-	// is set only if the sender is authorized for the tenant but the tenant is suspended.
+	// OnRefusal, if set, is called with the status code and message of each refused write. Its
+	// tenant argument is set only if the sender is authorized for the tenant but the tenant is
+	// suspended.
 	OnRefusal func(tenant string, code int, why string)
 	// ReadPoint blocks until the control state includes every change acknowledged before the call,
 	// as cluster.Node.Barrier does. If it is nil, the state is assumed to be current.
 	ReadPoint func(ctx context.Context) (uint64, error)
-	// Timing scales the ReadPoint timeout in simulations.
+	// Timing scales the timeout of the linearizable read barrier in simulations.
 	Timing timing.Timing
-	// MissesRevocations returns the reason why the control state may still contain revoked
-	// credentials, or "" if it does not. While there is a reason, reads with credentials are
-	// refused. It may be nil.
+	// MissesRevocations returns "" normally, or the reason why the control state may have lost a
+	// revocation and still accept a revoked credential. In that case, reads with credentials are
+	// refused. The function may be nil.
 	MissesRevocations func() string
 	// Now returns the time against which token expiry is checked. It must not run ahead, because
 	// senders drop samples that get a 401. Default time.Now.
@@ -44,13 +45,13 @@ type Authenticator struct {
 	state             func() *state.State
 	header            string
 	onRefusal         func(tenant string, code int, why string)
-	missesRevocations func() string // see Config.MissesRevocations
+	missesRevocations func() string // returns why the control state may have lost a credential's revocation, or ""
 	refusals          *prometheus.CounterVec
 	confirmer         confirmer
 }
 
-// New returns an Authenticator. It calls state once per request, and again before it permanently
-// refuses a request.
+// New returns an Authenticator. The state callback is called once per request, and again before a
+// request is permanently refused.
 func New(state func() *state.State, cfg Config) *Authenticator {
 	if cfg.MissesRevocations == nil {
 		cfg.MissesRevocations = func() string { return "" }
@@ -72,8 +73,8 @@ func New(state func() *state.State, cfg Config) *Authenticator {
 type Handler func(w http.ResponseWriter, r *http.Request, tenant string)
 
 // Write authenticates requests that store samples, and refuses suspended tenants. If
-// auto_create_tenants is on, next may receive a tenant that does not exist yet. Errors are plain
-// text.
+// auto_create_tenants is on, the wrapped handler may receive a tenant that does not exist yet.
+// Errors are plain text.
 func (t *Authenticator) Write(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
 	return t.guard("write", true, writeText, next)
 }
@@ -111,7 +112,8 @@ func (t *Authenticator) guard(kind string, write bool, writeRefusal func(http.Re
 // identity is the tenant of a request.
 type identity struct {
 	tenant string
-	// authenticated is true if a credential, and not just a header, identified the tenant.
+	// The authenticated field is true if a credential, and not just a header, identified the
+	// tenant.
 	authenticated bool
 }
 

@@ -22,9 +22,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Store configures TLS on the store port.
+// Store configures TLS on the store port, which serves the Thanos StoreAPI.
 type Store struct {
-	Mode                string // "on" or "off"
+	Mode                string // value of --grpc.tls: "on" or "off"
 	Cert, Key, ClientCA string
 }
 
@@ -78,8 +78,8 @@ func (s Store) CheckFiles() error {
 	return err
 }
 
-// files loads the operator's certificate files. It is called for each handshake, so certificates
-// can be renewed in place.
+// The files method loads the operator's certificate files. It is called for each handshake, so
+// certificates can be renewed in place.
 func (s Store) files() (*tls.Config, error) {
 	cert, err1 := usertext.ReadPEM(s.Cert)
 	key, err2 := usertext.ReadPEM(s.Key)

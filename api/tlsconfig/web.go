@@ -140,11 +140,11 @@ func (f *WebFile) OperatorTLS() *tls.Config { return f.tls(forOperators) }
 // OTLPTLS returns the TLS configuration of the OTLP port.
 func (f *WebFile) OTLPTLS() *tls.Config { return f.tls(forGRPC) }
 
-// tls returns a TLS configuration that reads the file for each handshake. If change is not nil, it
-// modifies the settings from the file.
+// The tls method returns a TLS configuration that reads the web configuration file for each
+// handshake. The change callback, if not nil, modifies the settings from the file.
 func (f *WebFile) tls(change func(*tls.Config)) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, NextProtos: http2, // enables HTTP/2 in the server; the file decides what is negotiated
+		MinVersion: tls.VersionTLS12, NextProtos: http2, // enables HTTP/2 support in the server; the web configuration file decides whether it is negotiated
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			now, err := ReadWeb(f.path)
 			if err != nil {

@@ -33,10 +33,10 @@ type testCluster struct {
 	t     *testing.T
 	now   time.Time
 	nodes []*member
-	// down holds the unreachable members, and replaying holds the members that are replaying their
-	// WALs. Members in old are live but do not support the usage reports.
+	// These sets name the members that are unreachable (down), replaying their WALs (replaying), or
+	// live but too old to support usage reports (old).
 	down, replaying, old map[string]bool
-	// largest is the size in bytes of the largest response from any member.
+	// The largest field is the size in bytes of the largest response from any member.
 	largest atomic.Int64
 }
 
@@ -134,7 +134,7 @@ func (b *testCluster) list(m *member, query string) List {
 	return body.(List)
 }
 
-// one requests the usage of one tenant from a member.
+// The one method requests the usage of a single tenant from a member.
 func (b *testCluster) one(m *member, id string) (OneTenant, error) {
 	r := httptest.NewRequestWithContext(b.t.Context(), http.MethodGet, "/api/v1/tenants/x/usage", nil)
 	r.SetPathValue("id", id)

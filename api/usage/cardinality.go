@@ -20,9 +20,11 @@ const (
 	cardinalityAge = 15 * time.Second
 	// keptCardinalities is the maximum number of cached cardinality results.
 	keptCardinalities = 8
-	// maxNames is the maximum number of distinct names in one sum of counts.
+	// maxNames is the maximum number of distinct names, such as metric names, that are tracked
+	// while series counts are summed.
 	maxNames = 1 << 16
-	// maxLabels is the maximum number of labels in one sum. Each label takes up to 16 KiB.
+	// maxLabels is the maximum number of label names that are tracked while cardinality statistics
+	// are summed. Each label takes up to 16 KiB.
 	maxLabels = 1 << 10
 )
 
@@ -34,9 +36,9 @@ type cardinalityQuery struct {
 	// Own is true if the request comes from the tenant itself. Such requests do not delay
 	// operators' requests.
 	Own bool
-	// Most is the maximum length of each list. A member sends more entries than the client wants,
-	// because a metric may rank higher on another member. Only a few distinct values are used, so
-	// that requests can share cached results.
+	// Most is the maximum length of each top-N list in the response. A member sends more entries
+	// than the client wants, because a metric may rank higher on another member. Only a few
+	// distinct limits are used, so that requests can share cached results.
 	Most int
 }
 
@@ -71,9 +73,10 @@ func (r *Reporter) localCardinality(ctx context.Context, q cardinalityQuery) (*c
 	})
 }
 
-// cardinalityCache computes one result at a time, and caches the most recent results.
+// cardinalityCache computes cardinality statistics for one request at a time, and caches the most
+// recent results.
 type cardinalityCache struct {
-	turn chan struct{} // semaphore that guards kept
+	turn chan struct{} // semaphore that guards the cached results
 	kept []keptCardinality
 }
 
@@ -123,7 +126,7 @@ func newCardinalitySum() *cardinalitySum {
 	}
 }
 
-// add adds c to the sum without modifying c.
+// add adds cardinality statistics to the running total, without modifying its argument.
 func (s *cardinalitySum) add(c *cardinality) {
 	s.total.Series += c.Series
 	s.total.Chunks += c.Chunks
@@ -152,9 +155,10 @@ func (s *cardinalitySum) add(c *cardinality) {
 	}
 }
 
-// result returns the sum, with each list truncated to its largest entries.
+// result returns the summed cardinality statistics, with each list truncated to its largest
+// entries.
 func (s *cardinalitySum) result(most int) *cardinality {
-	s.total.LabelPairs.Count() // called for its side effect of compacting the set
+	s.total.LabelPairs.Count() // Count is called only for its side effect of compacting the set of label pairs
 	out := &cardinality{s.total, s.tenants.largest(most)}
 	out.Metrics, out.Pairs = s.metrics.largest(most), s.pairs.largest(most)
 	out.NewMetrics, out.NewPairs = s.newMetrics.largest(most), s.newPairs.largest(most)
@@ -179,7 +183,7 @@ func (s *cardinalitySum) labelsBy(number func(*census.LabelUse) int64) []*census
 	})
 }
 
-// counts sums counts by name. If there are too many names, it drops the smallest counts.
+// The counts type sums counts by name. If there are too many names, it drops the smallest counts.
 type counts map[string]int64
 
 func (c counts) add(list []census.Count) {

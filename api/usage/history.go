@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	hourMinutes = 60              // length of a history in minutes
-	historySize = hourMinutes + 1 // number of minutes stored, including the current one
+	hourMinutes = 60              // length of a tenant's usage history in minutes
+	historySize = hourMinutes + 1 // number of per-minute usage values stored, including the current minute
 )
 
 // History holds a tenant's usage for each minute of the last hour, oldest first. Unknown values are
@@ -25,23 +25,25 @@ type History struct {
 	Refused          []*float64 `json:"refused"`
 }
 
-// hour is one node's data for a tenant's last hour. Each list has one value per minute, and ends
-// with the minute before End.
+// The hour type holds one node's per-minute usage statistics for a tenant's last hour. Each list
+// has one value per minute, and ends with the minute before End.
 type hour struct {
-	End                   int64 // minutes since the Unix epoch
+	End                   int64 // exclusive end of the hour, in minutes since the Unix epoch
 	Acknowledged, Refused []uint64
-	// Series holds the number of series that this node counted. Shares holds the fraction of the
-	// slots that it counted, which is 0 if it was not running.
+	// Series holds, per minute, the number of series in the slots that this node was responsible
+	// for counting. Shares holds the fraction of all slots that it was responsible for, which is 0
+	// if it was not running.
 	Series []uint32
 	Shares []float32
 }
 
-// maxLagMinutes is how many minutes a node's clock may lag and still hold back the end of the
-// history. Otherwise the last minute would be missing that node's part.
+// maxLagMinutes is how many minutes a node's clock may lag and still make the merged usage history
+// end earlier to wait for it. Otherwise the last minute's totals would be missing that node's
+// values.
 const maxLagMinutes = 2
 
-// endOf returns the end of the last minute that is available from all nodes whose clocks are
-// roughly correct.
+// endOf returns the time, in Unix minutes, at which the merged usage history ends: the earliest end
+// among the nodes' own histories, ignoring nodes whose clocks lag too far behind the median.
 func endOf(hours []hour) int64 {
 	var ends []int64
 	for _, h := range hours {
@@ -57,7 +59,8 @@ func endOf(hours []hour) int64 {
 	return ends[first]
 }
 
-// historyOf sums the nodes' histories. partial indicates that some members did not respond.
+// historyOf sums the nodes' per-minute usage of a tenant. The partial argument is true if some
+// members did not respond.
 func historyOf(hours []hour, partial bool) History {
 	end := endOf(hours)
 	out := History{StepSeconds: 60, EndMS: end * time.Minute.Milliseconds()}
@@ -70,12 +73,12 @@ func historyOf(hours []hour, partial bool) History {
 			addAt(&shares, h.Shares, h.End, minute)
 		}
 		// If a node was not running or has lost its history, the series count is extrapolated from
-		// the other nodes' shares.
+		// the fraction of slots that the other nodes counted.
 		if math.Abs(shares.value-1) < 0.001 {
 			shares.value = 1
 		}
-		// Writes are not spread evenly, so they cannot be extrapolated for a node that was running
-		// then and is down now.
+		// Writes are not spread evenly over the nodes, so sample counts are unknown for a minute
+		// that was partly recorded by a node that is now down.
 		if partial && shares.value < 1 {
 			acknowledged.known, refused.known = false, false
 		}
@@ -95,7 +98,8 @@ type sum struct {
 	known bool
 }
 
-// addAt adds the value for the given minute to s. The list ends with the minute before end.
+// addAt adds a list's value for the given minute to a sum. The list has one value per minute, and
+// the end argument is the minute after its last value.
 func addAt[N uint32 | uint64 | float32](s *sum, list []N, end, minute int64) {
 	if i := minute - end + int64(len(list)); i >= 0 && i < int64(len(list)) {
 		s.value += float64(list[i])
@@ -115,15 +119,16 @@ func (s sum) per(n float64) *float64 {
 // about 240 bytes per tenant that has series on this node.
 type seriesHistory struct {
 	mu sync.Mutex
-	// minutes records which minute each buffer entry holds. A minute is stored at index minute %
-	// historySize.
+	// The minutes field records which Unix minute each entry of the circular buffers holds. A
+	// minute is stored at index minute % historySize.
 	minutes [historySize]int64
 	tenants map[string]*[historySize]uint32
-	// shares holds, for each ring, the fraction of its slots that this node counted.
+	// The shares field holds, per ring and minute, the fraction of the ring's slots whose series
+	// this node was responsible for counting.
 	shares map[uint64]*[historySize]float32
 }
 
-// record stores the series counts for one minute.
+// record stores each tenant's series count for one minute of the usage history.
 func (h *seriesHistory) record(minute int64, rows []tenantUsage, shares map[uint64]float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -162,8 +167,8 @@ func entry[K comparable, V any](in map[K]*V, key K) *V {
 	return in[key]
 }
 
-// of returns a tenant's series counts and slot shares for the hour that ends with the minute before
-// end.
+// The of method returns, for each minute of the hour before end, a tenant's series count on this
+// node and the fraction of slots that the count covers.
 func (h *seriesHistory) of(t *clusterpb.Tenant, end int64) (series []uint32, shares []float32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,12 +18,13 @@ import (
 const (
 	defaultLimit = 100
 	maxLimit     = 1000
-	// maxOffset limits the size of the members' responses, which must name every tenant up to the
-	// offset.
+	// maxOffset is the largest pagination offset in a tenant list sorted by usage. It limits the
+	// size of the members' responses, which must name every tenant up to the offset.
 	maxOffset = 1000
 )
 
-// sorts maps each sort key to the value by which tenants are sorted, in descending order.
+// The sorts map has, for each value of the `sort` parameter, a function that returns the number by
+// which tenants are sorted in descending order.
 var sorts = map[string]func(*tenantUsage) float64{
 	"series":             func(u *tenantUsage) float64 { return float64(u.Series) },
 	"new_series":         func(u *tenantUsage) float64 { return float64(u.NewSeries) },
@@ -59,8 +60,9 @@ type Sum struct {
 	BucketBytes      *int64  `json:"bucket_bytes"`
 }
 
-// listQuery requests the total usage of the tenants whose IDs contain Match. It also requests
-// either the names of the top Most tenants by Sort, or the usage of the tenants listed in Tenants.
+// listQuery requests the total usage of the tenants whose IDs contain the Match field. It also
+// requests either the names of the highest-ranking tenants (fields Sort and Most), or the usage of
+// specific tenants (field Tenants).
 type listQuery struct {
 	moment
 	Match   string
@@ -196,11 +198,13 @@ func (r *Reporter) List(req *http.Request) (any, error) {
 	return out, nil
 }
 
-// candidatesFor returns how many tenants each member must name to find the top end tenants overall.
-// The margin is needed because a tenant can rank lower on one member than in the cluster.
+// candidatesFor returns how many of its highest-ranking tenants each member must report to find the
+// cluster's top N, where N is the end argument. The margin is needed because a tenant can rank
+// lower on one member than in the cluster.
 func candidatesFor(end int) int { return 2*end + defaultLimit }
 
-// candidates returns the tenants that may be among the top end tenants.
+// candidates returns the tenants that may be among the cluster's top N by the requested sort key,
+// where N is the end argument.
 func (r *Reporter) candidates(ctx context.Context, q listQuery, l listRequest, end int) (ids, missing []string) {
 	q.Sort, q.Most = l.sort, candidatesFor(end)
 	answers, missing := r.askList(ctx, q)
@@ -225,14 +229,14 @@ func (r *Reporter) askList(ctx context.Context, q listQuery) ([]members.Answer[l
 	})
 }
 
-// sumUsages sums the members' reports, both for each requested tenant, in request order, and over
-// all matching tenants. It omits tenants that are not in st.
+// sumUsages sums the members' usage reports, both for each requested tenant, in request order, and
+// over all matching tenants. It omits tenants that are not in the given control state.
 func (r *Reporter) sumUsages(ctx context.Context, st *state.State, q listQuery) (sum tenantUsage, uses []*tenantUsage, missing []string) {
 	answers, missing := r.askList(ctx, q)
 	byName := make(map[string]*tenantUsage, len(q.Tenants))
 	for _, id := range q.Tenants {
 		if st.Tenant(id) == nil {
-			continue // another member has a newer or older control state
+			continue // skip a tenant that only a member with a newer or older control state knows
 		}
 		byName[id] = &tenantUsage{Tenant: id}
 		uses = append(uses, byName[id])

@@ -13,8 +13,8 @@ import (
 // Each series is created when its next sample arrives.
 const settleTime = 10 * time.Minute
 
-// moment is the view of the cluster on which all members must agree, so that each series is counted
-// once.
+// The moment type is a snapshot of which members are live and ready. All members use the same
+// snapshot to decide which replica counts a slot's series, so that each series is counted once.
 type moment struct {
 	// Live lists the members that are responding. Members in Unready may be missing series, because
 	// they are replaying their WALs.
@@ -23,7 +23,8 @@ type moment struct {
 	At int64
 }
 
-// parts determines which of each tenant's series a store is responsible for counting.
+// The parts type determines which of each tenant's series a store is responsible for counting in
+// usage reports.
 type parts struct {
 	state   *state.State
 	self    ring.Store
@@ -51,7 +52,8 @@ func storeOf(st *state.State, member string) ring.Store {
 
 func (p *parts) of(t *clusterpb.Tenant) tsdb.Part {
 	part := p.ofRing(t.GetRoute().GetRing())
-	// Ignore a route start in the future, which was recorded by a clock that was ahead.
+	// A tenant that just moved to this ring is still recreating its series here. Ignore a move time
+	// in the future, which was recorded by a clock that was ahead.
 	if came := t.GetRoute().GetBeginMs(); len(t.GetPastRoutes()) > 0 && came <= p.at {
 		part.TenantArrived = came + settleTime.Milliseconds()
 	}
@@ -102,7 +104,7 @@ func (p *parts) countsAt(table *ring.Table, slot int) (st ring.Store, since int6
 	return st, since
 }
 
-// share returns the fraction of a ring's slots that the store counts.
+// share returns the fraction of a ring's slots whose series this store is responsible for counting.
 func (p *parts) share(id uint64) float64 {
 	part := p.ofRing(id)
 	if part.Slots == nil {

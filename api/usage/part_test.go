@@ -11,7 +11,7 @@ import (
 )
 
 // A replica that has just been given a slot is missing each series until its next sample arrives,
-// so another replica counts the slot if possible.
+// so usage reports count the slot's series on another replica if possible.
 func TestAReplicaCountsWhenItHasAllSeries(t *testing.T) {
 	const moved = int64(1_790_000_000_000)
 	table, err := ring.Empty(1, 1, 1, 0)

@@ -61,21 +61,22 @@ type Reporter struct {
 	cfg     Config
 	table   tableCache
 	history seriesHistory
-	// operatorCache and tenantCache cache the cardinality results for requests from operators and
-	// from tenants, respectively.
+	// operatorCache holds recent cardinality statistics for operators' requests, and tenantCache
+	// for tenants' requests.
 	operatorCache, tenantCache cardinalityCache
-	// operators and tenants limit how many cardinality reports are merged concurrently for each
-	// kind of caller.
+	// The operators and tenants gates limit how many cardinality reports are merged concurrently
+	// for each kind of caller.
 	operators, tenants *budget.Gate
 
 	list   members.Question[listQuery, listAnswer]
 	tenant members.Question[tenantQuery, tenantAnswer]
-	// cardinality is used for requests from operators, and ownCardinality for requests from
-	// tenants.
+	// The cardinality and ownCardinality fields send cardinality requests to all members, for
+	// operators and for tenants respectively.
 	cardinality, ownCardinality members.Question[cardinalityQuery, *cardinality]
 }
 
-// New returns a Reporter and registers its reports with the member group.
+// New returns a Reporter and registers the handlers through which other members request this node's
+// usage statistics.
 func New(cfg Config) *Reporter {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -95,7 +96,8 @@ func New(cfg Config) *Reporter {
 // listTimeout is how long a member may take to measure all of its tenants.
 const listTimeout = 10 * time.Second
 
-// moment returns the current view of the cluster, given the members that will count series.
+// The moment method returns a snapshot of which members are live and ready, from which each member
+// determines the slots whose series it counts.
 func (r *Reporter) moment(live []string) moment {
 	m := moment{Live: live, At: r.cfg.Now().UnixMilli()}
 	for _, h := range r.cfg.Health() {
@@ -107,8 +109,8 @@ func (r *Reporter) moment(live []string) moment {
 	return m
 }
 
-// samePart reports whether each member counts the same series at both moments, assuming that no
-// slot has moved.
+// samePart reports whether two snapshots have the same live and unready members. If so, and no slot
+// has moved, each member is responsible for counting the same series in both.
 func (m moment) samePart(o moment) bool {
 	return slices.Equal(m.Live, o.Live) && slices.Equal(m.Unready, o.Unready)
 }
@@ -121,8 +123,8 @@ type tenantUsage struct {
 	Refused           map[string]uint64 `json:",omitempty"`
 	RefusedRequests   map[string]uint64 `json:",omitempty"`
 	Dropped           uint64            `json:",omitempty"`
-	// OfferedSamples and NewSeriesPerSecond are copied from Written.OfferedSamples and
-	// Written.NewSeries.
+	// OfferedSamples and NewSeriesPerSecond are the per-second rates that are checked against the
+	// tenant's limits on samples and new series.
 	OfferedSamples, NewSeriesPerSecond float64
 	Memory, Disk                       int64
 	Bucket                             *int64 `json:",omitempty"` // bytes in the bucket; nil if not counted
@@ -131,7 +133,7 @@ type tenantUsage struct {
 	Limit float64
 }
 
-// add adds all fields of o except Limit.
+// add adds every statistic of o to this usage, except the Limit fraction.
 func (u *tenantUsage) add(o tenantUsage) {
 	u.Series += o.Series
 	u.NewSeries += o.NewSeries
@@ -201,12 +203,12 @@ type tableCache struct {
 
 const (
 	tableAge = time.Second
-	// tableAgeFactor extends the cache lifetime to this multiple of the table's computation time,
-	// so that many open consoles add little load.
+	// tableAgeFactor is how long the usage of all tenants is cached, as a multiple of the time it
+	// took to compute, so that many open consoles add little load.
 	tableAgeFactor = 20
 )
 
-// rows returns the usage of each tenant on this node, sorted by tenant.
+// The rows method returns the usage of each tenant on this node, sorted by tenant.
 func (r *Reporter) rows(ctx context.Context, m moment) ([]tenantUsage, error) {
 	c := &r.table
 	select {

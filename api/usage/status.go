@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/census"
 )
 
-// StatusPath is the route that ServeOperator and ServeTenant serve.
+// StatusPath is the URL path of the Prometheus-compatible TSDB status endpoint.
 const StatusPath = "/api/v1/status/tsdb"
 
 // Status is the data of Prometheus' status/tsdb endpoint, plus muster's additional fields.
@@ -38,8 +38,8 @@ type Status struct {
 	SeriesCountByTenant []NamedCount `json:"seriesCountByTenant,omitempty"`
 }
 
-// maxMerges is the maximum number of reports that are merged concurrently for tenants, and
-// separately for operators. Each member sends up to 20 KB per label with many values.
+// maxMerges is the maximum number of cardinality reports that are merged concurrently for tenants,
+// and separately for operators. Each member sends up to 20 KB per label with many values.
 const maxMerges = 2
 
 // prometheusLimit is the largest value of the limit parameter that Prometheus accepts.
@@ -83,8 +83,8 @@ func (r *Reporter) ServeTenant(w http.ResponseWriter, req *http.Request, tenant 
 	r.serveStatus(w, req, tenant, true)
 }
 
-// serveStatus serves the TSDB status of one tenant, or of all tenants if tenant is empty. own is
-// true if the request comes from the tenant itself.
+// serveStatus serves the TSDB status of one tenant, or of all tenants if tenant is empty. The own
+// argument is true if the request comes from the tenant itself.
 func (r *Reporter) serveStatus(w http.ResponseWriter, req *http.Request, tenant string, own bool) {
 	limit, err := numberIn(req.URL.Query().Get("limit"), "limit", 10, 1, prometheusLimit)
 	if err != nil {

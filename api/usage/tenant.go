@@ -54,7 +54,7 @@ type Limit struct {
 	Of    int64   `json:"of"`
 }
 
-// OneTenant is a Tenant together with its history for the last hour.
+// OneTenant is a tenant's current usage together with its per-minute history for the last hour.
 type OneTenant struct {
 	Tenant
 	Missing []string `json:"missing"`
@@ -97,7 +97,7 @@ func limitsOf(st *state.State, t *clusterpb.Tenant, u *tenantUsage) []Limit {
 	return out
 }
 
-// fullest returns the highest used fraction among the limits.
+// fullest returns the highest fraction that a tenant uses of any of its limits.
 func fullest(limits []Limit) (part float64) {
 	for _, l := range limits {
 		part = max(part, l.Used/float64(l.Of))

@@ -109,7 +109,7 @@ func TestListIsSortedAndInPages(t *testing.T) {
 		require.Equal(t, `{"tenants":[],"total":0,"sum":{"series":0,"new_series":0,"samples_per_second":0,"refused":0,"memory_bytes":0,"disk_bytes":0,"bucket_bytes":null},"missing":[]}`,
 			toJSON(t, b.list(b.nodes[0], "match=nobody")))
 		b.nodes[1].bucket = map[string]int64{"a2": 7, "b1": 9}
-		b.nodes[0].bucket = map[string]int64{"a2": 6, "b1": 9} // n1 was counting the bucket until just now, and still reports sizes
+		b.nodes[0].bucket = map[string]int64{"a2": 6, "b1": 9} // n1 was responsible for measuring the bucket until just now, and still reports sizes
 		b.now = b.now.Add(time.Minute)                         // let the members' cached usage expire
 		byBucket := b.list(b.nodes[0], "sort=bucket")
 		require.Equal(t, []string{"b1", "a2", "a1", "b2"}, ids(byBucket))
@@ -208,7 +208,7 @@ func TestOneTenantHasItsLastHour(t *testing.T) {
 			require.Len(t, list, 60)
 		}
 		require.Equal(t, `[null,90]`, toJSON(t, h.Series[56:58]))
-		require.InDelta(t, 120, *h.Series[58], 40) // extrapolated from two of the three nodes
+		require.InDelta(t, 120, *h.Series[58], 40) // the series count is extrapolated from two of the three nodes
 		require.InDelta(t, 120, *h.Series[59], 0)
 		require.Equal(t, `[null,3,5]`, toJSON(t, h.SamplesPerSecond[57:]))
 		require.Equal(t, `[null,0,7]`, toJSON(t, h.Refused[57:]))
@@ -253,8 +253,8 @@ func TestCardinalityOfTheCluster(t *testing.T) {
 	})
 }
 
-// Tenants may send any number of requests: only a few reports are merged at once, and operators do
-// not queue behind tenants.
+// Tenants may send any number of cardinality requests: only a few are processed at once, and
+// operators do not queue behind tenants.
 func TestTenantsQuestionsWaitForEachOther(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 1)

@@ -104,8 +104,8 @@ func isEmpty(doc *yaml.Node) bool { return len(doc.Content) == 0 || doc.Content[
 // that share a hundred relabel rules use a third of this limit.
 const maxExpanded = 30_000_000
 
-// expandedSize counts the nodes under n with aliases expanded. sizes caches the counts of the
-// anchors that have been fully visited.
+// expandedSize counts the YAML nodes under n with aliases expanded. The sizes map caches the counts
+// of the anchors that have been fully visited.
 func expandedSize(n *yaml.Node, sizes map[*yaml.Node]int) (int, error) {
 	if n.Kind == yaml.AliasNode { // an anchor always precedes its aliases
 		if sizes[n.Alias] == 0 {

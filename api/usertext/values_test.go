@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// read checks that f parses each key of means to its value. A nil value expects an error.
+// read checks that f parses each text in the given map to its expected value. A nil value expects
+// an error.
 func read[T any](t *testing.T, f func(string) (T, error), means map[string]any) {
 	t.Helper()
 	for text, want := range means {

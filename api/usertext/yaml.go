@@ -18,9 +18,9 @@ import (
 )
 
 // YAML rewrites the numbers, sizes and durations in text into the form that a YAML decoder expects:
-// part_size: 64MiB becomes 67108864, and 0100, which YAML would parse as octal, becomes 100. like
-// is the struct into which the text will be decoded; its field types determine how each value is
-// interpreted. Line numbers are preserved, and the input may be JSON.
+// part_size: 64MiB becomes 67108864, and 0100, which YAML would parse as octal, becomes 100. The
+// like argument is the struct into which the text will be decoded; its field types determine how
+// each value is interpreted. Line numbers are preserved, and the input may be JSON.
 //
 // Invalid input is left for the decoder to report, except for input that the decoder would
 // misinterpret: a duration without a unit (read as nanoseconds), a fraction in an integer field
@@ -42,7 +42,8 @@ func YAML(text []byte, like any) ([]byte, error) {
 	return r.apply(text), nil
 }
 
-// rewriter collects replacement values, keyed by line and column.
+// rewriter collects the normalized numbers and durations to substitute into a YAML text, keyed by
+// line and column.
 type rewriter struct{ changes map[[2]int]change }
 
 type change struct{ before, after string }

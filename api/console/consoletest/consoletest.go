@@ -105,7 +105,7 @@ func (c Cluster) whoami() any {
 
 func (c Cluster) silent(i int) bool { return i >= c.Nodes-c.Silent }
 
-// moved returns the number of slots that have moved after the given time.
+// The moved method returns how many slots the simulated rebalance has moved after the given time.
 func (c Cluster) moved(since time.Duration) int {
 	if !c.Moving {
 		return c.Slots
