@@ -37,8 +37,9 @@ func (b *testCluster) endsWithAllSamples(leaving *testNode) {
 	b.requireNoProblem()
 }
 
-// n3 has the only copy of its slots, so its gap never closes. The gap starts before n3 was given
-// these slots, and the accepted loss does not cover that time.
+// n3 has the only copy of its slots, so its recorded loss of samples can never be repaired. The
+// lost range starts before n3 was given these slots, and the loss that the operator accepts does
+// not cover that time.
 func TestATargetWithAGapThatNeverEndsLetsARemovalEnd(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()
@@ -58,8 +59,8 @@ func TestATargetWithAGapThatNeverEndsLetsARemovalEnd(t *testing.T) {
 	})
 }
 
-// n3 loses the blocks that it copied from n2. Its own slots are lost too, and the accepted loss
-// covers both.
+// n3 loses the blocks that it backfilled from n2. The samples of its own slots are lost too, and
+// the operator accepts both losses.
 func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
 	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
 		n2, n3 := b.nodes[1], b.nodes[2]
@@ -77,8 +78,8 @@ func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
 	})
 }
 
-// The leaving node also has a gap, so its target cannot refetch its own gap until the loss is
-// accepted.
+// The leaving node has lost samples too, so the store that backfills from it cannot repair its own
+// loss until the operator accepts the data loss.
 func TestAnAcceptanceEndsTheBackoffOfAGap(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()

@@ -26,7 +26,8 @@ func (o stubDigests) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreami
 	return o.digests(r, stream)
 }
 
-// A malformed digest proves nothing, so the missed minutes must stay recorded.
+// A malformed digest response does not prove that the samples were repaired, so the minutes that
+// the store missed must stay queued for repair.
 func TestAMalformedDigestIsNoAnswer(t *testing.T) {
 	minute := testkit.Epoch.Add(-time.Hour).Unix() / 60
 	for name, answer := range map[string]*peerpb.TenantDigest{
@@ -51,7 +52,7 @@ func TestAMalformedDigestIsNoAnswer(t *testing.T) {
 	}
 }
 
-// lossyData is a store that declares a gap when a tenant is opened for reading.
+// lossyData is a store that records a loss of samples when a tenant is opened for reading.
 type lossyData struct{ *tsdb.DB }
 
 func (d lossyData) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
@@ -61,8 +62,8 @@ func (d lossyData) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQ
 	return d.DB.RepairQuerier(key, mint, maxt)
 }
 
-// A digest response must include the replica's gaps, even a gap that was discovered while the
-// digest was computed.
+// A digest response must list the time ranges in which the replica may have lost samples, even a
+// loss that was discovered while the digest was computed.
 func TestADigestHasTheGapsOfItsSamples(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -94,7 +95,7 @@ func TestAMemberThatHangsHoldsUpNobody(t *testing.T) {
 			b.write(i, from.Add(3*time.Hour), 60, "n2")
 		}
 		b.missing("n2", "n2", from, 2)
-		b.missing("n2", "n2", from.Add(3*time.Hour), 2) // a miss in a second window
+		b.missing("n2", "n2", from.Add(3*time.Hour), 2) // n2 also misses a write in a second block time range
 		n2.healer.recvTimeout = 5 * time.Second
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

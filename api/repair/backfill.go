@@ -23,7 +23,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// Backfiller copies the closed epochs for which this store is a target, newest window first.
+// Backfiller copies to this store the closed epochs that the leader has assigned to it, one block
+// time range (window) at a time, newest first.
 //
 // A window's watermark is saved after its blocks. After a crash the window is compared again, and
 // only the samples that are still missing are fetched.
@@ -31,8 +32,8 @@ type Backfiller struct {
 	h    *Healer // private Healer, so that backfill progress is tracked separately from repair
 	wake timing.Notifier
 
-	// After an incomplete pass, the next pass waits until retryAt or until the fingerprint of the
-	// cluster changes.
+	// After an incomplete backfill pass, the next pass waits until retryAt, or until the cluster
+	// changes in a way that might let it succeed (see fingerprintOf).
 	retryAt     time.Time
 	backoff     time.Duration
 	fingerprint string
@@ -82,9 +83,9 @@ func (b *Backfiller) Watermarks() []*clusterpb.Watermark {
 // Wake triggers an early check for new backfill assignments. It never blocks.
 func (b *Backfiller) Wake() { b.wake.Notify() }
 
-// awaitAnnouncements waits up to two seconds for the source nodes to announce that they have
-// stopped writing to the newly closed epochs. A backfill pass that started earlier would fail and
-// have to be repeated.
+// awaitAnnouncements waits up to two seconds for the source nodes to report in their heartbeats
+// that they have stopped writing to the newly closed epochs. A backfill pass that started earlier
+// would fail and have to be repeated.
 func (b *Backfiller) awaitAnnouncements(ctx context.Context) {
 	for range 20 {
 		select {
@@ -128,8 +129,8 @@ func (b *Backfiller) round(ctx context.Context) {
 	if b.retryAt = start; err == nil || ctx.Err() != nil {
 		return
 	}
-	// A pass compares every missing window, which is expensive, so back off for at least ten times
-	// its duration (at most gapBackoff).
+	// A backfill pass compares every time window that is not copied yet, which is expensive. Back
+	// off for at least ten times the duration of the pass, but at most gapBackoff.
 	b.backoff = min(max(2*b.backoff, h.cfg.Every), gapBackoff)
 	if errors.Is(err, errLowDiskSpace) {
 		b.backoff = min(b.backoff, maxBackoff)
@@ -140,8 +141,8 @@ func (b *Backfiller) round(ctx context.Context) {
 	h.cfg.Log.Warn("backfill incomplete, retrying", "pause", b.backoff, "err", err)
 }
 
-// assigned maps the revision of each backfill assignment of this store to the latest sample
-// timestamp that its epochs can contain.
+// assigned returns this store's backfill assignments. Each is keyed by the control state revision
+// that created it, and maps to the latest sample timestamp that its epochs can contain.
 func (h *Healer) assigned(st *state.State) map[uint64]int64 {
 	all, self, reach := map[uint64]int64{}, h.self(st), st.Reach()
 	for _, r := range st.AllRings() {
@@ -169,9 +170,9 @@ func (b *Backfiller) fingerprintOf(st *state.State, assigned map[uint64]int64) s
 	return text
 }
 
-// pass fetches every window that is missing from any assignment. It returns early if the
-// assignments change, so that the next pass compares the remaining windows once for all
-// assignments.
+// pass fetches every time window that any of this store's backfill assignments has not copied yet.
+// It returns early if the assignments change, so that the next pass compares the remaining windows
+// once for all assignments.
 func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uint64]int64) error {
 	h, marks := b.h, b.h.cfg.Watermarks
 	if err := b.forgetExpired(st, assigned); err != nil {
@@ -237,7 +238,8 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 	return incomplete
 }
 
-// fetch fetches the samples in period p that are still missing from the given assignments.
+// fetch copies from other stores the samples in period p that the given backfill assignments have
+// not copied yet.
 func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[uint64]int64, p ring.Period, timedOut map[string]bool) ([]fault, error) {
 	marks, self := b.h.cfg.Watermarks.all(), b.h.self(st)
 	return b.h.fetchFromHolders(ctx, st, p, timedOut, func(k tsdb.Key, s *ring.Span) []ring.Period {
@@ -248,9 +250,9 @@ func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[ui
 	})
 }
 
-// recordFaults applies change to the watermarks, adds the faults that belong to this store's
-// assignments, and saves the result. It changes nothing if the watermarks were reset after the
-// caller read the reset counter.
+// recordFaults applies the change function to the backfill watermarks, adds the time ranges that
+// this store's assignments could not copy completely (faults), and saves the result. It changes
+// nothing if the watermarks were reset after the caller read the reset counter.
 func (h *Healer) recordFaults(faults []fault, resets uint64, change func(assignments)) error {
 	// The store fetched only the samples that it was missing, so the watermark also covers samples
 	// in its WALs. Sync them first.
@@ -270,8 +272,8 @@ func (h *Healer) recordFaults(faults []fault, resets uint64, change func(assignm
 	})
 }
 
-// missingWindows returns the windows that are missing from any assignment, newest first. The oldest
-// window also represents all earlier time.
+// missingWindows returns the block time ranges that at least one backfill assignment has not copied
+// yet, newest first. The oldest range also represents all earlier time.
 func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []ring.Period {
 	all, newest := b.h.cfg.Watermarks.all(), finished
 	for revision, end := range assigned {
@@ -302,8 +304,8 @@ func firstSample(st *state.State, now int64) int64 {
 }
 
 // oldestSample returns the earliest possible timestamp of an unexpired sample, in Unix
-// milliseconds. While a store is departing, the cluster's creation time is not used as a bound,
-// because the clock may have been ahead when it was recorded.
+// milliseconds. While a store is being removed from the cluster, the cluster's creation time is not
+// used as a bound, because the clock may have been ahead when that time was recorded.
 func (b *Backfiller) oldestSample(st *state.State) int64 {
 	now := b.h.cfg.EarliestTime().UnixMilli()
 	switch {
@@ -343,7 +345,7 @@ func checkSpace(dir string) error {
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return fmt.Errorf("check free space in %s: %w", dir, err)
 	}
-	size := uint64(fs.Bsize) // the field's type differs between systems
+	size := uint64(fs.Bsize) // the type of Statfs_t.Bsize differs between operating systems
 	return checkReserve(int64(fs.Bavail*size), int64(fs.Blocks*size))
 }
 

@@ -22,7 +22,7 @@ func TestALostStoreIsBackfilled(t *testing.T) {
 		b.writeMinute(from.Add(3 * time.Hour))
 		b.writeMinute(from.Add(3*time.Hour + 30*time.Minute))
 		require.NoError(t, b.nodes[2].DB.Cut(t.Context(), b.key))
-		for _, i := range []int{1, 2} { // the first target serves as a source when the next node loses its disk
+		for _, i := range []int{1, 2} { // the store that was backfilled first serves as a source when the next node loses its disk
 			b.loseDisk(i, time.Now())
 			b.backfill()
 			b.requireRestored(180)
@@ -50,8 +50,8 @@ func TestASampleOnTwoReplicasSurvivesTheLossOfOne(t *testing.T) {
 	}
 }
 
-// While another replica is down, the target copies the samples of the reachable replica but does
-// not count as a copy.
+// While another replica is down, the new store backfills the samples of the reachable replica but
+// does not count as a complete copy yet.
 func TestATargetDoesNotCountUntilEnoughSourcesAreHeard(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -64,7 +64,7 @@ func TestATargetDoesNotCountUntilEnoughSourcesAreHeard(t *testing.T) {
 		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "too few replicas responded")
 		require.NotEmpty(t, b.status().Of(health.Unavailable))
 		b.down["n3"] = false
-		n2.backfiller.round(t.Context()) // the returning node ends the backoff
+		n2.backfiller.round(t.Context()) // the backfill retries without backoff because n3 is reachable again
 		require.Nil(t, n2.backfiller.Progress())
 		b.down["n3"] = true
 		require.Empty(t, b.status().Of(health.Unavailable))
@@ -216,8 +216,8 @@ func TestTooLittleDiskSpacePausesTheBackfill(t *testing.T) {
 	})
 }
 
-// The new store was given its slots when the old disk was lost, so the comparison of closed windows
-// must not report differences from before that time.
+// The new store was given its slots when the old disk was lost, so the periodic comparison of
+// replicas must not report differences from before that time.
 func TestTheCheckOfWindowsLeavesAnEpochToItsTargets(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		lostAt := time.Now().Add(-210 * time.Minute)
@@ -227,7 +227,7 @@ func TestTheCheckOfWindowsLeavesAnEpochToItsTargets(t *testing.T) {
 		b.loseDisk(1, lostAt)
 		b.backfill()
 		stored := b.storedSamples(b.nodes[1])
-		for range 4 { // each call compares one window
+		for range 4 { // each checkWindows call compares one block time range
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.checkWindows(t.Context()))
 			}

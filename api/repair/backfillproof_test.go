@@ -38,7 +38,7 @@ func TestABlockDamagedDuringABackfillStaysAGap(t *testing.T) {
 	})
 }
 
-// Initially n2 is the only target that has finished its backfill, and n3 missed the samples.
+// Initially n2 is the only store that has finished its backfill, and n3 missed the samples.
 func TestABackfilledBlockThatIsLostIsFetchedAgain(t *testing.T) {
 	for name, lose := range map[string]func(*testCluster){
 		"damaged": func(b *testCluster) { b.damage(b.nodes[1]) },
@@ -202,8 +202,8 @@ func TestASourceThatHangsIsAskedOnceInAPass(t *testing.T) {
 	})
 }
 
-// The backfill starts late. n1 and n3 lost a minute of samples several hours after the lost store's
-// last epoch.
+// The backfill of a lost store starts late. n1 and n3 lost a minute of samples several hours after
+// the end of that store's last epoch.
 func TestAnAcceptedLossNearAnEpochLeavesNoProblem(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.assign()

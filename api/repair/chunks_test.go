@@ -44,9 +44,9 @@ func (b *testCluster) chunksOf(p *testNode, in diff.Minutes) (all []string) {
 func TestAWindowIsCopiedChunkByChunkAndSentOnce(t *testing.T) {
 	const steps = 60
 	for name, c := range map[string]struct {
-		n3Cuts, n1Lacks int // step after which n3 compacts its head, and step that n1 is missing
+		n3Cuts, n1Lacks int // index of the sample after which n3 compacts its head, and of the sample that n1 is missing
 		older           bool
-		decoded         int // expected number of sample digests
+		decoded         int // expected number of comparisons that have to decode samples
 		n3Sends         bool
 	}{
 		"equal chunks":                  {20, -1, false, 0, false},

@@ -28,12 +28,12 @@ type comparison struct {
 	conn    grpc.ClientConnInterface
 	minutes diff.Minutes
 	slots   ring.SlotSet
-	// kept is the ID of a departed node's store that the member keeps as custodian. If it is nil,
-	// the member's own store is compared.
+	// The kept field is the ID of the store to compare if that store belongs to a removed node and
+	// the member holds a copy of its blocks. If it is nil, the member's own store is compared.
 	kept []byte
 	// chunksFirst compares chunk digests before sample digests; see scope.chunksFirst.
 	chunksFirst       bool
-	isolateUnreadable func(tsdb.Key) bool // see scope.isolateUnreadable
+	isolateUnreadable func(tsdb.Key) bool // whether to continue if the member cannot read a tenant; see scope.isolateUnreadable
 	// onCompared, if not nil, is called for each tenant whose differences were handled without an
 	// error.
 	onCompared func(tsdb.Key, *peerpb.StoreAnswer)
@@ -42,25 +42,27 @@ type comparison struct {
 // scope selects the tenants and slots to compare.
 type scope struct {
 	tenants map[string]bool // tenants to compare; nil means all
-	// written is the period in which the samples were written. Both stores should have these
-	// samples for the slots that both held during that period.
+	// The written field is the period in which the samples to compare were written. Both compared
+	// stores should have these samples in the slots that both held during that period.
 	written ring.Period
 	// stableSlotsOnly excludes slots that either store gained or gave up since the samples were
 	// written, because that store has only some of the samples.
 	stableSlotsOnly bool
-	// The slots are divided into parts subsets, and turn selects the subset to compare. If parts is
-	// 0, all slots are compared.
+	// To make a comparison cheaper, the slots can be divided into subsets: the parts field is their
+	// number, and the turn field selects the subset to compare. If parts is 0, all slots are
+	// compared.
 	parts, turn int
-	// acknowledged limits the goal to acknowledged samples that never reached this store. A quorum
-	// of the other replicas has them, so a slot is skipped once enough of its gap-free replicas
-	// have been compared.
+	// The acknowledged field limits the repair to acknowledged samples that never reached this
+	// store. A quorum of the other replicas has them, so a slot is skipped once enough replicas
+	// that have lost no samples have been compared.
 	acknowledged bool
-	// chunksFirst compares chunk digests, and decodes samples only for minutes in which both stores
-	// have chunks and the chunks differ. Only the minutes and gaps fields of a difference are then
-	// meaningful.
+	// chunksFirst compares checksums of encoded chunks, and decodes samples only for minutes in
+	// which both stores have chunks and the chunks differ. Of the results, only difference.minutes
+	// and difference.gaps are then meaningful.
 	chunksFirst bool
-	// isolateUnreadable reports whether a node's failure to read a tenant counts as a gap of that
-	// tenant instead of a failure of the entire replica. If it is nil, the entire replica fails.
+	// isolateUnreadable reports whether a node's failure to read a tenant affects only that tenant,
+	// whose samples then count as missing on that node. If it is nil, such a failure fails the
+	// comparison with the entire replica.
 	isolateUnreadable func(node, tenant string) bool
 	// compared records the replicas that have been compared so far.
 	compared comparedStores
@@ -72,8 +74,8 @@ type slotMinutes struct {
 	slots   ring.SlotSet
 }
 
-// divide returns the slots and minutes that stores a and b must compare for tenants with the given
-// routes.
+// divide returns the slots and minutes that stores a and b must compare, for tenants that were
+// assigned to rings as described by routes.
 func (s scope) divide(routes []route, a, b ring.Store, in diff.Minutes) (out []slotMinutes) {
 	if s.stableSlotsOnly {
 		return s.divideStable(routes, a, b, in)
@@ -100,7 +102,7 @@ func (s scope) divideStable(routes []route, a, b ring.Store, in diff.Minutes) (o
 		return equalSlots(routes, a, b, ring.Period{Begin: min(t-clockSlack.Milliseconds(), now), End: now})
 	}
 	mint, maxt := in.Range()
-	if len(routes) == 1 && routes[0].written.End == math.MaxInt64 { // with a single open route, the set of shared slots only grows over time
+	if len(routes) == 1 && routes[0].written.End == math.MaxInt64 { // if the tenant has stayed on one ring, the set of slots that both stores hold only grows over time
 		if all := slotsAt(mint); bytes.Equal(all.Bits, slotsAt(maxt).Bits) {
 			return []slotMinutes{{in, s.part(all)}}
 		}
@@ -121,13 +123,13 @@ func (s scope) part(all ring.SlotSet) ring.SlotSet {
 	if s.parts == 0 {
 		return all
 	}
-	parts := min(s.parts, all.Total) // parts and the slot count are both powers of two
+	parts := min(s.parts, all.Total) // the number of subsets divides the slot count, because both are powers of two
 	return all.Where(func(slot int) bool { return slot%parts == s.turn%parts })
 }
 
-// compareWith compares the digests of the tenants in scope with another member for the given
-// minutes. It calls onDifference for each tenant whose digests differ, and returns the member's
-// gaps.
+// compareWith compares per-minute sample checksums (digests) of the selected tenants with another
+// member. It calls onDifference for each tenant whose digests differ, and returns the time ranges
+// for which the member may have lost samples.
 func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in diff.Minutes, sc scope, onDifference func(comparison, difference) error) (copyGaps, error) {
 	conn, err := h.cfg.Dial(ctx, p.node)
 	if err != nil {
@@ -175,7 +177,8 @@ type difference struct {
 	// surplus lists the minutes in which this store certainly has samples that are missing from the
 	// other replica.
 	surplus []int64
-	// gaps holds the gaps that the other replica reported for the tenant.
+	// The gaps field holds the time ranges for which the other replica reported that it may have
+	// lost samples of the tenant.
 	gaps []*peerpb.Interval
 }
 
@@ -185,15 +188,18 @@ type shortfall struct {
 	samples uint64
 }
 
-// notCompared is the placeholder gap for a tenant that was deleted before it could be compared. It
-// delays the repair only if the tenant has been restored since.
+// notCompared is a placeholder in a replica's list of incomplete time ranges. It marks a tenant
+// that was deleted before it could be compared, and delays the repair only if the tenant has been
+// restored since.
 var notCompared = &peerpb.Interval{MaxTime: math.MaxInt64 / 2}
 
-// notReadable is the placeholder gap for a tenant that a replica currently cannot read.
+// notReadable is a placeholder in a replica's list of incomplete time ranges. It marks a tenant
+// that the replica currently cannot read.
 var notReadable = &peerpb.Interval{MaxTime: math.MaxInt64 / 2}
 
-// compare requests the digests of the given tenants from a member, calls onDifference for each
-// tenant whose digests differ from the local ones, and records the member's gaps in gaps.
+// compare requests per-minute checksums (digests) of the given tenants from a member, and calls
+// onDifference for each tenant whose digests differ from the local ones. It records in gaps the
+// time ranges for which the member may have lost samples.
 func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gaps copyGaps, onDifference func(difference) error) error {
 	req := &peerpb.DigestsRequest{Times: timesOf(c.minutes), Slots: &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits}, Store: c.kept, OfChunks: c.chunksFirst}
 	for _, k := range keys {

@@ -99,7 +99,7 @@ func TestADamagedBlockWithoutATimeIsReplaced(t *testing.T) {
 			}
 			require.ErrorIs(t, n2.DB.CheckBlock(t.Context(), b.key, block.ULID), blockdir.ErrDamaged)
 		}
-		for range 40 { // each call compares one day of the gap
+		for range 40 { // each fillGaps call compares one day of the lost time range
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 		}
 		b.requireCopies(series, 60)

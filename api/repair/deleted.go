@@ -21,9 +21,9 @@ func deletedTenants(st *state.State) (out []tsdb.Key) {
 	return out
 }
 
-// uncompared tracks the minutes that were repaired while some tenants were deleted and therefore
-// skipped. If such a tenant is restored, the minutes are marked as missed again. This record is not
-// persisted.
+// uncompared tracks the minutes of missed samples that were repaired while some tenants were
+// deleted, so that the repair skipped these tenants. If such a tenant is restored, the minutes are
+// queued for repair again. This record is not persisted.
 type uncompared struct {
 	tenants map[tsdb.Key]bool
 	minutes map[int64]bool

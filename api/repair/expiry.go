@@ -13,12 +13,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// holdExpiry wraps EarliestTime so that it does not advance past health.ExpiryTime. Samples are
-// then repaired and backfilled until they are in the bucket, even after their retention has passed.
+// holdExpiry wraps Config.EarliestTime, the clock that decides which samples have expired, so that
+// it does not advance past health.ExpiryTime. Samples are then repaired and backfilled until they
+// are in the bucket, even after their retention has passed.
 //
-// EarliestTime cannot call Health, because on the leader Health builds a heartbeat, which calls
-// EarliestTime. It uses the last result of Health instead; every round calls Health before it
-// compares anything.
+// EarliestTime cannot call Config.Health, because on the leader Health builds a heartbeat, which
+// calls EarliestTime. It uses the last result of Health instead; every repair round calls Health
+// before it compares anything.
 func (c *Config) holdExpiry() {
 	var held atomic.Int64
 	held.Store(math.MaxInt64)

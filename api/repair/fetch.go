@@ -30,8 +30,9 @@ type windowFetch struct {
 	st      *state.State
 	minutes diff.Minutes
 	scope   scope
-	// timedOut holds the members that timed out and are not contacted again. skipped holds the
-	// tenants that were deleted during the fetch. Both maps are shared by all windows.
+	// timedOut holds the members that timed out and are not contacted again. The skipped map holds
+	// the tenants that were deleted during the fetch. Both maps are shared by the fetches of all
+	// time windows of one repair.
 	timedOut map[string]bool
 	skipped  map[tsdb.Key]bool
 	errs     []error
@@ -43,13 +44,14 @@ func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64,
 	var errs []error
 	timedOut, skipped := map[string]bool{}, map[tsdb.Key]bool{}
 	for _, window := range h.windows(minutes) {
-		// Reading only part of a window trims chunks, which then differ from the source's, so
-		// compare chunks only for full windows.
+		// Reading only part of a block's time range trims chunks, which then differ from the other
+		// replica's chunks. Compare chunk checksums only when the full range is read.
 		sc.compared, sc.chunksFirst = comparedStores{}, time.Duration(len(window))*time.Minute == h.cfg.Window
 		f := &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(window), scope: sc, timedOut: timedOut, skipped: skipped}
-		// Each slot's acknowledged samples are fetched from one replica, so concurrent sources send
-		// different series, which go into one block. Otherwise, fetch sequentially: a second
-		// replica has mostly the same samples, and sends nothing once the first has delivered them.
+		// When only acknowledged samples are repaired, each slot is fetched from one replica, so
+		// concurrent replicas send different series, which go into one block. Otherwise, fetch
+		// sequentially: a second replica has mostly the same samples, and sends nothing once the
+		// first has delivered them.
 		sources := 1
 		if sc.acknowledged {
 			sources = maxSources
@@ -110,9 +112,9 @@ func (f *windowFetch) fetchFromPeers(ctx context.Context, peers []peer) {
 
 // source is a replica that may have samples of a tenant that are missing from this store.
 type source struct {
-	comparison // narrowed to the range from the first to the last differing minute
+	comparison // comparison parameters, narrowed to the range from the first to the last minute that differs
 	peer       peer
-	gaps       []*peerpb.Interval // the replica's gaps at the time of the comparison
+	gaps       []*peerpb.Interval // time ranges that the replica reported as incomplete when it was compared
 }
 
 // compareAll compares digests with the given replicas and returns, for each tenant, the replicas to
@@ -142,7 +144,7 @@ func (f *windowFetch) compareAll(ctx context.Context, peers []peer) map[tsdb.Key
 			}
 		}
 	}
-	for key, all := range wanted { // drop the sources that timed out, unless their comparison had already succeeded
+	for key, all := range wanted { // do not fetch from replicas that timed out, unless their comparison had already succeeded
 		if wanted[key] = slices.DeleteFunc(all, func(s source) bool { return f.timedOut[s.peer.node] && f.scope.compared[s.peer.store] == nil }); len(wanted[key]) == 0 {
 			delete(wanted, key)
 		}
@@ -184,7 +186,7 @@ func (f *windowFetch) fetch(ctx context.Context, key tsdb.Key, sources []source)
 		minutes, received, slots = slices.AppendSeq(minutes, s.minutes.All()), append(received, set), append(slots, inSlots)
 	}
 	slices.Sort(minutes)
-	ctx = tsdb.WithHashFilter(ctx, func(hash uint64) bool { // limit the local read to the same slots
+	ctx = tsdb.WithHashFilter(ctx, func(hash uint64) bool { // read only the local series in the slots that were requested from the other replicas
 		return slices.ContainsFunc(slots, func(inSlots func(uint64) bool) bool { return inSlots(hash) })
 	})
 	err := f.write(ctx, key, diff.NewMinutes(minutes), received)
@@ -199,8 +201,8 @@ func (f *windowFetch) fetch(ctx context.Context, key tsdb.Key, sources []source)
 	return err
 }
 
-// unchanged reports whether the series came from the same store that was compared, and that store
-// has reported no new gap since the comparison.
+// unchanged reports whether the fetched series came from the store whose checksums were compared,
+// and that store has reported no new loss of samples since the comparison.
 func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
 	isNew := func(g *peerpb.Interval) bool {
 		return !slices.ContainsFunc(s.gaps, func(old *peerpb.Interval) bool {

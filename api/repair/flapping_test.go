@@ -10,8 +10,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// n2 misses a write every 20 seconds, so its misses never stop for the settle time. It must still
-// fetch each sample within about two minutes, and write at most one block in that time.
+// n2 misses a write every 20 seconds, so the quiet period that normally precedes a repair never
+// occurs. It must still fetch each sample within about two minutes, and write at most one block in
+// that time.
 func TestAFlappingReplicaFetchesEveryTwoMinutes(t *testing.T) {
 	for name, unreachable := range map[string]bool{"the coordinator responds": false, "the coordinator is unreachable at times": true} {
 		t.Run(name, func(t *testing.T) {

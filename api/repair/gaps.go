@@ -17,34 +17,37 @@ import (
 )
 
 const (
-	// gapPartWidth is how much of a gap is compared per round, newest part first, so that comparing
-	// a gap of several months does not delay the repair of recent misses.
+	// gapPartWidth is how much of a gap (a time range with lost samples) is compared per repair
+	// round, newest part first, so that a gap of several months does not delay the repair of
+	// recently missed writes.
 	gapPartWidth = 24 * time.Hour
-	// gapBackoff is the backoff, per part, for a gap that could not be closed because too few other
-	// replicas are complete. The backoff ends when another replica comes back, and is shorter if a
-	// replica returned an error.
+	// gapBackoff is how long to wait, per gapPartWidth of lost time, before retrying the repair of
+	// lost samples when too few other replicas are complete. The backoff ends when another replica
+	// comes back, and is shorter if a replica returned an error.
 	gapBackoff = time.Hour
 )
 
-// gapAttempt is the state of the current attempt to fill one gap.
+// gapAttempt is the state of the current attempt to repair one time range in which this store lost
+// samples.
 type gapAttempt struct {
 	parts        int
-	comparedFrom int64     // writes from this time on have been compared; 0 if none have
+	comparedFrom int64     // write time from which on the lost range has been compared; 0 if none of it has been
 	peers        []peer    // peers that were reachable when the attempt started
 	retryAt      time.Time // end of the backoff
 	failed       bool      // whether a replica returned an error
 	failures     int       // number of attempts in which a replica returned an error
-	// added and backfills are snapshots from the start of the attempt: the result of Gaps.Added,
-	// and this store's assignments together with the accepted losses.
+	// The added and backfills fields are snapshots from the start of the attempt, used to detect
+	// changes. The first is the result of Gaps.Added. The second encodes this store's backfill
+	// assignments and the data losses that an operator has accepted.
 	added     uint64
 	backfills string
-	// refetchIncomplete is set if part of the gap could not be fetched again in an epoch for which
-	// this store is a target.
+	// refetchIncomplete is set if some lost samples could not be fetched again in an epoch that
+	// this store is assigned to backfill.
 	refetchIncomplete bool
 }
 
-// backOff returns the state for the backoff that starts after all parts of a gap have been
-// compared.
+// backOff returns the attempt's state for the wait before the next retry. It is called after the
+// entire time range with lost samples has been compared.
 func (c gapAttempt) backOff(now time.Time, every time.Duration) gapAttempt {
 	pause := time.Duration(c.parts) * gapBackoff
 	if c.failed {
@@ -54,9 +57,9 @@ func (c gapAttempt) backOff(now time.Time, every time.Duration) gapAttempt {
 	return gapAttempt{peers: c.peers, backfills: c.backfills, retryAt: now.Add(pause), failures: c.failures}
 }
 
-// fillGaps fetches the samples that this store has lost, and closes each gap once it is proven
-// filled. Without enough complete replicas a gap stays open, because samples that all replicas lost
-// cannot be shown to be present.
+// fillGaps fetches the samples that this store has lost, and removes the record of each lost time
+// range (gap) once the range is proven complete. Without enough complete replicas the record stays,
+// because the samples may have been lost on all replicas.
 func (h *Healer) fillGaps(ctx context.Context) error {
 	added := h.cfg.Data.Gaps().Added()
 	st, now, gaps := h.cfg.State(), time.Now(), h.cfg.Data.Gaps().All()
@@ -86,7 +89,7 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 			h.gapAttempts[g] = attempt
 		}
 		if errors.Is(err, tsdb.ErrGapAdded) {
-			delete(h.gapAttempts, g) // the next round picks up the new gap
+			delete(h.gapAttempts, g) // another loss was recorded meanwhile; the next repair round starts over
 			return nil
 		} else if err != nil {
 			return err
@@ -95,26 +98,28 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 	return nil
 }
 
-// invalidatesBackfill reports whether a gap prevents this store from counting as a backfill target.
-// A power failure does not, because a target syncs its disk before it saves a watermark.
+// invalidatesBackfill reports whether a loss of samples in g means that this store's backfilled
+// data no longer counts as a complete copy. A loss in a power failure does not, because a backfill
+// syncs the disk before it saves a watermark.
 func invalidatesBackfill(g tsdb.Interval) bool { return !g.PowerCut && !g.Refetched }
 
-// markRefetched lets this store count as a backfill target again even though a gap remains open,
-// provided that the entire gap was fetched again in the epochs assigned to the store.
+// markRefetched lets this store's backfilled data count as a complete copy again, even though the
+// loss g stays on record. It does so only if all of g was fetched again in the epochs that the
+// store is assigned to backfill.
 func (h *Healer) markRefetched(st *state.State, g tsdb.Interval, attempt gapAttempt) error {
 	if !invalidatesBackfill(g) || attempt.refetchIncomplete || !st.Supports(state.Backfill) {
 		return nil
 	}
 	for revision := range h.cfg.Watermarks.all() {
-		if revision > st.Revision() { // the local control state is behind, so this assignment's epochs were not fetched
+		if revision > st.Revision() { // the local control state does not have this backfill assignment yet, so its epochs were not fetched
 			return nil
 		}
 	}
 	return h.cfg.Data.Gaps().MarkRefetched(g, attempt.added)
 }
 
-// fillNextPart fetches one part of a gap, closes the ranges that are proven complete, and records
-// the result in attempt.
+// fillNextPart fetches one part of a time range with lost samples, stops reporting as lost the
+// ranges that are proven complete, and records the result in attempt.
 func (h *Healer) fillNextPart(ctx context.Context, st *state.State, part tsdb.Interval, added uint64, attempt *gapAttempt) error {
 	attempt.parts, attempt.comparedFrom = attempt.parts+1, part.Mint
 	remaining, err := h.fillPart(ctx, st, part, attempt)
@@ -133,15 +138,15 @@ func (h *Healer) fillNextPart(ctx context.Context, st *state.State, part tsdb.In
 	return nil
 }
 
-// oldestGap returns the earliest write time for which gaps are filled. That is maxLookback ago, or
-// earlier if a tenant may still retain samples written then.
+// oldestGap returns the earliest write time for which lost samples are repaired. That is
+// maxLookback ago, or earlier if a tenant may still retain samples written then.
 func oldestGap(st *state.State, now time.Time) int64 {
 	oldest := st.Cluster().GetCreatedMs()
 	if !st.RetainsForever() {
 		oldest = max(oldest, now.UnixMilli()-st.LongestRetention())
 	}
-	// Add a margin, because an earlier gap can also affect samples with timestamps in the retention
-	// period.
+	// Add a margin, because writes that were lost before the retention period can have had sample
+	// timestamps within it.
 	return min(now.Add(-maxLookback).UnixMilli(), oldest-2*st.Lateness(oldest, now.UnixMilli())-state.Day)
 }
 
@@ -149,14 +154,14 @@ func oldestGap(st *state.State, now time.Time) int64 {
 // It returns the ranges that each tenant may still be missing, and records in attempt whether a
 // source failed.
 func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interval, attempt *gapAttempt) (remaining map[tsdb.Key][]tsdb.Interval, err error) {
-	// Gaps are ranges of write times. The affected samples may have older timestamps, or timestamps
+	// Losses are recorded by write time. The lost samples may have older timestamps, or timestamps
 	// ahead of the clock.
 	sampleRange := st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt})
 	minutes := minutesBetween(sampleRange.Begin, min(sampleRange.End, time.Now().Add(maxLookback).UnixMilli()))
 	h.progress.begin(len(minutes))
 	defer h.progress.end()
 	written := withClockSlack(ring.Period{Begin: lost.Mint, End: lost.Maxt})
-	var compared []comparedStores // one entry per window
+	var compared []comparedStores // replicas that were compared, one entry per block time range
 	tenants := h.tenantsWithGap(st, lost)
 	err = h.fetchAll(ctx, st, minutes, scope{isolateUnreadable: func(_, _ string) bool { return true }, written: written, tenants: tenants}, func(in diff.Minutes, a comparedStores, someFailed bool) bool {
 		h.progress.step(len(slices.Collect(in.All())))
@@ -175,7 +180,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	anyClosed := false
 	for number, keys := range h.tenantsByRing(st, diff.NewMinutes(minutes), written) {
 		powerCutGap := coverage.Gap{Period: ring.Period{Begin: lost.Mint, End: lost.Maxt}, Level: coverage.Cut}
-		commonMissing := h.missingOf(st, number, tsdb.Key{}, powerCutGap, compared, nil) // result for tenants that have no other gap on any replica
+		commonMissing := h.missingOf(st, number, tsdb.Key{}, powerCutGap, compared, nil) // ranges still missing for tenants that have no other recorded loss on any replica
 		for _, k := range keys {
 			own, missing := powerCutGap, commonMissing
 			if slices.ContainsFunc(h.cfg.Data.Gaps().Of(k), func(g tsdb.Interval) bool { return !g.PowerCut }) {
@@ -192,20 +197,21 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	}
 	for k, all := range faults {
 		if slices.ContainsFunc(all, func(f fault) bool { return f.revision != 0 && f.verdict >= coverage.Unavailable }) {
-			remaining[k], attempt.refetchIncomplete = []tsdb.Interval{lost}, true // keep the gap, or the store would wrongly count as a complete target again
+			remaining[k], attempt.refetchIncomplete = []tsdb.Interval{lost}, true // keep the loss on record, or the store's backfilled data would wrongly count as complete again
 		}
 	}
 	if len(remaining) > 0 && !anyClosed {
 		return nil, errTooFewReplicas
 	}
-	for _, k := range append(deletedTenants(st), deletedTenants(h.cfg.State())...) { // deleted tenants were not compared, so they keep the gap
+	for _, k := range append(deletedTenants(st), deletedTenants(h.cfg.State())...) { // deleted tenants were not compared, so their loss stays on record
 		remaining[k] = []tsdb.Interval{lost}
 	}
 	return remaining, nil
 }
 
-// refetchTargeted fetches a gap again in the epochs that have backfill targets, which may include
-// this store. It returns the faults by tenant, and whether a source failed.
+// refetchTargeted fetches lost samples again in the epochs that are backfilled to other stores or
+// to this store. It returns, by tenant, the time ranges that remain incomplete, and whether a
+// request to another store failed.
 func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Interval, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
 	self, times, byTenant := h.self(st), st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt}), map[tsdb.Key][]fault{}
 	if h.everySpan(st, coverage.Always, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool { return len(s.Targets) == 0 }) && len(h.assigned(st)) == 0 {
@@ -238,7 +244,8 @@ func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb
 	return byTenant, failed, err
 }
 
-// tenantsWithGap returns the tenants that have a gap in an interval.
+// tenantsWithGap returns the tenants for which this store may have lost samples in the given
+// interval.
 func (h *Healer) tenantsWithGap(st *state.State, in tsdb.Interval) map[string]bool {
 	tenants := map[string]bool{}
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
@@ -270,8 +277,8 @@ func (a comparedStores) anyGap(k tsdb.Key) bool {
 	return false
 }
 
-// copiesOf returns the copies of store s that were compared in every window. Each copy carries the
-// tenant's gaps, as write times on this node's clock.
+// copiesOf returns the copies of store s that were compared in every time window. Each copy lists
+// the ranges in which it may have lost samples of the tenant, as write times on this node's clock.
 func copiesOf(s ring.Store, k tsdb.Key, compared []comparedStores) (copies []coverage.Copy) {
 	for i := 0; len(compared) > 0 && !slices.ContainsFunc(compared, func(a comparedStores) bool { return len(a[s]) <= i }); i++ {
 		c := coverage.Copy{Node: s}
@@ -287,9 +294,10 @@ func copiesOf(s ring.Store, k tsdb.Key, compared []comparedStores) (copies []cov
 	return copies
 }
 
-// missingOf returns the parts of a gap that a tenant may still be missing in one ring after the
-// comparison with the other replicas. faults are the tenant's faults in epochs with backfill
-// targets; a target can prove a range complete when the replicas cannot.
+// missingOf returns the parts of a lost time range in which a tenant may still be missing samples
+// in one ring, after the comparison with the other replicas. The faults argument is the tenant's
+// result from refetchTargeted: a backfilled copy can prove a range complete when the original
+// replicas cannot.
 func (h *Healer) missingOf(st *state.State, ringID uint64, k tsdb.Key, own coverage.Gap, compared []comparedStores, faults []fault) (missing []tsdb.Interval) {
 	self := h.self(st)
 	known := map[ring.Store][]coverage.Copy{self: {{Node: self, Gaps: []coverage.Gap{own}}}}
@@ -322,8 +330,8 @@ func (h *Healer) missingOf(st *state.State, ringID uint64, k tsdb.Key, own cover
 	return append(missing, damaged...)
 }
 
-// targetedVerdict returns the worst verdict that refetchTargeted found for a span, or Unavailable
-// if the span has no targets.
+// targetedVerdict returns the worst completeness result that refetchTargeted found for a span
+// (slots that share an epoch), or Unavailable if no store is assigned to backfill the span.
 func targetedVerdict(s *ring.Span, faults []fault) (worst coverage.Verdict) {
 	if len(s.Targets) == 0 {
 		return coverage.Unavailable

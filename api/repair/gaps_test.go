@@ -14,7 +14,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// The senders' clocks are ahead, within the tenant's future window.
+// The senders' clocks are ahead, so the lost samples have future timestamps, which the tenant's
+// limits allow.
 func TestAGapHasSamplesAheadOfTheClock(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -30,8 +31,8 @@ func TestAGapHasSamplesAheadOfTheClock(t *testing.T) {
 	})
 }
 
-// A damaged block with an unreadable time range causes a gap of several months. The repair of
-// recent misses must not wait until the entire gap has been compared.
+// If a damaged block's time range is unreadable, several months count as possibly lost. The repair
+// of recently missed writes must not wait until all of that time has been compared.
 func TestALongGapIsComparedInParts(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -52,8 +53,8 @@ func TestALongGapIsComparedInParts(t *testing.T) {
 	})
 }
 
-// The healer backs off from a gap while too few replicas are reachable, and closes the gap as soon
-// as another replica returns.
+// The healer postpones the repair of lost samples while too few replicas are reachable, and
+// completes it as soon as another replica returns.
 func TestAGapEndsOnceTheOthersAreBack(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
@@ -73,8 +74,8 @@ func TestAGapEndsOnceTheOthersAreBack(t *testing.T) {
 	})
 }
 
-// Samples older than the healer's lookback stay lost, so that part of the gap must remain visible
-// to reads.
+// The healer does not repair samples older than maxLookback, so reads must still report that part
+// of the lost time range as incomplete.
 func TestOnlyTheComparedPartOfAGapEnds(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -82,7 +83,7 @@ func TestOnlyTheComparedPartOfAGapEnds(t *testing.T) {
 		n2, now := b.nodes[1], time.Now()
 		old := now.Add(-maxLookback - 48*time.Hour)
 		require.NoError(t, n2.DB.Gaps().Declare(old, now))
-		for range 31 { // each call compares one day of the gap
+		for range 31 { // each fillGaps call compares one day of the lost time range
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 		}
 		left := n2.DB.Gaps().All()
@@ -94,7 +95,8 @@ func TestOnlyTheComparedPartOfAGapEnds(t *testing.T) {
 	})
 }
 
-// A deleted tenant is not compared, so its gap must still exist when the tenant is restored.
+// A deleted tenant is not repaired, so its loss of samples must still be on record when the tenant
+// is restored.
 func TestTheGapOfADeletedTenantStays(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -165,7 +167,8 @@ func TestTheGapOfATenantThatIsDeletedMeanwhileStays(t *testing.T) {
 	})
 }
 
-// A gap is reported to the other members until it is filled or has expired.
+// A time range with lost samples is reported to the other members until it is repaired or has
+// expired.
 func TestOtherMembersKnowOfAGap(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -187,7 +190,7 @@ func TestOtherMembersKnowOfAGap(t *testing.T) {
 
 		gaps, tooOld := n2.DB.Gaps(), time.Now().Add(maxLookback+24*time.Hour)
 		require.NoError(t, gaps.Declare(from, from.Add(time.Hour)))
-		require.Equal(t, from.Add(time.Hour).UnixMilli(), gapsByRing(b.State(), gaps, time.Now())[0].GetEndMs()) // the gap as queries see it
+		require.Equal(t, from.Add(time.Hour).UnixMilli(), gapsByRing(b.State(), gaps, time.Now())[0].GetEndMs()) // the reported range matches the range that queries treat as incomplete
 		require.Empty(t, gapsByRing(b.State(), gaps, tooOld))
 		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
 		require.NotEmpty(t, gapsByRing(b.State(), gaps, time.Now()), "the tenant can be restored")

@@ -30,7 +30,7 @@ type Config struct {
 	// Dial connects to a member's cluster port.
 	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 	Data Data
-	// Watermarks records this store's progress as a backfill target.
+	// Watermarks records how far this store has copied the epochs that it is assigned to backfill.
 	Watermarks *Watermarks
 	// Missed tracks the samples that did not reach a replica in writes coordinated by this node.
 	Missed Misses
@@ -48,9 +48,9 @@ type Config struct {
 	// Every is the interval at which other members are polled for missed samples. Default 5s, or
 	// Settle if that is shorter.
 	Every time.Duration
-	// Settle is how long the healer waits after the last missed sample before it fetches. Misses
-	// are batched because the cost of a fetch depends on the number of series, not samples. Default
-	// 30s.
+	// Settle is how long the healer waits after the last missed write before it fetches the
+	// samples. Missed writes are repaired in batches because the cost of a fetch depends on the
+	// number of series, not samples. Default 30s.
 	Settle time.Duration
 	Log    *slog.Logger
 	Reg    prometheus.Registerer
@@ -59,9 +59,9 @@ type Config struct {
 	clock func() time.Time
 }
 
-// maxSettleWaits limits how long the healer waits for misses to stop before it fetches anyway, as a
-// multiple of Settle: two minutes by default. Each fetch writes one block per tenant with missing
-// samples.
+// maxSettleWaits limits how long the healer delays a repair while this store keeps missing writes,
+// as a multiple of Config.Settle: two minutes by default. Each repair writes one block per tenant
+// with missing samples.
 const maxSettleWaits = 4
 
 // maxLookback is how far back the healer looks for missed writes.
@@ -73,18 +73,21 @@ type Healer struct {
 	progress progress
 	gaps     openGaps
 	metrics  *metrics
-	// filledLists holds, for each member, the sequence number of its last list of missed minutes
-	// that was repaired.
+	// Each member keeps a numbered list of the minutes in which its writes did not reach this
+	// store. filledLists holds, for each member, the number of the last list that was repaired.
 	filledLists map[string]uint64
-	// pendingSince is when the healer first saw the currently pending misses.
+	// pendingSince is when the healer first learned of the missed writes that are waiting for
+	// repair.
 	pendingSince time.Time
-	// firstLists holds the sequence number of each member's list of missed minutes at pendingSince.
+	// firstLists holds, for each member, the sequence number that its list of minutes to repair had
+	// at the time pendingSince.
 	firstLists map[string]uint64
 	// rechecks has an entry for each peer with which a window must be compared a second time.
 	rechecks map[ring.Store]recheck
-	// uncompared tracks the minutes that deleted tenants may be missing.
+	// uncompared tracks the minutes that must be repaired again if a deleted tenant is restored.
 	uncompared uncompared
-	// gapAttempts tracks the gaps that have been compared but are not closed yet.
+	// gapAttempts tracks the time ranges with lost samples that have been compared with other
+	// replicas but are not proven complete yet.
 	gapAttempts map[tsdb.Interval]gapAttempt
 	refusals    refusals
 	persisted   *savedState // nil until Config.File has been read
@@ -113,7 +116,7 @@ func New(cfg Config) *Healer {
 // maxBackoff is the healer's longest backoff after a failure.
 const maxBackoff = 2 * time.Minute
 
-// Run repairs missed samples, gaps and refused samples until ctx is canceled.
+// Run fetches the samples that this store missed, lost or refused, until ctx is canceled.
 func (h *Healer) Run(ctx context.Context) error {
 	pause := h.cfg.Every
 	for {
@@ -160,8 +163,8 @@ type missedList struct {
 	response *peerpb.MissedResponse
 }
 
-// round collects the lists of missed minutes from the members and fetches those minutes once the
-// misses have settled.
+// round asks the members in which minutes their writes did not reach this store, and fetches the
+// samples of those minutes once no write has been missed for Config.Settle.
 func (h *Healer) round(ctx context.Context) error {
 	if st := h.cfg.State(); h.uncompared.pruneRestored(st) {
 		h.cfg.Missed.Add(h.self(st), maps.Keys(h.uncompared.minutes), h.uncompared.written)
@@ -184,7 +187,7 @@ func (h *Healer) round(ctx context.Context) error {
 		}
 	}
 	if len(minutes) == 0 {
-		if complete { // reset only if all members responded, or a flaky connection would restart the wait indefinitely
+		if complete { // reset the repair delay only if all members responded, or a flaky connection would postpone the repair indefinitely
 			h.pendingSince = time.Time{}
 		}
 		h.progress.end()
@@ -203,8 +206,8 @@ func (h *Healer) round(ctx context.Context) error {
 	}
 	start := time.Now()
 	written = written.Widen(clockSlack.Milliseconds())
-	// Minutes in this node's own list were found by a comparison, so their samples may be on only
-	// one other replica.
+	// Minutes that this node itself queued for repair were found by comparing replicas, so their
+	// samples may be on only one other replica.
 	sc := scope{written: written, acknowledged: lists[0].node != h.cfg.Node}
 	if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)), sc, h.missedProof(st, written)); err != nil {
 		return err
@@ -212,20 +215,20 @@ func (h *Healer) round(ctx context.Context) error {
 	h.uncompared.add(append(deletedTenants(st), deletedTenants(h.cfg.State())...), minutes, written)
 	for _, l := range lists {
 		h.filledLists[l.node] = l.response.GetNumber()
-		if stillMissing { // acknowledge only the older lists: the other replicas may not have the newest samples yet
+		if stillMissing { // report only the older missed writes as repaired: the other replicas may not have the newest samples yet
 			h.filledLists[l.node] = h.firstLists[l.node]
 		}
 	}
 	h.cfg.Log.Info("repair of missed samples finished", "minutes", len(minutes), "fetched", h.Progress().GetSamples(), "took", time.Since(start).Round(time.Millisecond))
 	h.pendingSince = time.Time{}
-	_, _ = h.collectMissed(ctx) // sends the acknowledgments to the members
+	_, _ = h.collectMissed(ctx) // reports to the members that their lists of missed minutes are repaired
 	h.progress.end()
 	return nil
 }
 
-// collectMissed returns the lists of missed minutes from this node and from every member whose
-// heartbeat reports a list for this store. complete is false if one of these members did not
-// respond.
+// collectMissed returns the lists of minutes in which writes did not reach this store. It reads
+// this node's own list, and queries every member whose heartbeat reports such a list. The complete
+// result is false if one of these members did not respond.
 func (h *Healer) collectMissed(ctx context.Context) (out []missedList, complete bool) {
 	complete = true
 	if own := h.self(h.cfg.State()); h.cfg.Missed.Stores()[own] > 0 {
@@ -239,7 +242,7 @@ func (h *Healer) collectMissed(ctx context.Context) (out []missedList, complete 
 			continue
 		}
 		resp, err := h.requestMissed(ctx, node)
-		if err != nil { // the member keeps its list for the next round
+		if err != nil { // the member keeps its list of missed minutes, so the next round can request it again
 			h.cfg.Log.Debug("failed to get missed minutes from member", "member", node, "err", err)
 			complete = false
 			continue
@@ -262,8 +265,8 @@ func (h *Healer) requestMissed(ctx context.Context, node string) (*peerpb.Missed
 	return peerpb.NewRepairClient(conn).Missed(ctx, &peerpb.MissedRequest{Store: h.cfg.Store[:], Filled: h.filledLists[node]})
 }
 
-// windows splits ascending minutes by block window, because a block never crosses a window
-// boundary.
+// windows groups ascending Unix minutes by the TSDB block time range that they fall into, because a
+// block never crosses the boundary of such a range.
 func (h *Healer) windows(minutes []int64) (out [][]int64) {
 	width := h.cfg.Window.Milliseconds()
 	last := int64(0)

@@ -58,7 +58,7 @@ func TestAStoreFetchesWhatItMissed(t *testing.T) {
 }
 
 // Any one of the other replicas has every sample that a quorum stored without this replica. If none
-// responds, the missed minutes stay recorded.
+// responds, the minutes that this replica missed stay queued for repair.
 func TestNotesStayUntilEnoughReplicasHaveAnswered(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -80,7 +80,8 @@ func TestNotesStayUntilEnoughReplicasHaveAnswered(t *testing.T) {
 	})
 }
 
-// The coordinator died, so no misses were recorded. Two stores are each missing different samples.
+// The node that coordinated the writes died, so nothing records which replicas missed them. Two
+// stores are each missing different samples.
 func TestClosedWindowsAreCompared(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour).Add(time.Minute)
@@ -89,7 +90,7 @@ func TestClosedWindowsAreCompared(t *testing.T) {
 			b.write(i, from.Add(time.Minute), 60, "n2")
 			b.write(i, from.Add(2*time.Minute), 60)
 		}
-		for range 4 { // each call compares one window
+		for range 4 { // each checkWindows call compares one block time range
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.checkWindows(t.Context()))
 			}
@@ -102,7 +103,7 @@ func TestClosedWindowsAreCompared(t *testing.T) {
 }
 
 // A store that lost power has recovered all acknowledged samples once two other replicas have
-// responded. Without two complete replicas, its gap stays open.
+// responded. Without two complete replicas, it keeps reporting the time range as incomplete.
 func TestAGapEndsWhenEnoughOthersAreWhole(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
@@ -127,8 +128,8 @@ func TestAGapEndsWhenEnoughOthersAreWhole(t *testing.T) {
 }
 
 // After all machines lose power, each store fetches the samples that survived on the other
-// replicas. No node has more, so the gap then only causes a warning, and no longer lowers the
-// failure tolerance.
+// replicas. No node has more, so the lost time range then only causes a warning, and no longer
+// lowers the number of node failures that the cluster tolerates.
 func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
@@ -202,8 +203,8 @@ func TestOldSamplesAreFetched(t *testing.T) {
 	})
 }
 
-// The healer starts fetching while misses continue. n3 receives the last sample just after it was
-// compared.
+// The healer starts a repair while its store is still missing new writes. n3 receives the last
+// sample just after the healer compared with n3.
 func TestWhatOthersGetLaterIsFetchedLater(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -212,7 +213,7 @@ func TestWhatOthersGetLaterIsFetchedLater(t *testing.T) {
 		n2, from := b.nodes[1], time.Now().Add(-time.Hour).Truncate(time.Minute)
 		b.write(0, from, 60, "n2")
 		b.missing("n3", "n2", from, 2)
-		n2.healer.cfg.Settle = time.Hour // treat the last miss as recent
+		n2.healer.cfg.Settle = time.Hour // make the last missed write count as recent
 		require.NoError(t, n2.healer.round(t.Context()))
 		n2.healer.pendingSince = time.Now().Add(-maxSettleWaits * time.Hour)
 		b.missing("n3", "n2", from, 2)

@@ -25,7 +25,8 @@ func TestGapsAndWatermarksOfManyTenantsFitIntoAHeartbeat(t *testing.T) {
 	var all []*clusterpb.Tenant
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) { all = append(all, t) })
 
-	// The report is largest with 128 affected tenants, because they are all still listed by name.
+	// A heartbeat is largest when 128 tenants have lost samples, because that many are still listed
+	// by name.
 	for _, affected := range []int{32, 128, tenants} {
 		for _, count := range []uint64{1, 8} {
 			marks, periods := assignments{}, map[string]ring.Period{}

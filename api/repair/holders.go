@@ -21,42 +21,46 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// fault is a time range of one tenant and span that could not be fetched completely from the other
-// stores holding the span.
+// fault is a time range that could not be fetched completely from other stores, for one tenant and
+// one span (slots that share an epoch).
 type fault struct {
 	key  tsdb.Key
 	ring *state.Ring
 	span *ring.Span
-	// revision identifies this store's backfill assignment. It is 0 if the store is only a replica
-	// of the span.
+	// The revision field identifies the backfill assignment under which this store copies the
+	// slots. It is 0 if the store is only one of their original replicas.
 	revision uint64
 	period   ring.Period
 	verdict  coverage.Verdict
-	// silent lists the nodes that may have the samples but have not delivered them.
+	// The silent field lists the nodes that may have the samples but have not delivered them.
 	silent []string
 }
 
-// holderFetch copies windows of epochs with backfill targets from the other stores that hold them.
-// It fetches from one holder at a time, until a query that read the same holders would be complete.
+// holderFetch copies one time window of the epochs that are being backfilled, from the other stores
+// that have their samples. It fetches from one store at a time, until a query that read the same
+// stores would be complete.
 type holderFetch struct {
 	*windowFetch
 	self ring.Store
-	// wanted returns the periods for which this store needs a tenant's samples in a span.
+	// The wanted callback returns the periods for which this store needs a tenant's samples in the
+	// given slots and epoch.
 	wanted  func(tsdb.Key, *ring.Span) []ring.Period
 	sources []peer
 	strays  []stray
-	// announced holds the nodes that had no write to these epochs in flight when the fetch started.
-	// Closing an epoch is not enough: a replica that has not announced the close may still store an
-	// acknowledged sample.
+	// The announced map holds the nodes that had no write to the backfilled epochs in flight when
+	// the fetch started. Closing an epoch is not enough: until a replica confirms the close in its
+	// heartbeat, it may still store an acknowledged sample.
 	announced map[string]bool
-	// copies holds the coverage reported by each source. A source is listed for a tenant once this
-	// store has all of the source's samples in the slots that were still incomplete.
+	// The copies map holds how complete each source store reported its data to be, by tenant. An
+	// entry is added once this store has all of the source's samples in the slots that were still
+	// incomplete.
 	copies map[peer]map[tsdb.Key]coverage.Copy
 }
 
-// fetchFromHolders fetches the wanted samples of a window, including samples of deleted tenants
-// that can be restored. It returns the ranges that remain incomplete and the errors of failed
-// sources. It skips the nodes in timedOut, and adds any node that times out.
+// fetchFromHolders fetches the samples of one time window that the wanted callback selects,
+// including samples of deleted tenants that can be restored. It returns the ranges that remain
+// incomplete and the errors of failed source stores. It skips the nodes in timedOut, and adds any
+// node that times out.
 func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, timedOut map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
 	f := &holderFetch{
 		windowFetch: &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut},
@@ -80,8 +84,8 @@ func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window r
 	return faults, errors.Join(f.errs...)
 }
 
-// announcedNodes maps each node to whether it has announced the close of every epoch that has
-// backfill targets.
+// announcedNodes maps each node to whether its heartbeat confirms that it has stopped writing to
+// every epoch that is assigned for backfill.
 func announcedNodes(st *state.State, healths []*clusterpb.Health) map[string]bool {
 	closed, nodes := uint64(0), map[string]bool{}
 	for _, r := range st.AllRings() {
@@ -97,9 +101,9 @@ func announcedNodes(st *state.State, healths []*clusterpb.Health) map[string]boo
 	return nodes
 }
 
-// sourcesOf returns the stores to fetch from, in order of preference. Departing stores come first,
-// because they have no other work and hold all the slots that they leave behind. The order of the
-// remaining stores rotates with the window to spread the load.
+// sourcesOf returns the stores to fetch from, in order of preference. Stores that are being removed
+// come first, because they have no other work and hold all the slots that must be copied from them.
+// The order of the remaining stores rotates with the time window to spread the load.
 func (h *Healer) sourcesOf(st *state.State, window ring.Period) []peer {
 	all := h.peers(st)
 	if len(all) > 0 {
@@ -111,8 +115,8 @@ func (h *Healer) sourcesOf(st *state.State, window ring.Period) []peer {
 	return slices.Concat(leaving, h.keptStores(st), slices.DeleteFunc(all, func(p peer) bool { return !stays(p) }))
 }
 
-// findFaults returns the tenants that are still incomplete given the sources fetched so far, and
-// their faults.
+// findFaults returns the tenants that are still incomplete given the stores fetched from so far,
+// and their incomplete time ranges.
 func (f *holderFetch) findFaults(tenants []*clusterpb.Tenant) (incomplete []*clusterpb.Tenant, faults []fault) {
 	now, expiry, healths := f.cfg.clock().UnixMilli(), f.cfg.EarliestTime().UnixMilli(), f.cfg.Health()
 	for _, t := range tenants {
@@ -123,7 +127,7 @@ func (f *holderFetch) findFaults(tenants []*clusterpb.Tenant) (incomplete []*clu
 			}
 			return known[s]
 		}}
-		view.Skip = func(s *ring.Span) bool { return len(f.wanted(key, s)) == 0 } // most spans are assigned to other targets
+		view.Skip = func(s *ring.Span) bool { return len(f.wanted(key, s)) == 0 } // skip the slots and epochs that other stores backfill, which are the majority
 		sources := coverage.UnexpiredSources(f.st, t, periodOf(f.minutes), now, expiry)
 		faults = append(faults, f.strayFaults(t, sources, view)...)
 		for _, source := range sources {
@@ -145,7 +149,8 @@ func (f *holderFetch) findFaults(tenants []*clusterpb.Tenant) (incomplete []*clu
 	return incomplete, faults
 }
 
-// silentNodes returns the nodes that hold a copy of one of the stores and have not delivered it.
+// silentNodes returns the nodes that hold a copy of one of the given stores and from which that
+// copy has not been fetched.
 func (f *holderFetch) silentNodes(view coverage.View, stores ...ring.Store) (nodes []string) {
 	for _, s := range stores {
 		for _, c := range view.Copies(s) {
@@ -157,8 +162,9 @@ func (f *holderFetch) silentNodes(view coverage.View, stores ...ring.Store) (nod
 	return nodes
 }
 
-// copiesOf returns the copies of store s. A copy that has not been fetched is marked Silent. The
-// local store is evaluated in the same way as for a query.
+// copiesOf describes how complete each copy of store s is, whether it is on the store's own node or
+// kept by another. A copy that has not been fetched is marked Silent. The local store is evaluated
+// in the same way as for a query.
 func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.Health) (copies []coverage.Copy) {
 	if s == f.self {
 		answer := prom.StoreAnswer(nil, f.cfg.Data.Status(key))
@@ -171,7 +177,8 @@ func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.
 		copies = append(copies, f.copyOn(peer{m.GetName(), s, false}, key))
 	}
 	for _, c := range f.st.Store(s).GetCustodians() {
-		// A reachable custodian that does not report the store has no copy of it.
+		// A node that is assigned to keep a removed node's store has no copy of it if the node is
+		// reachable and its heartbeat does not list the store.
 		p := peer{f.st.Holder(ring.Store(c)).GetName(), s, true}
 		if h := health.Of(healths, p.node); slices.Contains(f.sources, p) || !health.HeardWithin(h, health.ContactTimeout(h)) || h.GetReport().GetReplaying() {
 			copies = append(copies, f.copyOn(p, key))
@@ -189,8 +196,8 @@ func (f *holderFetch) copyOn(p peer, key tsdb.Key) coverage.Copy {
 
 var errNotAnnounced = errors.New("node may still have writes to the closed epoch in flight")
 
-// fetchFrom fetches from source p the slots of the given faults that p holds. A failure for one
-// tenant does not affect the other tenants.
+// fetchFrom fetches from p the slots that are still incomplete according to faults and that p
+// holds. A failure for one tenant does not affect the other tenants.
 func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) error {
 	if f.timedOut[p.node] {
 		return errRecvTimeout
@@ -245,8 +252,8 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 	return cmp.Or(context.Cause(ctx), errors.Join(errs...))
 }
 
-// worstOf merges a source's responses for one tenant, given in chronological order, into the most
-// pessimistic coverage.
+// worstOf merges one store's responses for a tenant, given in chronological order, so that the
+// result includes every incomplete time range that any of them reported.
 func worstOf(node ring.Store, all []*peerpb.StoreAnswer, reach ring.Reach) coverage.Copy {
 	c := coverage.CopyOf(node, all[0], reach)
 	for _, a := range all[1:] {
@@ -256,7 +263,8 @@ func worstOf(node ring.Store, all []*peerpb.StoreAnswer, reach ring.Reach) cover
 	return c
 }
 
-// fetchDifference fetches the minutes that differ, and writes separate blocks for each window.
+// fetchDifference fetches the minutes whose checksums differ from p's, and writes separate blocks
+// for each block time range.
 func (f *holderFetch) fetchDifference(ctx context.Context, c comparison, p peer, d difference) error {
 	for _, minutes := range f.windows(d.minutes) {
 		c.minutes = f.minutes.Between(minutes[0], minutes[len(minutes)-1])
@@ -277,8 +285,8 @@ func (h *Healer) windowsOf(p ring.Period) (windows []ring.Period) {
 	return windows
 }
 
-// faultError returns an error that describes the first fault and lists the nodes that any of the
-// faults is waiting for.
+// faultError returns an error that describes the first time range that could not be fetched, and
+// lists the nodes that any of the incomplete ranges is waiting for.
 func faultError(faults []fault, failed error) error {
 	var nodes []string
 	for _, f := range faults {

@@ -20,7 +20,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// keep makes a node the custodian of a store, as an older release did.
+// keep makes a node hold a copy of another node's store, as older releases did when a node was
+// removed.
 func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.Interval, blocks []blockdir.Block) {
 	b.t.Helper()
 	were := b.State().Store(of).GetCustodians()
@@ -32,8 +33,7 @@ func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.In
 	require.NoError(b.t, by.kept.Open())
 }
 
-// replaceN3 removes n3 as an older release did: n4 joins, and one node becomes the custodian of
-// n3's store.
+// replaceN3 removes n3 as an older release did: n4 joins, and one node keeps a copy of n3's store.
 func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Interval) {
 	b.t.Helper()
 	b.join("n4")
@@ -47,17 +47,17 @@ func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Interval) {
 	b.drop(n3)
 }
 
-// keeps makes a node release the kept stores that are no longer needed, and reports whether it
-// still keeps any.
+// keeps makes a node delete its copies of removed nodes' stores that are no longer needed, and
+// reports whether it still has any.
 func (b *testCluster) keeps(p *testNode) bool {
 	b.t.Helper()
-	for range 2 { // the second round removes the blocks
+	for range 2 { // only the second RemoveExpired call deletes the blocks
 		require.NoError(b.t, p.custodian.RemoveExpired(b.t.Context()))
 	}
 	return len(b.State().StoresKeptBy(p.Store)) > 0
 }
 
-// The store kept by the custodian is the only copy of the samples.
+// The only copy of the samples is in a removed node's store, which another node keeps.
 func TestAKeptStoreIsBackfilledUploadedAndRemoved(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -116,8 +116,8 @@ func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 	}
 }
 
-// n4 is both the custodian of the only copy and its backfill target. n4's removal starts before it
-// has copied anything.
+// n4 keeps the only copy of a removed node's store, and is also assigned to backfill from it. n4's
+// own removal starts before it has copied anything.
 func TestACustodianThatIsATargetCanBeRemoved(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

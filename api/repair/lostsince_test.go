@@ -23,8 +23,9 @@ func (s beforeDigest) Send(d *peerpb.TenantDigest) error {
 	return s.ServerStreamingServer.Send(d)
 }
 
-// n3 counts as a complete target despite its gap, which it has refetched. It then loses a block
-// inside that gap, after its successor has compared the block but before the successor fetches it.
+// n3's backfilled data counts as complete despite a recorded loss, because n3 has fetched that time
+// range again. It then loses a block in that range, after the store that replaces n3 has compared
+// the block but before that store fetches it.
 func TestALossInsideAnOlderGapOfASourceEndsAFetch(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written := time.Now()

@@ -30,8 +30,8 @@ func (b *testCluster) onDigests(p *testNode, f func(from time.Time) error) {
 	}})
 }
 
-// Comparing a gap of several hours takes time. Meanwhile, a block in an already compared window is
-// found to be damaged.
+// Repairing several hours of lost samples takes time. Meanwhile, a block in an already repaired
+// part of that range is found to be damaged.
 func TestABlockFoundDamagedWhileAGapIsComparedIsFetched(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestTheGapOfATenantThatWasDeletedForAMomentStays(t *testing.T) {
 	})
 }
 
-// healingData is a store whose gap closes while a digest is being computed.
+// healingData is a store that finishes repairing its lost samples while a digest is being computed.
 type healingData struct {
 	*tsdb.DB
 	heal func()

@@ -16,11 +16,13 @@ import (
 type savedState struct {
 	// WidthMs is the width of a window in milliseconds.
 	WidthMs int64 `json:"width_ms"`
-	// Newest maps each other store to the newest window that was compared with it.
+	// Newest maps each other store to the number of the newest block time range that was compared
+	// with it.
 	Newest map[ring.Store]int64 `json:"newest"`
-	// Missed holds the minutes that each other store missed.
+	// Missed holds, for each other store, the minutes in which writes did not reach it.
 	Missed map[ring.Store]missedNote `json:"missed,omitempty"`
-	// Refused holds this store's refusals, by window.
+	// Refused records the tenants and minutes for which this store refused samples, by block time
+	// range.
 	Refused map[int64]refusal `json:"refused,omitempty"`
 
 	saved []byte // current contents of Config.File

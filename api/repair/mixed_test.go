@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// One ring has replication factor 1. A gap that cannot be closed on that ring must not keep the gap
-// open for the tenants of the other ring.
+// One ring has replication factor 1, so samples lost on it cannot be repaired. That must not keep
+// the tenants of the other ring marked as incomplete.
 func TestARingWithoutCopiesHoldsUpNoGapOfOthers(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) { gapStaysOnRingOf(t, 1) })

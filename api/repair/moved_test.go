@@ -27,7 +27,7 @@ func TestMovedSlotsAreNoDifference(t *testing.T) {
 		found, err := b.nodes[3].healer.Compare(t.Context(), Period{from.UnixMilli(), time.Now().UnixMilli()})
 		require.NoError(t, err)
 		require.Empty(t, found)
-		for range 5 { // each call compares one window
+		for range 5 { // each checkWindows call compares one block time range
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.checkWindows(t.Context()))
 				require.Empty(t, p.missed.Stores())
@@ -105,8 +105,9 @@ func TestAStoreFetchesNothingOfSlotsThatItGaveAway(t *testing.T) {
 	})
 }
 
-// n1 dies, losing its record of misses, and n4 takes over all of its slots. n2 and n3 keep their
-// slots, and must still find the samples that n2 missed in that window.
+// n1 dies, losing its record of the writes that other replicas missed, and n4 takes over all of its
+// slots. n2 and n3 keep their slots, and their periodic comparison must still find the samples that
+// n2 missed.
 func TestWindowsAreComparedWhereOtherReplicasChanged(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -142,7 +143,8 @@ func TestNotesOfASlowClockCount(t *testing.T) {
 	})
 }
 
-// n4 was given its slots in the middle of a window, and is compared from that minute on.
+// n4 was given its slots in the middle of a block time range, and is compared with the other
+// replicas from that minute on.
 func TestSlotsAreComparedFromTheMinuteThatAStoreGotThem(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -152,7 +154,7 @@ func TestSlotsAreComparedFromTheMinuteThatAStoreGotThem(t *testing.T) {
 		for i := range series {
 			b.write(i, from.Add(-25*time.Minute), 60, "n4")
 			b.write(i, from, 60)
-			b.write(i, from.Add(2*time.Minute), 59, "n4") // stay within one minute, because a window may end right after it
+			b.write(i, from.Add(2*time.Minute), 59, "n4") // keep the samples within one minute, because a block time range may end right after it
 		}
 		found, err := b.nodes[3].healer.Compare(t.Context(), Period{from.Add(-time.Hour).UnixMilli(), time.Now().UnixMilli()})
 		require.NoError(t, err)

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// inClosedWindow returns the start of the second minute of a closed window.
+// inClosedWindow returns the start of the second minute of a block time range that is old enough to
+// be compacted.
 func inClosedWindow() time.Time {
 	return time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour).Add(time.Minute)
 }
@@ -18,7 +19,7 @@ func inClosedWindow() time.Time {
 // checkAllWindows makes every node compare all closed windows.
 func (b *testCluster) checkAllWindows() {
 	b.t.Helper()
-	for range 4 { // each call compares one window
+	for range 4 { // each checkWindows call compares one block time range
 		for _, p := range b.nodes {
 			require.NoError(b.t, p.healer.checkWindows(b.t.Context()))
 		}
@@ -26,8 +27,8 @@ func (b *testCluster) checkAllWindows() {
 }
 
 // n1's slots moved to n4 an hour ago. Then n2 and n4 acknowledged late samples that n3 missed, and
-// the coordinator died. n2 finds the difference and reports to n3 the window's time range, during
-// which n1 was still a replica.
+// the coordinator died. n2 finds the difference and asks n3 to repair the samples' block time
+// range, during which n1 was still a replica.
 func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAMove(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -48,8 +49,9 @@ func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAMove(t *testing.T
 	})
 }
 
-// n1 and n2 acknowledged late samples that n3 missed. n1 then lost both the samples and its record
-// of the miss in a power failure. n1's gap covers the time of the write, not the samples' window.
+// n1 and n2 acknowledged late samples that n3 missed. In a power failure, n1 then lost both the
+// samples and its record that n3 missed them. The loss that n1 reports covers the time of the
+// write, not the samples' timestamps.
 func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAPowerCut(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -47,7 +47,7 @@ func TestEachMissedSlotIsComparedOnce(t *testing.T) {
 	})
 }
 
-// n1 has a gap, so it may have lost the samples that n2 missed.
+// n1 has a recorded loss of samples, which may include the samples that n2 missed.
 func TestAReplicaWithAGapIsNotEnough(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -61,8 +61,8 @@ func TestAReplicaWithAGapIsNotEnough(t *testing.T) {
 	})
 }
 
-// A verification records sample timestamps as write times. Here they are older than the ring, and
-// only the last replica has the samples.
+// When a comparison of replicas queues a repair, it uses the sample timestamps as the write times.
+// Here they are older than the ring, and only the last replica has the samples.
 func TestWhatAComparisonFindsIsFetchedFromAllReplicas(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -12,16 +12,16 @@ import (
 )
 
 // openGaps caches the result of Healer.Gaps, which is expensive after a power failure, when every
-// tenant has a gap.
+// tenant may have lost samples.
 type openGaps struct {
 	mu         sync.Mutex
-	storeGaps  []tsdb.Interval // the store's gaps when list was computed
+	storeGaps  []tsdb.Interval // the store's lost time ranges from which the cached list was computed
 	list       []*clusterpb.Gap
 	validUntil time.Time
 }
 
 // Gaps returns the ranges of write times for which this node's store may be missing samples, by
-// ring and tenant. It omits expired gaps and gaps whose samples no node has.
+// ring and tenant. It omits ranges whose samples have expired or are lost on every node.
 func (h *Healer) Gaps() []*clusterpb.Gap {
 	h.gaps.mu.Lock()
 	defer h.gaps.mu.Unlock()

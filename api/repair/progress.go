@@ -16,7 +16,7 @@ import (
 type progress struct {
 	mu     sync.Mutex
 	report *clusterpb.Repair // nil if no samples are missing
-	start  time.Time         // start time of the first step
+	start  time.Time         // when the current repair or backfill started, for the time estimate
 }
 
 // Progress returns the progress of this store's repair, or nil if no samples are missing.

@@ -14,11 +14,11 @@ import (
 )
 
 // A replica refuses a series if its slot has moved or if the tenant has reached its limit on that
-// replica. The other replicas may still form a quorum. Coordinators do not record this as a miss:
-// usually no replica stored the series, and a tenant at its limit would be compared constantly. The
-// comparison of closed windows checks only some slots, so it could overlook the difference. Each
-// replica therefore records its own refusals, and compares those minutes once the window has been
-// compacted into a block.
+// replica. The other replicas may still form a quorum. The node that coordinates the write does not
+// queue a repair: usually no replica stored the series, and a tenant at its limit would be compared
+// constantly. The periodic comparison of replicas checks only some slots, so it could overlook the
+// difference. Each replica therefore records the minutes in which it refused samples, and compares
+// them once they have been compacted into a block.
 
 // refusal records the tenants and minutes for which this store refused samples in one window.
 type refusal struct {
@@ -27,13 +27,13 @@ type refusal struct {
 	Written ring.Period     `json:"written"`
 }
 
-// refusals holds the refusal of each window.
+// refusals records the samples that this store refused, by block time range.
 type refusals struct {
 	mu       sync.Mutex
 	byWindow map[int64]refusal
 
-	// due is the time of the next fetch, and backoff is the current delay after failures. Only the
-	// healer's loop uses these fields.
+	// The due field is the time of the next fetch of refused samples, and backoff is the current
+	// delay after failures. Only the healer's loop uses these fields.
 	due     time.Time
 	backoff time.Duration
 }
@@ -66,7 +66,7 @@ func (h *Healer) recordRefusal(tenant string, minutes []int64, written ring.Peri
 	}
 }
 
-// all returns a deep copy of the refusals, by window.
+// all returns a deep copy of the records of refused samples, by block time range.
 func (all *refusals) all() map[int64]refusal {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -77,8 +77,8 @@ func (all *refusals) all() map[int64]refusal {
 	return out
 }
 
-// drop removes a window's refusals, unless the latest refusal happened at or after before. Deleted
-// tenants are kept, because they were not compared and may be restored.
+// drop forgets the refused samples of one time window, unless a sample was refused at or after the
+// given time. Deleted tenants are kept, because they were not compared and may be restored.
 func (all *refusals) drop(window int64, before time.Time, deleted []tsdb.Key) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -103,8 +103,8 @@ func (h *Healer) fetchRefused(ctx context.Context) error {
 	if start.Before(h.refusals.due) {
 		return nil
 	}
-	// Fetch half a window after the window ends, which is before other members compare it with this
-	// store.
+	// Fetch the refused samples half a block range after their range ends, which is before other
+	// members compare that range with this store.
 	width := h.cfg.Window.Milliseconds()
 	open := (start.UnixMilli() - width/2) / width
 	var errs []error

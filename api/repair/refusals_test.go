@@ -18,8 +18,8 @@ func (b *testCluster) refuse(p *testNode, series int, from time.Time) {
 	p.healer.Refused(b.key.Tenant, []int64{diff.MinuteOf(from.UnixMilli())})
 }
 
-// anotherWindowCloses makes a node fetch its refused samples, as it would when the next window
-// closes.
+// anotherWindowCloses makes a node fetch the samples that it refused, as it would after the next
+// block time range ends.
 func anotherWindowCloses(t *testing.T, p *testNode) error {
 	p.healer.refusals.due, p.healer.cfg.Settle = time.Time{}, -time.Second
 	return p.healer.fetchRefused(t.Context())

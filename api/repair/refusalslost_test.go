@@ -14,7 +14,7 @@ import (
 )
 
 // n2 saw the tenant's deletion first, and refused as stale the samples that the other replicas
-// acknowledged. The tenant is restored after the window has closed.
+// acknowledged. The tenant is restored after the samples' block time range has ended.
 func TestRefusalsOfADeletedTenantAreFetchedWhenItIsBack(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -33,8 +33,8 @@ func TestRefusalsOfADeletedTenantAreFetchedWhenItIsBack(t *testing.T) {
 	})
 }
 
-// A tenant may accept samples that are more than a month old. The comparison of closed windows does
-// not look back that far.
+// A tenant may accept samples that are more than a month old. The periodic comparison of replicas
+// does not look back that far.
 func TestOldSamplesThatWereRefusedAreFetched(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -82,7 +82,7 @@ func TestRefusalsStayUntilTheKeeperOfADepartedReplicaHasAnswered(t *testing.T) {
 	})
 }
 
-// n2 fetches refused samples while it waits for its misses to settle.
+// n2 fetches samples that it refused while its repair of missed writes is still waiting to start.
 func TestRefusalsDoNotCountAsProgressOfMisses(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

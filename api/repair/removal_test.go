@@ -88,7 +88,7 @@ func (b *testCluster) stillNeeded(p *testNode) []string {
 	return health.StillNeeded(b.State(), p.Store, b.reports(), time.Now().UnixMilli())
 }
 
-// n2 is a backfill target for n3's data, and leaves with --bucket-is-enough before it has copied
+// n2 is assigned to backfill n3's data, and is removed with --bucket-is-enough before it has copied
 // anything.
 func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
 	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
@@ -106,7 +106,7 @@ func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
 	})
 }
 
-// n4 is the backfill target for n3's data. n4's own removal starts before it has copied anything.
+// n4 is assigned to backfill n3's data. n4's own removal starts before it has copied anything.
 func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -127,7 +127,7 @@ func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 }
 
 // A backup of n3 was made file by file during a backfill, and backfill.json was copied last. The
-// restored node declares a gap for the time since the backup.
+// restored node reports the time since the backup as incomplete.
 func TestATargetRestoredFromARunningCopyClaimsNothing(t *testing.T) {
 	onVersion5(t, 2, 2, func(t *testing.T, b *testCluster) {
 		b.writeMinute(time.Now())

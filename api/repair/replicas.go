@@ -19,11 +19,12 @@ import (
 // samples.
 type copyGaps map[tsdb.Key][]*peerpb.Interval
 
-// comparedStores maps each store that was compared with the local store to the gaps of its copies.
+// comparedStores maps each store that was compared with the local store to the time ranges in which
+// each of its copies may have lost samples.
 type comparedStores map[ring.Store][]copyGaps
 
-// proof reports whether enough replicas responded to prove the minutes of one window complete, even
-// if other replicas failed.
+// proof is a function that reports whether enough replicas responded to be sure that this store now
+// has all samples of the given minutes, even if other replicas failed.
 type proof func(in diff.Minutes, heard comparedStores, failed bool) bool
 
 var (
@@ -31,8 +32,8 @@ var (
 	errNoCompleteReplica = errors.New("the other replicas are unreachable or are also missing samples")
 )
 
-// missedProof returns the proof for samples that were written in the given period and never reached
-// this store.
+// missedProof returns a function that reports whether enough replicas were compared to recover all
+// samples that were written in the given period and never reached this store.
 func (h *Healer) missedProof(st *state.State, written ring.Period) proof {
 	return func(in diff.Minutes, compared comparedStores, _ bool) bool {
 		return h.coversQuorum(st, written, compared.completeFor(withSampleTimes(written, in))) || h.allHoldersCompared(st, written, compared)
@@ -48,8 +49,8 @@ func (h *Healer) coversQuorum(st *state.State, written ring.Period, isComplete f
 }
 
 // withSampleTimes extends a period of write times to include the minutes of the samples, which may
-// be older or newer. This matters because the gap for a damaged block is expressed in sample
-// timestamps.
+// be older or newer. This matters because the loss of a damaged block is recorded by sample
+// timestamp, not by write time.
 func withSampleTimes(written ring.Period, in diff.Minutes) ring.Period {
 	times := periodOf(in)
 	return ring.Period{Begin: min(written.Begin, times.Begin), End: max(written.End, times.End)}
@@ -82,8 +83,9 @@ func count(stores []ring.Store, f func(ring.Store) bool) (n int) {
 	return n
 }
 
-// allHoldersCompared reports whether every other holder that is still a member, or whose blocks a
-// member keeps, has been compared. If so, nothing more can be fetched.
+// allHoldersCompared reports whether this store has been compared with every other store that may
+// have the period's samples and is still readable, either as a member or as a copy that a member
+// keeps. If so, nothing more can be fetched.
 func (h *Healer) allHoldersCompared(st *state.State, written ring.Period, compared comparedStores) bool {
 	return h.everySpan(st, written, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool {
 		return !slices.ContainsFunc(s.Holders(), func(o ring.Store) bool {
@@ -93,8 +95,8 @@ func (h *Healer) allHoldersCompared(st *state.State, written ring.Period, compar
 	})
 }
 
-// everySpan reports whether f returns true for every span in which this store was a replica during
-// the period. f receives the span's other replicas.
+// everySpan reports whether f returns true for every span (slots that share an epoch) in which this
+// store was a replica during the period. It passes the span's other replicas to f.
 func (h *Healer) everySpan(st *state.State, written ring.Period, f func(of *state.Ring, s *ring.Span, others []ring.Store) bool) bool {
 	self := h.self(st)
 	for _, r := range st.AllRings() {

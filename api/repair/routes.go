@@ -12,17 +12,20 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// route is a period in which one ring received a tenant's writes. Times are Unix milliseconds. The
-// end times are math.MaxInt64 until the route is closed.
+// route is a period in which a tenant was assigned to one ring, which received its writes. Times
+// are Unix milliseconds. The end times are math.MaxInt64 while the ring may still receive the
+// tenant's writes.
 type route struct {
 	ring    uint64
 	table   *ring.Table
 	written ring.Period
-	// newestSample is the latest timestamp that a sample written through this route can have.
+	// newestSample is the latest timestamp that a sample written to the ring in this period can
+	// have.
 	newestSample int64
 }
 
-// routesOf returns the routes that a tenant's writes have used since the given time, oldest first.
+// routesOf returns the ring assignments under which a tenant has written since the given time,
+// oldest first.
 func routesOf(st *state.State, t *clusterpb.Tenant, since int64) (out []route) {
 	for _, r := range append(slices.Clone(t.GetPastRoutes()), t.GetRoute()) {
 		routeRing := st.RingByID(r.GetRing())
@@ -39,14 +42,15 @@ func routesOf(st *state.State, t *clusterpb.Tenant, since int64) (out []route) {
 	return out
 }
 
-// closedBefore reports whether the route received no writes at or after the time ms.
+// closedBefore reports whether a tenant's ring assignment r received no writes at or after the Unix
+// millisecond ms.
 func closedBefore(r *clusterpb.Route, ms int64) bool {
 	return r.GetClosed() != 0 && max(r.GetEndMs(), r.GetClosedMs()) < ms
 }
 
-// clip returns the part of a period of write times that lies within the route. A period before the
-// route is extended to the route's start, because it may hold the timestamps of late samples, or
-// the leader's clock may have been ahead.
+// clip returns the part of a period of write times during which the tenant was assigned to r's
+// ring. A period that ends before the assignment is extended to the assignment's start, because it
+// may hold the timestamps of late samples, or the leader's clock may have been ahead.
 func (r route) clip(p ring.Period) ring.Period {
 	if p.End < r.written.Begin {
 		return ring.Period{Begin: p.Begin, End: r.written.Begin}
@@ -55,10 +59,11 @@ func (r route) clip(p ring.Period) ring.Period {
 	return ring.Period{Begin: min(max(p.Begin, r.written.Begin), end), End: end}
 }
 
-// equalSlots returns the slots in which stores a and b received the same writes during p, a period
-// that ends now: both received all writes on at least one route, and neither received any on the
-// other routes. If the rings differ in size, the result uses the slots of the largest ring, each of
-// which is part of one slot of a smaller ring.
+// equalSlots returns the slots in which stores a and b received the same writes of a tenant during
+// p, a period that ends now. That is the case if both received all writes under at least one of the
+// tenant's ring assignments, and neither received any under the others. If the rings differ in
+// size, the result uses the slots of the largest ring, each of which is part of one slot of a
+// smaller ring.
 func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 	total := 1
 	for _, r := range routes {
@@ -86,14 +91,14 @@ func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 // tenantGroup is a set of tenants that can be compared in one request.
 type tenantGroup struct {
 	keys []tsdb.Key
-	// routes is the same for all tenants in the group, except for the start of the first route,
-	// which is the earliest among them.
+	// The routes field holds the ring assignments that all tenants in the group share. Only the
+	// start of the first assignment may differ between the tenants, and the earliest is used.
 	routes []route
 }
 
 // tenantsByRoutes returns the tenants that may have samples in the given minutes and write period,
-// grouped by the routes that they have used since. It omits tenants whose samples in these minutes
-// have expired.
+// grouped by their ring assignments since that period. It omits tenants whose samples in these
+// minutes have expired.
 func (h *Healer) tenantsByRoutes(st *state.State, in diff.Minutes, written ring.Period) (out []tenantGroup) {
 	_, maxt := in.Range()
 	now := h.cfg.EarliestTime().UnixMilli()
@@ -116,8 +121,8 @@ func (h *Healer) tenantsByRoutes(st *state.State, in diff.Minutes, written ring.
 	return out
 }
 
-// groupKey encodes routes as a map key. It omits the start of the first route, which differs for
-// nearly every tenant.
+// groupKey encodes a tenant's ring assignments as a map key. It omits the start of the first
+// assignment, which differs for nearly every tenant.
 func groupKey(routes []route) string {
 	var key []byte
 	for i, r := range routes {

@@ -22,8 +22,8 @@ func (b *testCluster) moveTenant(at time.Time) {
 	require.NotZero(b.t, b.State().Tenant("acme").GetPastRoutes()[0].GetClosed())
 }
 
-// onMovedTenant runs a test on five nodes. It passes f the time at which to move the tenant, 50
-// minutes into a closed window.
+// onMovedTenant runs a test on five nodes. It passes f the time at which to move the tenant to
+// another ring, 50 minutes into a past block time range.
 func onMovedTenant(t *testing.T, f func(t *testing.T, b *testCluster, moved time.Time)) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) { f(t, newTestCluster(t, 5), inClosedWindow().Add(49*time.Minute)) })
@@ -74,8 +74,8 @@ func TestShortagesOfAMovedTenantAreFoundOnBothRings(t *testing.T) {
 	})
 }
 
-// n4 was down while the tenant moved. Its missed minutes cover the entire outage, because other
-// tenants kept writing.
+// n4 was down while the tenant moved to another ring. The minutes that n4 must repair cover the
+// entire outage, because other tenants kept writing.
 func TestTheOldRingFetchesNothingThatWasWrittenAfterAMove(t *testing.T) {
 	onMovedTenant(t, func(t *testing.T, b *testCluster, moved time.Time) {
 		n4, from, to := b.nodes[3], moved.Add(-30*time.Minute), moved.Add(time.Hour)

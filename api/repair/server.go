@@ -36,7 +36,7 @@ type readable interface {
 	RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 }
 
-// keptStore is a departed node's store for which this node is the custodian.
+// keptStore is this node's copy of the store of a node that has left the cluster.
 type keptStore struct {
 	all *adopted.Stores
 	id  adopted.StoreID
@@ -72,8 +72,8 @@ type Server struct {
 	digestSem chan struct{}
 }
 
-// NewServer returns the Repair service. state returns the latest control state, and kept holds the
-// stores of departed nodes.
+// NewServer returns the Repair service. The state function returns the latest control state, and
+// kept holds this node's copies of the stores of departed nodes.
 func NewServer(state func() *state.State, data Data, marks *Watermarks, misses Misses, kept *adopted.Stores) *Server {
 	return &Server{state: state, data: data, marks: marks, misses: misses, kept: kept, digestSem: make(chan struct{}, 1)}
 }
@@ -117,7 +117,7 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 		before, watermarks := data.Status(key), s.marks.Answer(key)
 		all, err := digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
 		<-s.digestSem
-		out.Store = prom.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // opening the tenant may have revealed a gap, and another gap may have closed during the read
+		out.Store = prom.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
 		if len(r.GetStore()) == 0 {
 			out.Store.Watermarks = watermarks
 		}

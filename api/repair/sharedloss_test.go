@@ -152,7 +152,7 @@ func TestAnEarlierPowerCutOfAllHoldsUpNoMissedSamples(t *testing.T) {
 }
 
 // losePowerBefore restarts all nodes as if they had exchanged the surviving samples of a power
-// failure an hour before now. The node n2 gets the given additional gaps.
+// failure an hour before now. The node n2 also reports the given time ranges as lost.
 func (b *testCluster) losePowerBefore(now time.Time, n2 ...tsdb.Interval) (shared tsdb.Interval) {
 	before := now.Add(-time.Hour)
 	shared = tsdb.Interval{Mint: before.UnixMilli(), Maxt: before.Add(time.Minute).UnixMilli(), PowerCut: true, Fetched: true}

@@ -41,8 +41,8 @@ func TestWhatSeveralReplicasSendIsOneBlock(t *testing.T) {
 	})
 }
 
-// onStreams intercepts the calls of one gRPC method to member p with f. f can call open to make the
-// real call.
+// onStreams intercepts the calls of one gRPC method to member p with the function f, which can call
+// its open argument to make the real call.
 func (b *testCluster) onStreams(p *testNode, method string, f func(open func() (grpc.ClientStream, error)) (grpc.ClientStream, error)) {
 	to := p.Conn()
 	conn := apitest.Connect(b.t, to.Target(), grpc.WithStreamInterceptor(
@@ -115,8 +115,8 @@ func TestAReplicaThatSentNothingIsNotHeard(t *testing.T) {
 	})
 }
 
-// n1 discovers a damaged block after it has sent its digest, so its series arrive with a gap. n3
-// has all samples.
+// n1 discovers a damaged block after it has sent its digest, so it reports a loss of samples
+// together with its series. n3 has all samples.
 func TestAReplicaThatLostSamplesAfterItsDigestIsNotWhole(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

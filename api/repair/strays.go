@@ -12,18 +12,18 @@ import (
 
 // A store may hold samples that belong to no recorded epoch, because the clock was ahead when the
 // store was given a slot, or because a cluster recovery lost the epoch. Queries still find these
-// stray samples, since they read that store. Before the store departs, its backfill targets
-// therefore also fetch their slots for the time before the epoch, and all slots for the time
-// affected by a recovery.
+// stray samples, since they read that store. Before the store is removed, the stores that backfill
+// its data therefore also fetch their slots for the time before the epoch, and all slots for the
+// time affected by a recovery.
 
 // stray describes the slots of a ring in which a departing store may hold samples outside any
 // epoch, for one window.
 type stray struct {
 	ring  *state.Ring
 	store ring.Store
-	// all is a synthetic span of these slots, with the departing store as its replica and this
-	// store as its target. uncovered omits the slots in which an epoch of the departing store
-	// already covers the window.
+	// The all field presents these slots as a synthetic epoch that this store backfills from the
+	// departing store. The uncovered field is the same without the slots in which a real epoch of
+	// the departing store already covers the time window.
 	all, uncovered *ring.Span
 }
 
@@ -32,11 +32,12 @@ func isDeparting(st *state.State, s ring.Store) bool {
 	return st.Holder(s).GetState() == clusterpb.MemberState_REMOVING || len(st.Store(s).GetCustodians()) > 0
 }
 
-// straysOf returns the stray slots that the target self must fetch in a window.
+// straysOf returns the slots in which departing stores may hold samples outside any epoch, and
+// which the store self must therefore also backfill in the given time window.
 func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []stray) {
 	reach, recovered := st.Reach(), coverage.IsRecovered(st, window)
 	for _, r := range st.AllRings() {
-		slots := map[ring.Target]map[int]bool{} // keyed by departing store and assignment revision
+		slots := map[ring.Target]map[int]bool{} // slots to fetch, keyed by departing store and backfill assignment
 		for s := range r.Table.Spans() {
 			if s.Assigned(self) == 0 || reach(s.Written).End < window.Begin && !recovered {
 				continue
@@ -64,8 +65,9 @@ func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []st
 	return strays
 }
 
-// strayFaults returns a fault for each set of stray slots that has not been fetched for the tenant
-// yet. sources are the tenant's data sources in the window.
+// strayFaults reports as incomplete each set of slots in which a departing store may hold samples
+// of the tenant outside any epoch, unless it has already been fetched. The sources argument lists
+// where a query would read the tenant's samples in this time window.
 func (f *holderFetch) strayFaults(t *clusterpb.Tenant, sources []coverage.Source, view coverage.View) (faults []fault) {
 	window, key := periodOf(f.minutes), keyOf(t)
 	if retention := f.st.TenantConfig(t).Retention; retention > 0 && window.End < view.Now-retention {

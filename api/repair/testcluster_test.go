@@ -44,9 +44,10 @@ type testCluster struct {
 	key   tsdb.Key
 	nodes []*testNode
 	down  map[string]bool
-	// announced overrides the announced revision of nodes that lag behind the latest revision.
+	// The announced map holds the control state revision that a lagging node confirms in its
+	// heartbeat. Nodes that are not listed confirm the latest revision.
 	announced map[string]uint64
-	gaps      []tsdb.Interval // the tenant's initial gaps on nodes started after this field is set
+	gaps      []tsdb.Interval // time ranges that nodes started afterwards report as lost for the tenant
 	// unshippedExpiry is the value of Report.UnshippedExpiryMs in the heartbeats of all nodes.
 	unshippedExpiry int64
 }
@@ -60,7 +61,7 @@ type testNode struct {
 	keptDir   string
 	kept      *adopted.Stores
 	custodian *custody.Custodian
-	unshipped bool // whether the kept blocks are missing from the bucket
+	unshipped bool // whether the blocks that this node keeps for removed nodes are missing from the bucket
 
 	dir        string
 	marks      *Watermarks
@@ -122,7 +123,7 @@ func (b *testCluster) reopen(i int, stopped func()) *testNode {
 	return b.nodes[i]
 }
 
-// Safe implements tsdb.Ledger for the kept blocks.
+// Safe implements tsdb.Ledger for the blocks that this node keeps for removed nodes.
 func (p *testNode) Safe(string, uint64, ulid.ULID) bool { return !p.unshipped }
 
 func (b *testCluster) server(p *testNode) *Server {
@@ -148,7 +149,7 @@ func (b *testCluster) serve(p *testNode, service peerpb.RepairServer, opts ...gr
 }
 
 // restart simulates a process restart by replacing a node's healer and clearing its in-memory
-// record of misses.
+// record of the writes that other replicas missed.
 func (b *testCluster) restart(p *testNode) {
 	p.missed.forgetAll()
 	cfg := p.healer.cfg
@@ -184,7 +185,7 @@ type fakeMisses struct {
 	mu     sync.Mutex
 	number uint64
 	of     map[ring.Store]map[int64]bool
-	// written is the write period passed to the last Add call.
+	// The written field is the range of write times passed to the last Add call.
 	written ring.Period
 }
 
@@ -247,7 +248,8 @@ func (b *testCluster) write(series int, from time.Time, n int, without ...string
 	}
 }
 
-// missing records on the node at that the store of the node who has missed the given minutes.
+// missing records that a node's store missed writes in the given minutes. The "at" argument names
+// the node that keeps the record, and "who" names the node that missed the writes.
 func (b *testCluster) missing(at, who string, from time.Time, minutes int) {
 	var all []int64
 	for i := range minutes {

@@ -101,7 +101,8 @@ func (b *testCluster) settle(now int64) {
 	}
 }
 
-// assign raises the cluster version and assigns backfill targets to the epochs, as the leader does.
+// assign raises the cluster version and chooses the stores that must backfill each under-replicated
+// epoch, as the leader does.
 func (b *testCluster) assign() {
 	b.t.Helper()
 	now := time.Now().UnixMilli()
@@ -120,7 +121,8 @@ func (b *testCluster) pass(p *testNode) error {
 	return p.backfiller.pass(b.t.Context(), b.State(), p.healer.assigned(b.State()))
 }
 
-// backfill assigns targets and checks that every target finishes its backfill.
+// backfill assigns the under-replicated epochs to stores and checks that each of these stores
+// finishes copying them.
 func (b *testCluster) backfill() {
 	b.t.Helper()
 	b.assign()
@@ -130,7 +132,8 @@ func (b *testCluster) backfill() {
 	}
 }
 
-// repair assigns targets and makes all nodes fetch as many missing samples as they can.
+// repair assigns the under-replicated epochs for backfill and makes all nodes fetch as many missing
+// samples as they can.
 func (b *testCluster) repair() {
 	b.t.Helper()
 	b.assign()

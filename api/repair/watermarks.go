@@ -19,8 +19,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Watermarks persists this store's progress as a backfill target in a file. If the file is lost,
-// the store no longer counts as a copy of any backfilled epoch, and compares all of them again.
+// Watermarks persists in a file how far this store has copied the epochs that it is assigned to
+// backfill. If the file is lost, the store no longer counts as a copy of any backfilled epoch, and
+// compares all of them again.
 type Watermarks struct {
 	file   string
 	saving sync.Mutex
@@ -28,12 +29,12 @@ type Watermarks struct {
 	resets atomic.Uint64
 }
 
-// assignments maps the revision of each backfill assignment to its progress. A map is never
-// modified once it has been published to readers.
+// assignments holds the progress of each backfill assignment, keyed by the control state revision
+// that created the assignment. A map is never modified once it has been published to readers.
 type assignments map[uint64]assignment
 
-// assignment is the backfill progress for the epochs of one assignment. Times are sample
-// timestamps.
+// assignment is the progress of one backfill assignment, a set of epochs that the leader has told
+// this store to copy. Times are sample timestamps.
 type assignment struct {
 	// From is the watermark: every window from this time on has been fetched, except for Gaps.
 	From int64 `json:"from"`
@@ -47,13 +48,14 @@ type assignment struct {
 type targetGaps struct {
 	// Missing lists the periods that must be fetched again.
 	Missing []tsdb.Interval `json:"missing,omitempty"`
-	// Salvaged and PowerCut list the periods for which all surviving samples were fetched after an
-	// accepted loss or a power failure, respectively.
+	// Salvaged and PowerCut list the periods that are incomplete although all surviving samples
+	// were fetched: Salvaged after a data loss that an operator accepted, PowerCut after a power
+	// failure.
 	Salvaged []tsdb.Interval `json:"salvaged,omitempty"`
 	PowerCut []tsdb.Interval `json:"power_cut,omitempty"`
 }
 
-// finished is the watermark of an assignment whose windows have all been fetched.
+// finished is the watermark of a backfill assignment that has fetched its entire time range.
 const finished = -coverage.FarTime
 
 // OpenWatermarks reads the watermarks from file. On failure it returns empty watermarks together
@@ -87,9 +89,9 @@ func (w *Watermarks) update(change func(assignments)) error {
 	return nil
 }
 
-// Reset discards the progress of assignments that have advanced since the given time. It is used
-// when the data directory was restored from a copy started at that time, which may be missing
-// blocks that the watermarks cover.
+// Reset discards the progress of the backfill assignments that have advanced since the given time.
+// It is used when the data directory was restored from a backup started at that time, which may be
+// missing blocks that the watermarks cover.
 func (w *Watermarks) Reset(since time.Time) error {
 	return w.update(func(all assignments) {
 		w.resets.Add(1)
@@ -97,8 +99,8 @@ func (w *Watermarks) Reset(since time.Time) error {
 	})
 }
 
-// of returns the progress of an assignment, or the initial progress if the assignment has not
-// started.
+// of returns the progress of the backfill assignment with the given revision, or the initial
+// progress if it has not started.
 func (all assignments) of(revision uint64) assignment {
 	if a, ok := all[revision]; ok {
 		return a
@@ -159,7 +161,8 @@ func (all assignments) addFault(f fault) {
 	a.Gaps[f.key.String()], all[f.revision] = gaps, a
 }
 
-// each calls f for each gap, with the gap's coverage level.
+// each calls f for each incomplete time range, with the coverage.Level that describes why it is
+// incomplete.
 func (g targetGaps) each(f func(tsdb.Interval, coverage.Level)) {
 	for _, one := range g.Missing {
 		f(one, coverage.Damaged)
@@ -190,7 +193,7 @@ func (w *Watermarks) Answer(k tsdb.Key) (out []*peerpb.TenantWatermark) {
 
 // report returns the watermarks for a heartbeat. now is in Unix milliseconds.
 func (all assignments) report(st *state.State, now int64) (out []*clusterpb.Watermark) {
-	parts := 0 // in a heartbeat, the gaps of all assignments together get half the space of the store's own gaps
+	parts := 0 // divisor of the heartbeat's space limit: the incomplete ranges of all backfills together get half as much as the store's own losses
 	for _, a := range all {
 		if len(a.Gaps) > 0 {
 			parts += 2

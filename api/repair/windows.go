@@ -14,17 +14,20 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// Each closed window is compared once, to find misses that were never reported because their
-// coordinator died. After a member has left permanently, all windows are compared again. If there
-// are many series, only a rotating subset of the slots is compared. If the subset differs, the
-// entire window is marked as missed for the store that has fewer samples.
+// Replicas compare each completed block time range (window) once, to find missed writes that were
+// never reported because the node that coordinated them died. After a member has left permanently,
+// all windows are compared again. If there are many series, only a rotating subset of the slots is
+// compared. If the subset differs, the entire window is queued for repair on the store that has
+// fewer samples.
 
 const (
 	// maxSlotParts is the maximum number of subsets into which the slots are divided.
 	maxSlotParts = 16
-	// minComparedSeries is the number of series that is enough to detect an outage.
+	// minComparedSeries is the smallest number of series to compare in a subset of the slots. It is
+	// enough to detect that a replica had an outage.
 	minComparedSeries = 1000
-	// maxComparisons is how many comparisons in a row must find a difference before it counts.
+	// maxComparisons is how many comparisons in a row must find a difference between two replicas
+	// before it is repaired.
 	maxComparisons = 3
 )
 
@@ -48,7 +51,7 @@ func (h *Healer) checkWindows(ctx context.Context) error {
 	}
 	newest := (now-width*2/3)/width - 1 // all replicas have compacted a window slightly more than half a window after its end
 	for store := range done {
-		if st.Holder(store) == nil { // the departed member's lists of misses are lost, and may have covered late samples of any window
+		if st.Holder(store) == nil { // the departed member's record of missed writes is lost, and may have covered late samples of any age
 			clear(done)
 			clear(h.rechecks)
 		}
@@ -77,8 +80,9 @@ func (h *Healer) checkWindows(ctx context.Context) error {
 	return errors.Join(append(errs, h.saveState())...)
 }
 
-// compareWindow compares a window with a peer, and marks it as missed for each store that is
-// missing samples. finished is false if the window needs a recheck.
+// compareWindow compares one block time range with a peer, and queues the range for repair on each
+// of the two stores that is missing samples. The finished result is false if the range must be
+// compared again after that repair.
 func (h *Healer) compareWindow(ctx context.Context, st *state.State, p peer, number int64) (finished bool, err error) {
 	width := h.cfg.Window / time.Minute
 	window := make([]int64, width)

@@ -16,8 +16,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// n3 was down for more than a window, and no coordinator recorded the misses. It has the highest
-// store number, so the other nodes run the comparison, and its digests for that window are empty.
+// n3 was down for more than a block time range, and no node recorded the writes that it missed. It
+// has the highest store number, so the other nodes run the comparison, and its digests for that
+// range are empty.
 func TestAWindowThatOneStoreLacksCompletelyIsFound(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -26,7 +27,7 @@ func TestAWindowThatOneStoreLacksCompletelyIsFound(t *testing.T) {
 		for i := range series {
 			b.write(i, from, 60, "n3")
 		}
-		for range 4 { // each call compares one window
+		for range 4 { // each checkWindows call compares one block time range
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.checkWindows(t.Context()))
 			}
@@ -80,8 +81,8 @@ func TestLateSamplesUnderWayAreNoDifference(t *testing.T) {
 	})
 }
 
-// With many series, only a rotating subset of the slots is compared in each window. A small ring
-// has fewer slots than there are subsets.
+// With many series, replicas compare only a rotating subset of the slots for each block time range.
+// A small ring has fewer slots than there are subsets.
 func TestEachWindowOfASmallRingIsCompared(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -97,8 +98,8 @@ func TestEachWindowOfASmallRingIsCompared(t *testing.T) {
 	})
 }
 
-// The node that compared a window dies before the other store has requested its list of missed
-// minutes.
+// A node finds that another store is missing samples, but dies before that store has requested the
+// list of minutes to repair.
 func TestADifferenceIsFoundAgainAfterARestart(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -109,7 +110,7 @@ func TestADifferenceIsFoundAgainAfterARestart(t *testing.T) {
 			b.write(i, from.Add(time.Minute), 60)
 		}
 		check := func() {
-			for range 4 { // each call compares one window
+			for range 4 { // each checkWindows call compares one block time range
 				for _, p := range b.nodes {
 					require.NoError(t, p.healer.checkWindows(t.Context()))
 				}
@@ -127,7 +128,7 @@ func TestADifferenceIsFoundAgainAfterARestart(t *testing.T) {
 	})
 }
 
-// All nodes that recorded n2's misses are killed before n2 has requested their lists.
+// All nodes that recorded which writes n2 missed are killed before n2 has requested these records.
 func TestNotesSurviveARestart(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -160,7 +161,7 @@ func TestWindowsAreComparedAgainAfterAMemberIsLost(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				b := newTestCluster(t, 3)
 				check := func() {
-					for range 4 { // each call compares one window
+					for range 4 { // each checkWindows call compares one block time range
 						for _, p := range b.nodes {
 							require.NoError(t, p.healer.checkWindows(t.Context()))
 						}
@@ -186,8 +187,8 @@ func TestWindowsAreComparedAgainAfterAMemberIsLost(t *testing.T) {
 	}
 }
 
-// One node was down. No misses are recorded for the other stores, regardless of which store runs
-// the comparison.
+// One node was down. No repair is queued for the other stores, regardless of which store runs the
+// comparison.
 func TestOnlyTheStoreThatLacksSamplesIsNoted(t *testing.T) {
 	for i, absent := range []string{"n1", "n3"} {
 		t.Run(absent, func(t *testing.T) {
@@ -215,8 +216,8 @@ func TestOnlyTheStoreThatLacksSamplesIsNoted(t *testing.T) {
 	}
 }
 
-// In the same minute, n1 and n2 are each missing samples that the other has. The digests reveal
-// only the larger shortfall.
+// In the same minute, n1 and n2 are each missing samples that the other has. Comparing sample
+// counts reveals only the store that is missing more.
 func TestAShortageBehindALargerOneIsFound(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprintf("restart %t", restart), func(t *testing.T) {
@@ -247,8 +248,8 @@ func TestAShortageBehindALargerOneIsFound(t *testing.T) {
 	}
 }
 
-// Only n2 has an unacknowledged sample, which n3 does not fetch because it needs only one source.
-// The difference remains, and must not block the comparison of later windows.
+// Only n2 has an unacknowledged sample, which n3 does not fetch because it repairs from only one
+// other replica. The difference remains, and must not block the comparison of later time ranges.
 func TestALastingDifferenceDoesNotStopTheCheck(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
