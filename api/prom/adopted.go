@@ -9,10 +9,11 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// AdoptedStores provides access to the stores of departed nodes for which this node is the
-// custodian.
+// AdoptedStores provides access to the copies that this node keeps of the stores of nodes that have
+// left the cluster.
 type AdoptedStores interface {
-	// Answering returns the stores of which this node, as their custodian, has a complete copy.
+	// Answering returns the departed nodes' stores of which this node is assigned to keep a copy
+	// and has a complete one.
 	Answering() []adopted.SealedStore
 	// ChunkQuerier reads one tenant of a store. The caller closes it.
 	ChunkQuerier(store adopted.StoreID, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)

@@ -21,7 +21,7 @@ type allTenantsSet struct {
 	label     string
 	remaining []*clusterpb.Tenant
 	req       *peerpb.SelectRequest
-	parts     [][]*peerpb.Matcher // matcher lists, each of which needs a separate select
+	parts     [][]*peerpb.Matcher // the translated label matchers; each list needs a separate select
 	sorted    bool
 
 	prefetched []pendingTenant
@@ -32,7 +32,7 @@ type allTenantsSet struct {
 // pendingTenant is a tenant whose selects have been sent but not read yet.
 type pendingTenant struct {
 	tenant string
-	sets   []storage.SeriesSet // one set per matcher list
+	sets   []storage.SeriesSet // one result per list of matchers in allTenantsSet.parts
 }
 
 func newAllTenantsSet(ctx context.Context, q *querier, label string, tenants []*clusterpb.Tenant, req *peerpb.SelectRequest, parts [][]*peerpb.Matcher, sorted bool) *allTenantsSet {
@@ -104,7 +104,7 @@ func mergeEqual(all []*replica) []*replica {
 	var out []*replica
 	for _, r := range all {
 		if n := len(out); n > 0 && labels.Equal(out[n-1].labels, r.labels) {
-			out[n-1].chunks, out[n-1].votes = append(out[n-1].chunks, r.chunks...), nil // samples from different series are not conflicting replicas, so do not vote on them
+			out[n-1].chunks, out[n-1].votes = append(out[n-1].chunks, r.chunks...), nil // these samples come from different series, not from replicas that disagree, so majority voting must not pick between them
 			continue
 		}
 		out = append(out, r)

@@ -17,7 +17,7 @@ import (
 type response struct {
 	data            any
 	warnings, infos []string
-	release         func() // releases data; may be nil
+	release         func() // frees the memory behind the data field; may be nil
 	account         *budget.Account
 }
 
@@ -84,5 +84,5 @@ func (a *API) writeError(w http.ResponseWriter, endpoint string, err error) {
 func sendError(w http.ResponseWriter, f apiError) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(f.status)
-	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": f.kind, "error": f.Error()}) // the client may have disconnected
+	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": f.kind, "error": f.Error()}) // ignore write errors: the client may have disconnected
 }

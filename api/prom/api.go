@@ -38,7 +38,7 @@ type Config struct {
 	// complete. If ReadPoint is nil, State is assumed to be current.
 	ReadPoint func(ctx context.Context) (uint64, error)
 
-	// Timing scales the ReadPoint timeout in simulations.
+	// Timing scales the timeout for ReadPoint calls in simulation tests.
 	Timing timing.Timing
 	// MemberTimeout is how long to wait for a member's next response. Default 10s.
 	MemberTimeout time.Duration
@@ -149,8 +149,8 @@ type endpoint struct {
 	name string // path relative to /api/v1/
 	handler
 	post      bool // whether POST is accepted
-	evaluates bool // whether it evaluates PromQL, which makes an invalid `timeout` parameter an error
-	local     bool // whether it reads no samples, and therefore works without a leader
+	evaluates bool // whether the endpoint evaluates PromQL, which makes an invalid `timeout` parameter an error
+	local     bool // whether the endpoint reads no samples, and therefore works without a leader
 }
 
 var endpoints = []endpoint{
@@ -170,7 +170,7 @@ var endpoints = []endpoint{
 	{name: "alerts", handler: emptyList("alerts"), local: true},
 }
 
-// endpointOf returns the endpoint for a URL path. ok is false if there is none.
+// endpointOf returns the endpoint for a URL path, and whether there is one.
 func endpointOf(path string) (e endpoint, ok bool) {
 	path, ok = strings.CutPrefix(path, "/api/v1/")
 	if !ok {

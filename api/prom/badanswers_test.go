@@ -13,7 +13,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// truncatingReader is a Read service whose responses omit the final provenance.
+// truncatingReader is a Read service whose responses omit the final list of the stores that were
+// read.
 type truncatingReader struct {
 	peerpb.UnimplementedReadServer
 	from *Reader

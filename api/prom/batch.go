@@ -19,7 +19,7 @@ type batcher struct {
 	send       func(*peerpb.SelectResponse) error
 	labelsOnly bool // whether to omit chunks
 	limit      int64
-	known      fingerprintSet // series and chunks to omit, because the requester has them
+	known      fingerprintSet // fingerprints of the series and chunks to omit, because the querying node already has them
 	lastSent   time.Time
 
 	encoded, series, chunk []byte // encoding buffers for the current response, series and chunk

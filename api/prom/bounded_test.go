@@ -24,7 +24,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// nodeBudget is the memory budget of boundedNode. One query may use a quarter of it.
+// nodeBudget is the memory budget of the node that boundedNode starts. One query may use a quarter
+// of it.
 const nodeBudget = 128 << 20
 
 // boundedNode returns the query API of a tenant with three metrics: m has 2,000 series, few has 20

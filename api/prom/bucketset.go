@@ -6,18 +6,18 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 )
 
-// maxBucketWords limits the memory of a bucketSet. Buckets that do not fit are counted again every
-// time they are added.
+// maxBucketWords limits the number of 64-bucket bitmaps in a bucketSet, and thus its memory.
+// Histogram buckets that do not fit are counted again every time they are added.
 const maxBucketWords = 256
 
 // bucketSet measures the union of the buckets of several histograms, which is the set of buckets in
 // their sum.
 type bucketSet struct {
-	words map[bucketWord]uint64 // one bit per bucket
-	bytes float64               // size of these buckets and their spans in one histogram
+	words map[bucketWord]uint64 // bitmaps with one bit per histogram bucket
+	bytes float64               // size of a histogram's buckets and spans if it had all buckets in the set
 }
 
-// bucketWord identifies 64 consecutive buckets.
+// bucketWord identifies a bitmap of 64 consecutive native histogram buckets.
 type bucketWord struct{ schema, list, index int32 }
 
 func (b *bucketSet) reset() {

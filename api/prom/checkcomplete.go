@@ -13,7 +13,7 @@ import (
 // every acknowledged sample written since the given time that is within the local retention.
 func (a *API) CheckComplete(ctx context.Context, since time.Time) error {
 	form := url.Values{
-		"match[]": {`{__name__="muster:no_such_series"}`}, // only the set of responding members matters, not the result
+		"match[]": {`{__name__="muster:no_such_series"}`}, // select no series: the query only serves to find out which members respond
 		"start":   {strconv.FormatInt(since.Unix(), 10)},
 		"end":     {strconv.FormatInt(a.cfg.Now().Unix(), 10)},
 	}

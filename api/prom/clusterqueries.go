@@ -107,5 +107,5 @@ func (c *ClusterQueries) ServeTenant(w http.ResponseWriter, r *http.Request, ten
 		sendError(w, f)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(answer) // the client may have disconnected
+	_ = json.NewEncoder(w).Encode(answer) // ignore write errors: the client may have disconnected
 }

@@ -10,15 +10,15 @@ import (
 // Estimated memory use of a query, in bytes. The values are slightly higher than measured, because
 // a query that fails early cannot harm other queries.
 const (
-	replicaCost = 160 // per series received from a store, excluding labels and chunks
-	chunkCost   = 64  // per chunk, excluding its data
-	// selectedCost is the cost per series in a selector's result, excluding labels. The meter
-	// charges for the points separately.
+	replicaCost = 160 // bytes per series received from a store, excluding labels and chunks
+	chunkCost   = 64  // bytes per received chunk, excluding its data
+	// selectedCost is the memory per series in a selector's result, excluding labels. The memory
+	// for the points is reserved separately, in meter.go.
 	selectedCost = 64
-	selectCost   = 8 << 10 // per open select on one member
+	selectCost   = 8 << 10 // bytes per open select on one member
 )
 
-// chargeSelects charges the query for n concurrent selects.
+// chargeSelects reserves the memory that a query needs to run n selects concurrently.
 func (q *query) chargeSelects(n int) error {
 	if n <= 1 {
 		return nil
@@ -39,8 +39,8 @@ func (q *query) charge(n int64) error {
 	return err
 }
 
-// chargeRead charges for n bytes received from a store, and fails the query if it has read more
-// than MaxBytes in total.
+// chargeRead reserves memory for n bytes received from a store, and fails the query if it has read
+// more than Config.MaxBytes in total.
 func (q *query) chargeRead(n int64) error {
 	if q.bytes.Add(n) > q.api.cfg.MaxBytes {
 		q.fail(errTooManyBytes)

@@ -72,7 +72,7 @@ func kubernetesNode(t *testing.T, memory *budget.Memory) http.Handler {
 }
 
 // dashboardQueries returns typical dashboard and alerting queries, each mapped to its number of
-// steps.
+// evaluation steps.
 func dashboardQueries() map[string]int {
 	const (
 		cpu     = `rate(container_cpu_usage_seconds_total{container!=""}[5m])`

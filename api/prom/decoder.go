@@ -56,8 +56,8 @@ type batch struct {
 	encoded   selectResponse
 	series    []replica
 	chunks    []chunk // backing array for the chunks of all series in the batch
-	charged   int64   // bytes charged to the query until the batch has been read
-	shippedTo []byte  // see peerpb.SelectResponse
+	charged   int64   // bytes of query memory that stay reserved until the batch has been read
+	shippedTo []byte  // ID of the bucket that already holds these samples; see peerpb.SelectResponse
 }
 
 // decoder decodes responses into series. The last series of a response may continue in the next

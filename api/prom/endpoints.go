@@ -191,8 +191,8 @@ func labelValues(name string) handler {
 	}
 }
 
-// labelStrings responds with the union of the label names or values that lookup returns. lookup is
-// called once per selector, or once if there are no selectors.
+// labelStrings responds with the union of the label names or values that the lookup callback
+// returns. The callback is called once per selector, or once if there are no selectors.
 func (a *API) labelStrings(q *query, r *http.Request,
 	lookup func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error),
 ) (*response, error) {

@@ -16,18 +16,19 @@ import (
 
 // Estimated allocations of the PromQL engine, in bytes.
 const (
-	resultSeriesCost = 128 // per result series, excluding labels and points
-	inputSeriesCost  = 128 // per input series, while an operation reads it
-	histogramCost    = 168 // per histogram, excluding buckets
-	windowPointCost  = 96  // per sample in a range function's window, including intermediate buffers
-	stepStatsCost    = 16  // per subquery step, for query statistics
-	warningCost      = 400 // per warning, such as the warning for each invalid quantile
+	resultSeriesCost = 128 // bytes per result series, excluding labels and points
+	inputSeriesCost  = 128 // bytes per input series, while an operation reads it
+	histogramCost    = 168 // bytes per histogram, excluding buckets
+	windowPointCost  = 96  // bytes per sample in a range function's window, including intermediate buffers
+	stepStatsCost    = 16  // bytes of query statistics per subquery step
+	warningCost      = 400 // bytes per warning, such as the warning for each invalid quantile
 	// Even for a series with a single point, the engine preallocates points for all steps, up to
 	// maxPreallocated.
 	maxPreallocated = 5000
 )
 
-// estimate returns an expression's shape, based on the series that have been read so far.
+// estimate is a function that returns upper bounds on an expression's result size and memory use,
+// based on the series that have been read so far.
 type estimate func() shape
 
 // window describes the times at which an expression is evaluated.
@@ -51,13 +52,15 @@ func (m *meter) newWindow(span float64, step time.Duration) window {
 // cheap by comparison.
 func (w window) manySteps() bool { return w.steps >= 32 }
 
-// result estimates the memory of an operation that evaluates its inputs in sequence, retains them,
-// and builds out using work bytes of temporary memory.
+// result estimates the memory of a PromQL operation that evaluates its inputs in sequence and
+// retains them while it builds its output. The work argument is the operation's temporary memory in
+// bytes.
 func (w window) result(out shape, work float64, inputs ...shape) shape {
 	return w.packedResult(out, math.Inf(1), work, inputs...)
 }
 
-// packedResult is like result, for operations that allocate at most capacity points.
+// packedResult is like window.result, but for operations that never allocate more points than the
+// given capacity.
 func (w window) packedResult(out shape, capacity, work float64, inputs ...shape) shape {
 	out.points = min(out.points, out.series*w.steps)
 	slots := out.series * w.steps
@@ -77,13 +80,14 @@ func (w window) packedResult(out shape, capacity, work float64, inputs ...shape)
 	return out
 }
 
-// single returns the shape of one series with a float sample at every step.
+// single returns the size estimate for one series with a float sample at every step.
 func (w window) single(labelBytes float64) shape {
 	return shape{series: 1, points: w.steps, labels: each(1, labelBytes)}
 }
 
-// compile returns the estimate for a preprocessed expression. The estimate keeps no reference to
-// the syntax tree, because the engine modifies the tree during evaluation.
+// compile returns a function that estimates the memory use of a preprocessed PromQL expression. The
+// function keeps no reference to the syntax tree, because the engine modifies the tree during
+// evaluation.
 func (m *meter) compile(expr parser.Expr, w window) estimate {
 	switch e := expr.(type) {
 	case *parser.NumberLiteral:
@@ -115,7 +119,7 @@ func (m *meter) compile(expr parser.Expr, w window) estimate {
 			}
 			return out
 		}
-	case *parser.MatrixSelector: // only at the top level of a query; function arguments go through rangeInput
+	case *parser.MatrixSelector: // a range selector at the top level of a query; rangeInput handles range selectors in function arguments
 		s := m.rangeSelection(e, w)
 		s.rawSamples = true
 		return func() shape {
@@ -169,8 +173,9 @@ func (m *meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
 	}
 }
 
-// rangeInput returns the estimate for a function's range vector argument. The point count is that
-// of the function's result, and the memory includes the window of samples for one series.
+// rangeInput returns the memory estimate for a function's range vector argument. It counts the
+// points of the function's result, and includes the memory for buffering one series' samples in the
+// range.
 func (m *meter) rangeInput(expr parser.Expr, w window) estimate {
 	if e, ok := expr.(*parser.MatrixSelector); ok {
 		s := m.rangeSelection(e, w)
@@ -249,8 +254,8 @@ func warningsOf(param parser.Expr) float64 {
 	}
 }
 
-// functionResult returns a function that derives a PromQL function's result shape and temporary
-// memory from the shape of its vector argument.
+// functionResult returns a function that estimates a PromQL function's result size and temporary
+// memory from the estimate for its vector argument.
 func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out shape, work float64) {
 	name, at := e.Func.Name, e.PositionRange()
 	quantiles, label := float64(len(e.Args)-2), ""

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// Dividing by a total matches each series with one partner, so it must fit in memory just like the
-// plain join with `few` in the first query.
+// Dividing by a total matches each series with exactly one other series, so it must fit in memory
+// just like the first query, which is a plain join with a small metric.
 func TestAShareOfATotalFitsLikeAnyOtherJoin(t *testing.T) {
 	h := boundedNode(t)
 	for _, expr := range []string{

@@ -12,15 +12,15 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// To count groups, the estimate may apply a label_replace or label_join call to the selected series
-// itself, but only within these limits.
+// To count the groups of an enclosing aggregation exactly, the memory estimate may evaluate a
+// label_replace or label_join call itself, but only within these limits.
 const (
 	maxRepeatedBytes    = 1024 // maximum length of the new label value and of the regular expression
 	maxRepeatedBranches = 100
 )
 
-// relabelling returns the estimate for label_replace and label_join, which modify their input in
-// place.
+// relabelling returns the memory estimate for label_replace and label_join, which modify their
+// input in place.
 func (m *meter) relabelling(e *parser.Call, w window) estimate {
 	in, name, target := m.compile(e.Args[0], w), e.Func.Name, textOf(e.Args[1])
 	// The new label value consists of a fixed number of bytes plus some number of copies of each
@@ -43,8 +43,9 @@ func (m *meter) relabelling(e *parser.Call, w window) estimate {
 	// To track submatches, each thread of the regexp matcher keeps its own copy of all capture
 	// positions.
 	matcher, arguments := 32*float64(pattern.Branches)*float64(pattern.Captures), float64(len(e.Args))
-	// The estimate can apply the call to the selected series only if the call sees their labels
-	// unchanged. Functions drop the metric name, so calls that involve it are excluded.
+	// The memory estimate can evaluate the call on the selected series only if their labels reach
+	// the call unchanged. Functions drop the metric name, so calls that read or set it are
+	// excluded.
 	_, computed := m.labelSources(e.Args[0])
 	_, readsName := sources[model.MetricNameLabel]
 	repeatable := !computed && !readsName && target != model.MetricNameLabel && pattern.Branches <= maxRepeatedBranches &&
@@ -63,8 +64,9 @@ func (m *meter) relabelling(e *parser.Call, w window) estimate {
 			value = value.union(old)
 		}
 		out := s.withLabel(target, value)
-		// The engine allocates points for all steps for each group, which is far more than
-		// short-lived series need, so count the groups exactly.
+		// An aggregation allocates points for all steps for each group. For short-lived series,
+		// assuming one group per series would greatly overestimate the memory, so count the groups
+		// exactly.
 		if repeatable && m.err == nil && value.max <= maxRepeatedBytes && s.series*w.steps > 4*s.points {
 			out.group = func(g *grouping) groups {
 				if !g.uses(target) {

@@ -13,8 +13,8 @@ import (
 const (
 	// maxFloatText is the maximum length in bytes of a float formatted without an exponent.
 	maxFloatText = 330
-	// setEntryCost is the memory in bytes that a probe uses for each distinct combination it has
-	// seen.
+	// setEntryCost is the memory in bytes per entry of the sets in which the estimator counts
+	// distinct combinations of labels or values during evaluation.
 	setEntryCost = 48
 )
 
@@ -53,7 +53,7 @@ func (m *meter) aggregation(e *parser.AggregateExpr, w window) estimate {
 func (m *meter) countValues(e *parser.AggregateExpr, w window, by *grouping) estimate {
 	in, name, probed := m.compile(e.Expr, w), textOf(e.Param), w.steps > 1
 	var (
-		seen   = map[[2]uint64]struct{}{} // keyed by group hash and sample value
+		seen   = map[[2]uint64]struct{}{} // distinct results so far, keyed by group hash and sample value
 		values size
 	)
 	if probed {
@@ -108,9 +108,9 @@ func (m *meter) binary(e *parser.BinaryExpr, w window) estimate {
 	}
 }
 
-// join returns the estimate for an arithmetic or comparison operator between two vectors. With
-// group_left or group_right, each series on the "many" side pairs with every series that has the
-// same signature on the "one" side at any step.
+// join returns the memory estimate for an arithmetic or comparison operator between two vectors.
+// With group_left or group_right, each series on the "many" side pairs with every series on the
+// "one" side that has the same matching labels at any step.
 func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate {
 	matching := e.VectorMatching
 	on, include := newGrouping(matching.MatchingLabels, !matching.On, true), newGrouping(matching.Include, false, true)
@@ -119,7 +119,7 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 	if swapped {
 		oneSide = &e.LHS
 	}
-	var partners, copies variants // distinct series, and distinct sets of included labels, on the "one" side
+	var partners, copies variants // distinct series, and distinct values of the group_left or group_right labels, on the "one" side of the join
 	observe := func(s promql.Sample) float64 {
 		signature := on.hash(s.Metric)
 		if partners.add(signature, s.Metric.Hash()) {
@@ -174,9 +174,9 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 	}
 }
 
-// labelSources returns the selections that determine an expression's output labels. If the
-// expression changes labels or filters series, the labels are known only after evaluation, and
-// computed is true.
+// labelSources returns the selectors whose series determine an expression's output labels. If the
+// expression changes labels or filters series, the labels are known only after evaluation, and the
+// computed result is true.
 func (m *meter) labelSources(expr parser.Expr) (sources []*selection, computed bool) {
 	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
 		switch n := node.(type) {
@@ -198,12 +198,13 @@ func (m *meter) labelSources(expr parser.Expr) (sources []*selection, computed b
 	return sources, false
 }
 
-// variants counts the distinct values per join signature.
+// variants counts distinct values per join signature, the hash of the labels on which a binary
+// operator matches series.
 type variants struct {
 	seen        map[[2]uint64]struct{}
 	bySignature map[uint64]float64
-	// extra is the total number of values beyond the first of each signature, and mostExtra is the
-	// highest such number for one signature.
+	// The extra field is the total number of values beyond the first of each join signature, and
+	// mostExtra is the highest such number for one signature.
 	extra, mostExtra float64
 }
 
@@ -223,8 +224,8 @@ func (v *variants) add(signature, value uint64) bool {
 	return true
 }
 
-// pairs returns an upper bound on the number of pairs formed by a series on the "many" side and a
-// value with the same signature.
+// pairs returns an upper bound on the number of matches between the series on the "many" side of a
+// join and the recorded values with the same join signature.
 func (v *variants) pairs(many shape, on *grouping) float64 {
 	if v.extra == 0 {
 		return many.series

@@ -43,8 +43,7 @@ func scopeName(s scope) string {
 // indented text.
 const treeNodeCost = 2 << 10
 
-// parseToPrint parses the `query` parameter and charges for the memory needed to print the
-// expression.
+// parseToPrint parses the `query` parameter and reserves the memory needed to print the expression.
 func (a *API) parseToPrint(q *query, r *http.Request) (parser.Expr, error) {
 	expr, err := a.parse(q, r)
 	if err != nil {

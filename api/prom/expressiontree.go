@@ -12,7 +12,7 @@ import (
 // The Prometheus documentation has an example, and query editors rely on this format.
 type tree map[string]any
 
-// with adds the fields of more to t and returns t.
+// with adds the given fields to t and returns t.
 func (t tree) with(more tree) tree {
 	for name, value := range more {
 		t[name] = value

@@ -15,8 +15,8 @@ import (
 // tenantsAtOnce is the number of tenants that a query across all tenants reads concurrently.
 const tenantsAtOnce = 16
 
-// errTruncated is returned for a response stream that ended before the member sent the provenance
-// of its data.
+// errTruncated is returned for a response stream that ended before its final message, which lists
+// the stores that the member read.
 var errTruncated = errors.New("response stream ended prematurely")
 
 // eachTenant calls f concurrently for the tenants in the query's scope that match the matchers. It
@@ -33,8 +33,9 @@ func (q *query) eachTenant(ctx context.Context, ms []*labels.Matcher, f func(ctx
 	return group.Wait()
 }
 
-// fanOut calls request concurrently for every member that may hold samples of the tenant between
-// mint and maxt. request returns the stores from which the member read its response.
+// fanOut calls the request function concurrently for every member that may hold samples of the
+// tenant between mint and maxt. That function returns the stores from which the member read its
+// response.
 func (q *query) fanOut(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64, request func(node string) (*peerpb.Provenance, error)) {
 	read, nodes := q.startRead(t, mint, maxt)
 	read.markUsed()

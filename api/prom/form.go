@@ -49,7 +49,7 @@ func (b *chargedBody) Read(p []byte) (int, error) {
 }
 
 func (b *chargedBody) charge(n int) error {
-	const free, copies = 16 << 10, 3 // a small form uses less memory than its connection, so it is not charged
+	const free, copies = 16 << 10, 3 // the first 16 KiB of a form need less memory than the connection, and are not charged to the query
 	if b.read += n; b.read <= free {
 		return nil
 	}

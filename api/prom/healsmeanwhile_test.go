@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// healingData is a store that refetches its lost samples from another member and closes its gap,
-// right after a read has opened the tenant.
+// healingData is a store that refetches its lost samples from another member and stops reporting
+// the loss, right after a read has opened the tenant.
 type healingData struct {
 	*member
 	from *member

@@ -109,15 +109,15 @@ func (k fingerprintSet) hasChunk(series uint64, c chunkenc.Chunk) bool {
 	return len(k) > 0 && k.has(ofChunk(series, c.Encoding(), c.Bytes()))
 }
 
-// unwanted returns a filter that lets the TSDB skip a series if the set contains all of its chunks
-// or, when no chunks are read, the series itself. A few such series are still passed on, so that
-// the batcher can send keepalives.
+// unwanted returns a filter that lets the TSDB skip a series that the querying node already has:
+// the set contains all of its chunks or, when no chunks are read, the series itself. A few such
+// series are still passed on, so that the response loop runs and can send keepalives.
 func (k fingerprintSet) unwanted() tsdb.Unwanted {
 	if len(k) == 0 {
 		return nil
 	}
 	return func(ls labels.Labels, all []chunks.Meta) bool {
-		const letThrough = 1024 // pass on one in this many series
+		const letThrough = 1024 // one in this many series is never skipped, so that keepalives are sent
 		series := k.ofSeries(ls)
 		if series%letThrough == 0 {
 			return false

@@ -21,8 +21,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// countingReader is a Read service that counts the bytes it sends. If older is set, it ignores the
-// request's fingerprints, as an older release does.
+// countingReader is a Read service that counts the bytes it sends. If its older field is set, it
+// behaves like an older release and also sends the chunks that the querying node already has.
 type countingReader struct {
 	*Reader
 	older bool
@@ -55,7 +55,7 @@ func (b *testCluster) writeDiffering(key tsdb.Key, series int, dispute float64) 
 			b.write(key, ls, at(0, v))
 			second.write(key, ls, at(1, v))
 			third.write(key, ls, at(1, v))
-		case 2: // one replica has a refused value, unless dispute is 0
+		case 2: // one replica has a value that the others refused, unless the dispute argument is 0
 			one.write(key, ls, at(0, v), at(1, v+dispute))
 			second.write(key, ls, at(0, v), at(1, v))
 			third.write(key, ls, at(0, v), at(1, v))

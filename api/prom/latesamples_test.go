@@ -52,8 +52,8 @@ func TestLateSamplesAreReadFromTheNodesThatStoredThem(t *testing.T) {
 	})
 }
 
-// TestAGapCoversTheLateSamplesWrittenInIt checks that a gap affects old timestamps only if the
-// cluster accepted late samples during the gap.
+// TestAGapCoversTheLateSamplesWrittenInIt checks that lost writes make queries for older timestamps
+// incomplete only if the cluster accepted late samples at the time of the loss.
 func TestAGapCoversTheLateSamplesWrittenInIt(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -21,7 +21,7 @@ type localSeries struct {
 }
 
 const (
-	chargeStep = 64 << 10 // bytes to accumulate before charging the query
+	chargeStep = 64 << 10 // bytes to read before reserving them in the query's memory account
 	maxPart    = 512      // maximum number of series per element of localSeries.parts
 )
 
@@ -31,7 +31,7 @@ func (q *querier) readOwn(ctx context.Context, read *tenantRead, req *peerpb.Sel
 	own, node := &localSeries{}, q.api.cfg.Self
 	stores, err := own.read(ctx, q, req)
 	switch {
-	case q.failure() != nil: // the query exceeded a limit; the member did not fail
+	case q.failure() != nil: // the query exceeded a limit, so do not count this node as failed
 	case err != nil:
 		q.memberFailed(ctx, node, budget.StatusError(ctx, "read tenant "+req.Tenant, err))
 	default:
@@ -42,7 +42,7 @@ func (q *querier) readOwn(ctx context.Context, read *tenantRead, req *peerpb.Sel
 
 // read runs the select on the local stores, and returns the status of each store that it read.
 func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRequest) ([]*peerpb.StoreAnswer, error) {
-	ms, err := budget.ParseMatchers(nil, req.Matchers, matchTypes) // the matchers were already charged when the expression was parsed
+	ms, err := budget.ParseMatchers(nil, req.Matchers, matchTypes) // no memory account: the matchers' memory was reserved when the expression was parsed
 	if err != nil {
 		return nil, err
 	}
@@ -64,13 +64,13 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	return stores, s.keep(ctx, q.query, req, lookups.Querier(data).Select(ctx, true, selectHints(req), ms...))
 }
 
-// keep adds the series of a set and charges the query for them.
+// keep adds the series of a set to s and reserves their memory in the query's account.
 func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequest, set storage.ChunkSeriesSet) error {
 	var (
 		it        chunks.Iterator
 		read      []chunk // chunks of the current series
 		kept      slab[chunk]
-		uncharged int64 // bytes not yet charged to the query
+		uncharged int64 // bytes read but not yet reserved in the query's memory account
 	)
 	for (req.Limit <= 0 || int64(s.series) < req.Limit) && set.Next() {
 		series := set.At()
@@ -107,7 +107,7 @@ func (s *localSeries) add(r replica) {
 	s.series, s.chunks = s.series+1, s.chunks+len(r.chunks)
 }
 
-// next implements source.
+// next returns the next local series, or nil after the last. It implements the source interface.
 func (s *localSeries) next() *replica {
 	if len(s.parts) == 0 {
 		return nil

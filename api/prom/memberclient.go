@@ -70,7 +70,7 @@ func (m *memberClient) recordOutcome(node string, alive bool, err error) {
 // selectSeries runs a select on another node and calls handle for each response, in order. An error
 // means that the result is incomplete.
 func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, handle func(*selectResponse) error) error {
-	if len(req.Known) > 0 && m.timeoutFor(node) < m.timeout { // the reduced timeout is too short to send the fingerprints
+	if len(req.Known) > 0 && m.timeoutFor(node) < m.timeout { // a member that timed out recently gets too short a timeout to receive the fingerprints, so omit them
 		req = proto.CloneOf(req)
 		req.Known = nil
 	}
@@ -108,8 +108,8 @@ func (m *memberClient) fetchMetadata(ctx context.Context, node string, req *peer
 	return out, err
 }
 
-// sendingTime returns how long a request's fingerprints take to transfer over a slow link. A member
-// responds only after it has received the entire request.
+// sendingTime returns how long the chunk fingerprints in a select request take to transfer over a
+// slow link. A member responds only after it has received the entire request.
 func sendingTime(req any) time.Duration {
 	const bytesPerSecond = 1 << 20
 	selection, _ := req.(*peerpb.SelectRequest)
@@ -135,10 +135,10 @@ func call[T any](ctx context.Context, m *memberClient, node, method string, req 
 	return nil
 }
 
-// receive runs a call as a stream, even if it has a single response, because the generated unary
-// client would not expose the header before the response. Members send the header as soon as they
-// have received the request, which sets alive; early releases send it with the first response. The
-// timer is paused while handle runs.
+// receive runs a gRPC call as a stream, even if it has a single response, because the generated
+// unary client would not expose the header before the response. Members send the header as soon as
+// they have received the request, and the alive result reports whether it arrived; early releases
+// send it with the first response. The timeout is paused while the handle callback runs.
 func receive[T any](ctx context.Context, m *memberClient, node, method string, req any, timer *time.Timer, handle func(*T) error) (alive bool, err error) {
 	conn, err := m.dial(ctx, node)
 	if err != nil {

@@ -48,7 +48,7 @@ func memberBehind(conn *grpc.ClientConn) *memberClient {
 	}
 }
 
-// reads has one entry for each kind of read request that members send to each other.
+// The reads map has one entry for each kind of read request that members send to each other.
 var reads = map[string]func(ctx context.Context, m *memberClient) error{
 	"select": func(ctx context.Context, m *memberClient) error {
 		return m.selectSeries(ctx, "n2", &peerpb.SelectRequest{}, func(*selectResponse) error { return nil })

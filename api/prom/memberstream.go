@@ -12,7 +12,7 @@ import (
 type memberStream struct {
 	query      *query
 	full, free chan *batch
-	current    *batch // nil before the first series
+	current    *batch // batch being read; nil before the first series
 	read       int    // number of series already read from the current batch
 }
 
@@ -78,7 +78,7 @@ func (f *memberStream) push(ctx context.Context, b *batch) error {
 	}
 }
 
-// next implements source.
+// next returns the member's next series, or nil after the last. It implements the source interface.
 func (f *memberStream) next() *replica {
 	for f.current == nil || f.read == len(f.current.series) {
 		if b := f.current; b != nil {

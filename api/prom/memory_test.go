@@ -52,7 +52,7 @@ func TestAQueryThatNeedsTooMuchMemoryFailsAlone(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newWideCluster(t, 2)
 		h := b.members[0].api.Tenant("a")
-		got := ask(t, h, "query_range", overRange("m", 10_000)) // 4 million result points of 16 bytes each
+		got := ask(t, h, "query_range", overRange("m", 10_000)) // the result needs 4 million points of 16 bytes each
 		require.Equal(t, http.StatusUnprocessableEntity, got.code, "%s", got.Error)
 		require.Equal(t, "execution", got.Type)
 		require.Contains(t, got.Error, "ask for a shorter range, a larger step or fewer series")

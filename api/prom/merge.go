@@ -16,8 +16,8 @@ import (
 type chunk struct {
 	mint, maxt int64
 	encoding   chunkenc.Encoding
-	// members has one bit for each member that has the chunk. It is set only in a run that counts
-	// votes.
+	// The members field has one bit for each member that has the chunk. It is set only when the
+	// query is rerun to resolve conflicting values by majority.
 	members uint32
 	data    []byte
 }
@@ -26,10 +26,10 @@ type chunk struct {
 type replica struct {
 	labels labels.Labels
 	chunks []chunk
-	// period is the inclusive time range of the samples that the iterator returns.
+	// The period field is the inclusive time range of the samples that the iterator returns.
 	period period
-	// votes resolves conflicting values for the same timestamp. If it is nil, the greatest value
-	// wins.
+	// The votes field resolves conflicting values for the same timestamp by majority. If it is nil,
+	// the greatest value wins.
 	votes *votes
 }
 
@@ -223,14 +223,14 @@ func compareHistograms(a, b *histogram.FloatHistogram) int {
 type mergedIterator struct {
 	rows           []*chunkRow
 	period         period
-	current        *chunkRow // row with the current sample; nil before the first sample and after the last
+	current        *chunkRow // chunk sequence that holds the current sample; nil before the first sample and after the last
 	sameChunk      bool      // whether the current sample directly follows the previous one in the same chunk
-	exclusiveUntil int64     // time up to which no other row has samples, capped at the end of the period
+	exclusiveUntil int64     // time up to which only the current chunk sequence has samples, capped at the end of the queried range
 	ended          bool
 	votes          *votes
 
-	singleRow chunkRow     // preallocated row for the common case of a single row
-	rowsBuf   [1]*chunkRow // backing array for rows in that case
+	singleRow chunkRow     // avoids an allocation in the common case that no chunks overlap
+	rowsBuf   [1]*chunkRow // backing array for the rows field when no chunks overlap
 }
 
 func (m *mergedIterator) reset(chunks []chunk, p period) {
@@ -254,7 +254,7 @@ func (m *mergedIterator) Next() chunkenc.ValueType {
 	if before == math.MaxInt64 {
 		return m.end()
 	}
-	if before < m.exclusiveUntil { // fast path: no other row has a sample here
+	if before < m.exclusiveUntil { // fast path: no overlapping chunk has a sample at this time
 		if kind := l.it.Next(); kind != chunkenc.ValNone {
 			if l.kind, l.t, l.skipped = kind, l.it.AtT(), false; before < l.t && l.t <= m.exclusiveUntil {
 				m.sameChunk = true

@@ -40,8 +40,8 @@ func drain(t require.TestingT, m *mergedIterator) []sample {
 
 var values = []float64{-1, 0, 1, 2, math.Inf(1), math.Float64frombits(value.StaleNaN), math.Float64frombits(value.NormalNaN)}
 
-// wins reports whether a beats b at the same timestamp: any value beats a stale marker, and
-// otherwise the greater bit pattern wins.
+// wins reports whether value a is preferred to value b at the same timestamp: any value beats a
+// stale marker, and otherwise the greater bit pattern wins.
 func wins(a, b float64) bool {
 	if sa, sb := value.IsStaleNaN(a), value.IsStaleNaN(b); sa != sb {
 		return sb

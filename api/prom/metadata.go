@@ -84,8 +84,8 @@ func (c *metadataMerger) add(all []*peerpb.FamilyMetadata) {
 	}
 }
 
-// limited returns the first limit families by name, with at most perFamily entries each; 0 means no
-// limit. truncated reports whether families were dropped.
+// limited returns up to limit metric families in name order, with at most perFamily entries each; 0
+// means no limit. It also reports whether families were dropped.
 func (c *metadataMerger) limited(limit, perFamily int) (out map[string][]metadataObject, truncated bool) {
 	for name, list := range c.families {
 		slices.SortFunc(list, metadataObject.compare)

@@ -28,17 +28,17 @@ type meter struct {
 	lookback  float64 // lookback delta in milliseconds
 	estimate  estimate
 	selectors map[*parser.VectorSelector]*selection
-	pending   []*selection // selections not yet started, in the order in which the engine will select them
-	info      []*selection // selections that info() made during the evaluation
-	// keepsSeries is set if the estimate needs the labels of the selected series. Most instant
-	// queries do not.
+	pending   []*selection // selectors that the engine has not run yet, in the order in which it will run them
+	info      []*selection // additional selects that the PromQL info() function ran during the evaluation
+	// keepsSeries is set if the memory estimate needs the labels of the selected series. Most
+	// instant queries do not.
 	keepsSeries bool
 	charged     int64
 	err         error // reason to reject the expression regardless of available memory
 }
 
-// start prepares the statement for metering, and charges for the memory that does not depend on the
-// selected series.
+// start prepares the memory estimate for a PromQL statement, and reserves the memory that does not
+// depend on the selected series.
 func (m *meter) start(stmt *parser.EvalStmt) error {
 	w := window{steps: 1, step: 1}
 	if stmt.Interval > 0 { // use the same arithmetic as the engine, which overflows for distant timestamps
@@ -58,7 +58,7 @@ func (m *meter) start(stmt *parser.EvalStmt) error {
 	return m.update()
 }
 
-// update recomputes the estimate and charges any increase.
+// update recomputes the query's memory estimate and reserves any increase.
 func (m *meter) update() error {
 	s := m.estimate()
 	if m.err != nil {
@@ -139,8 +139,8 @@ func (s meteredSet) Next() bool {
 type hook struct {
 	parser.Expr
 	meter   *meter
-	observe func(promql.Sample) (weight float64) // set only for probes; see meter.probe
-	charged float64                              // weight at the last update of the estimate
+	observe func(promql.Sample) (weight float64) // callback for each sample; set only by meter.probe
+	charged float64                              // result of the observe callback when the memory estimate was last updated
 }
 
 func attach(call *parser.Call, h *hook) {
@@ -159,9 +159,10 @@ func hookOf(args parser.Expressions) *hook {
 // registered with any parser.
 var probeFunction = &parser.Function{Name: "muster_probe", ArgTypes: []parser.ValueType{parser.ValueTypeVector}, ReturnType: parser.ValueTypeVector}
 
-// probe wraps an expression so that the engine passes each of its samples to observe before the
-// parent expression uses any of them. observe returns a weight that grows with the parent's
-// estimate; the estimate is updated whenever the weight has grown by an eighth.
+// probe wraps an expression so that the engine passes each of its samples to the observe callback
+// before the parent expression uses any of them. The callback returns a weight that grows with the
+// parent's memory use, and the memory estimate is updated whenever the weight has grown by an
+// eighth.
 func (m *meter) probe(expr *parser.Expr, observe func(promql.Sample) (weight float64)) {
 	call := &parser.Call{Func: probeFunction, Args: parser.Expressions{*expr}, PosRange: (*expr).PositionRange()}
 	attach(call, &hook{meter: m, observe: observe})

@@ -22,8 +22,8 @@ type missingPart struct {
 // the nodes, not every epoch.
 const maxParts = 8
 
-// incompleteText returns the message for an incomplete result: first the nodes that did not
-// respond, then the ring, slots, stores and period of each missing part.
+// incompleteText returns the error message for an incomplete result: first the nodes that did not
+// respond, then the ring, slots, stores and period for which too few stores responded.
 func incompleteText(st *state.State, silent []string, all []missingPart) string {
 	all = joinParts(all)
 	var b strings.Builder
@@ -61,8 +61,8 @@ func unresponsiveText(nodes []string) string {
 	return strings.Join(nodes[:last], ", ") + " and " + nodes[last] + " do not answer"
 }
 
-// joinParts merges parts that are missing the same stores, because the selects of one query usually
-// differ in little else.
+// joinParts merges the reasons for an incomplete result that name the same missing stores, because
+// the selects of one query usually differ in little else.
 func joinParts(all []missingPart) []missingPart {
 	var out []missingPart
 next:

@@ -37,8 +37,8 @@ func operatorParts(ms []*labels.Matcher, label string) [][]*peerpb.Matcher {
 }
 
 // operatorStrings returns a tenant's label names or values as they appear in a query across all
-// tenants, excluding the tenant label. ms holds the untranslated matchers, and template supplies
-// the remaining request parameters.
+// tenants, excluding the tenant label. The matchers in ms use the label names of that query, and
+// the template argument supplies the remaining request parameters.
 func (q *querier) operatorStrings(ctx context.Context, t *clusterpb.Tenant, template *peerpb.LabelsRequest, ms []*labels.Matcher, label string) []string {
 	names := exported.Names{label}
 	lookup := func(more ...*labels.Matcher) (found []string) {

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// hookedStore is a store that calls before each time a tenant is opened.
+// hookedStore is a store that runs a callback before each opening of a tenant.
 type hookedStore struct {
 	Data
 	before func(tsdb.Key) error
@@ -77,7 +77,7 @@ func TestAMemberGetsTimeToReceiveFingerprints(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}}
-		for _, want := range []time.Duration{22 * time.Second, time.Second} { // after a timeout, a member gets no extra time to receive fingerprints
+		for _, want := range []time.Duration{22 * time.Second, time.Second} { // after a timeout, a member gets no extra time to receive the chunk fingerprints in a large request
 			began := time.Now()
 			require.ErrorIs(t, m.selectSeries(t.Context(), "n2", &peerpb.SelectRequest{Known: make([]byte, 12<<20)}, nil), errMemberTimeout)
 			require.Equal(t, want, time.Since(began))
@@ -109,7 +109,7 @@ func TestMemoryThatWasOnlyLentRefusesNoQuery(t *testing.T) {
 		})
 		key, m := b.AddTenant("a"), b.members[0]
 		b.writeSeries(key, 8000)
-		large := func() reply { return ask(t, m.api.Tenant("a"), "query_range", overRange("count(m)", 70)) } // needs 20 MiB of the 32 MiB that one query may use
+		large := func() reply { return ask(t, m.api.Tenant("a"), "query_range", overRange("count(m)", 70)) } // this query needs 20 MiB of the 32 MiB that one query may use
 		large().requireComplete(t)
 
 		ctx, leave := context.WithCancel(t.Context())

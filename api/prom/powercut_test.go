@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// lostPower makes a member report a gap from a power failure. from and to are durations before
-// base.
+// lostPower makes a member report that it lost samples in a power failure. The two arguments give
+// the time range as durations before the tests' query time.
 func (m *member) lostPower(from, to time.Duration) {
 	m.lacks(tsdb.Interval{Mint: ms(from), Maxt: ms(to), PowerCut: true})
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The meter matches each Select call to a selector by position. The PromQL engine must therefore
-// call Select once per selector, including repeated selectors, in the order of parser.Inspect.
+// The query memory estimate matches each Select call to a selector by position. The PromQL engine
+// must therefore call Select once per selector, including repeated selectors, in the order of
+// parser.Inspect.
 func TestPrometheusSelectOrder(t *testing.T) {
 	var selected []string
 	source := &storage.MockQueryable{MockQuerier: &storage.MockQuerier{
@@ -42,8 +43,9 @@ func TestPrometheusSelectOrder(t *testing.T) {
 	require.Equal(t, want, selected)
 }
 
-// The PromQL engine must look functions up in promql.FunctionCalls, pass them the argument slice
-// that holds the hook in its spare capacity, and return an error with which they panic.
+// To cancel and meter PromQL functions, this package hides a pointer to the query in the spare
+// capacity of a call's argument slice. The engine must therefore look functions up in
+// promql.FunctionCalls, pass them that same slice, and return an error with which they panic.
 func TestPrometheusFunctionHooks(t *testing.T) {
 	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 1000, Timeout: time.Minute})
 	defer engine.Close()
@@ -58,7 +60,8 @@ func TestPrometheusFunctionHooks(t *testing.T) {
 	subquery, ok := call.Args[0].(*parser.SubqueryExpr)
 	require.True(t, ok)
 
-	// Only the meter's context is canceled, so the engine cannot notice the cancellation itself.
+	// Cancel only the context that the wrapped functions check, so that the engine cannot notice
+	// the cancellation itself.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	m, observed := &meter{ctx: ctx}, 0

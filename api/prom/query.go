@@ -44,7 +44,7 @@ type query struct {
 	running  sync.WaitGroup
 	bytes    atomic.Int64
 	account  *budget.Account // memory account of the run
-	patterns budget.Patterns // regular expressions, charged to account
+	patterns budget.Patterns // the query's regular expressions, whose memory is charged to its account
 	votes    votes
 
 	mu            sync.Mutex
@@ -116,7 +116,8 @@ func (q *query) memberResponded(read *tenantRead, node string, p *peerpb.Provena
 	q.revision = max(q.revision, p.GetRevision())
 }
 
-// startRead registers a new read of a tenant, and returns it with the nodes to read from.
+// startRead registers a new read of a tenant for the completeness check, and returns its record and
+// the nodes to read from.
 func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, []string) {
 	read := &tenantRead{
 		tenant: t.GetId(), incarnation: t.GetIncarnation(), period: coverage.PeriodOf(mint, maxt),
@@ -173,17 +174,18 @@ type completeness struct {
 	lost         bool     // whether some samples would be unreadable even if every member responded
 	silent       []string // nodes that did not respond
 	outdated     bool     // whether the cluster changed during the query, so that a retry may help
-	disputed     bool     // whether members have conflicting values for a timestamp, so that a run that counts votes may help
+	disputed     bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
 	undecided    bool     // whether the result may contain a value whose write was refused
-	lostVotes    int      // result of lostVotes; set only if disputed is true
+	lostVotes    int      // number of replicas whose vote on a conflicting value is lost with their data; set only if values conflict
 	state        *state.State
 	stateChanged bool // whether the control state changed after the fan-out
 }
 
 // checkComplete waits until this node has applied the highest revision that any member reported,
-// and checks the result for completeness against that control state. read holds a revision that
-// includes all changes committed before the query. If no leader confirmed such a revision, slots
-// may have moved without this node's knowledge, and the result counts as incomplete.
+// and checks the result for completeness against that control state. The read argument holds a
+// revision that includes all changes committed before the query. If no leader confirmed such a
+// revision, slots may have moved without this node's knowledge, and the result counts as
+// incomplete.
 func (q *query) checkComplete(ctx context.Context, read readPointResult) completeness {
 	q.mu.Lock()
 	need, all, readTenants, failedCount := max(q.revision, read.revision), q.reads, q.readTenants, len(q.failedMembers)
@@ -258,8 +260,8 @@ func (q *query) hasNewTenants(st *state.State) bool {
 	return st.Tenant(q.scope.tenant).GetIncarnation() != q.state.Tenant(q.scope.tenant).GetIncarnation()
 }
 
-// pollState calls done every 5ms until it returns true, for at most one second. Control state
-// changes reach live nodes in a fraction of that time.
+// pollState calls the done function every 5ms until it returns true, for at most one second.
+// Control state changes reach live nodes in a fraction of that time.
 func pollState(ctx context.Context, done func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

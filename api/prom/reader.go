@@ -49,16 +49,16 @@ type Reader struct {
 	// shippedTo looks up the bucket that holds a range of samples. If it is nil, no samples count
 	// as uploaded.
 	shippedTo ShippedTo
-	// watermarks returns a tenant's backfill watermarks. It is nil if the store is not a backfill
-	// target.
+	// The watermarks function returns a tenant's backfill watermarks. If it is nil, responses
+	// report none.
 	watermarks func(tsdb.Key) []*peerpb.TenantWatermark
 	// memory limits the memory of reads. If it is nil, there is no limit.
 	memory *budget.Memory
 	log    *slog.Logger
 }
 
-// NewReader returns a Reader for the store with the given ID. state must return the latest control
-// state and never nil. log may be nil.
+// NewReader returns a Reader for the store with the given ID. The state function must return the
+// latest control state and never nil. The logger may be nil.
 func NewReader(store [16]byte, state func() *state.State, data Data, log *slog.Logger) *Reader {
 	return &Reader{store: store[:], state: state, data: data, log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 }
@@ -103,7 +103,7 @@ func chargedSend[T interface{ SizeVT() int }](account *budget.Account, send func
 // read sends the matching series in batches, followed by a message that lists the stores they came
 // from. The bytes of a response are valid only until send returns.
 func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(*peerpb.SelectResponse) error) error {
-	borrowed := r.memory.Open(req.Tenant) // a separate account, so that the messages alone still count as a small read
+	borrowed := r.memory.Open(req.Tenant) // optional buffers get a separate memory account, so that the response's account stays small enough to count as a small read
 	defer borrowed.Close()
 	lookups := r.memory.Open(req.Tenant)
 	defer lookups.Close()
@@ -149,8 +149,8 @@ func selectHints(req *peerpb.SelectRequest) *storage.SelectHints {
 	return hints
 }
 
-// withTenant opens a querier for a tenant, calls f with it, and returns the stores that were read
-// together with their gaps.
+// withTenant opens a querier for a tenant and calls f with it. It returns the stores that were
+// read, with the time ranges in which they may have lost samples.
 func (r *Reader) withTenant(ctx context.Context, key tsdb.Key, mint, maxt int64, f func(q storage.ChunkQuerier) error) (*peerpb.Provenance, error) {
 	// Sending the header signals to the requesting member that this node is alive, however long the
 	// read takes. It fails for local queries, which do not need it.
@@ -172,10 +172,11 @@ func (r *Reader) close(q storage.ChunkQuerier, key tsdb.Key) {
 	}
 }
 
-// open returns a querier for a tenant, and the status and gaps of each store that it covers.
+// open returns a querier for a tenant, and the status of each store that it covers, including the
+// time ranges in which the store may have lost samples.
 func (r *Reader) open(ctx context.Context, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, []*peerpb.StoreAnswer, error) {
-	// Get the list of kept stores before opening any of them, because their blocks may be removed
-	// if this node stops being their custodian in the meantime.
+	// List the departed nodes' stores before opening any of them, because their blocks may be
+	// removed in the meantime if this node is no longer assigned to keep them.
 	var keptStores []adopted.SealedStore
 	if r.kept != nil {
 		keptStores = r.kept.Answering()
@@ -186,13 +187,13 @@ func (r *Reader) open(ctx context.Context, key tsdb.Key, mint, maxt int64) (stor
 	}
 	var watermarks []*peerpb.TenantWatermark
 	if r.watermarks != nil {
-		watermarks = r.watermarks(key) // read these first: a later watermark could cover blocks that the querier does not see
+		watermarks = r.watermarks(key) // read the watermarks before opening the querier: a later watermark could cover blocks that it does not see
 	}
 	q, err := r.openTenant(ctx, key, mint, maxt)
 	if err != nil {
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
 	}
-	st := r.data.Status(key).WithGapsOf(before) // opening the tenant may have revealed a gap, and another gap may have closed meanwhile
+	st := r.data.Status(key).WithGapsOf(before) // merge the lost ranges from before and after opening the tenant: opening may reveal a loss, and another may be repaired meanwhile
 	q, err = r.withAdopted(q, keptStores, key, mint, maxt)
 	if err != nil {
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)

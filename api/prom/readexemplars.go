@@ -37,7 +37,8 @@ func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest
 		selectors = append(selectors, ms)
 	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	// The querier is unused, but withTenant also reports the store's gaps for the time range.
+	// The querier is unused. The call to withTenant only serves to report the time ranges in which
+	// the store may have lost samples.
 	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(storage.ChunkQuerier) error {
 		found, err := r.data.Exemplars(ctx, key, req.MinTime, req.MaxTime, selectors...)
 		if err != nil {

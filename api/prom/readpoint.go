@@ -19,8 +19,8 @@ type readPoint struct {
 	failed atomic.Pointer[readPointFailure]
 }
 
-// readPointFailure caches a failed request. All queries get this error until the leader is tried
-// again.
+// readPointFailure caches a failure to get the current control state revision from the leader. All
+// queries get this error until the leader is tried again.
 type readPointFailure struct {
 	err   error
 	until time.Time
@@ -39,7 +39,8 @@ type readPointResult struct {
 	err      error // set if no leader confirmed the revision
 }
 
-// request starts a read point request and returns a channel that receives the result.
+// request asks the leader for the current control state revision in the background, and returns a
+// channel that receives the result.
 func (p *readPoint) request(ctx context.Context) <-chan readPointResult {
 	out := make(chan readPointResult, 1)
 	failed := p.failed.Load()

@@ -23,7 +23,7 @@ type RemoteSeries struct {
 	buffered  []replica
 	ended     bool
 	err       error
-	shippedTo string // bucket ID from the most recent response
+	shippedTo string // ID of the bucket that already holds the samples, according to the most recent response
 }
 
 // SelectRemote requests series from a member. Canceling ctx ends the stream.
@@ -89,8 +89,8 @@ func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
 	return series.Iterator(nil)
 }
 
-// Stores returns the stores that the series came from, with their gaps. The result is available
-// only after all series have been read.
+// Stores returns the stores that the series came from, with the time ranges in which they may have
+// lost samples. The result is available only after all series have been read.
 func (r *RemoteSeries) Stores() []*peerpb.StoreAnswer { return r.decoder.provenance.GetStores() }
 
 // Err returns the error that ended the stream early, if any.

@@ -16,16 +16,17 @@ import (
 // source iterates over one member's result for a select, in label order.
 type source interface {
 	// next returns the next series, or nil after the last series. The series and its bytes are
-	// valid until the next call. next must not be called again after it has returned nil.
+	// valid until the following call. The method must not be called again after it has returned
+	// nil.
 	next() *replica
 }
 
-// cursor is a source together with its current series.
+// cursor is one member's stream of series, together with the series at which it is positioned.
 type cursor struct {
 	from source
 	at   *replica
-	// kept is true if the source's series stay valid until the querier is closed, and have already
-	// been charged.
+	// The kept field is true if the member's series stay valid until the querier is closed and
+	// their memory is already reserved, so that they need not be copied.
 	kept bool
 }
 
@@ -63,8 +64,8 @@ func (s *replicaSet) Next() bool {
 	return false
 }
 
-// advance makes the cursors positioned at the next series active, and reports whether there is a
-// next series.
+// advance moves the cursors of all members that have the next series in label order to s.active,
+// and reports whether there is such a series.
 func (s *replicaSet) advance() bool {
 	for _, c := range s.active {
 		if c.at = c.from.next(); c.at == nil {

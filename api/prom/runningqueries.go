@@ -50,7 +50,7 @@ type RunningQuery struct {
 type Caller struct {
 	Operator bool   `json:"operator"`
 	Tenant   string `json:"tenant"`
-	Name     string `json:"name"` // shown in the error that the client of a canceled query receives
+	Name     string `json:"name"` // caller's name, shown in the error that the client of a canceled query receives
 }
 
 func (c Caller) sees(q *runningQuery) bool {
@@ -86,8 +86,8 @@ func (q *runningQuery) setAccount(to *budget.Account) {
 	}
 }
 
-// track lists a request as running until done is called. The returned context is canceled if a
-// caller cancels the query.
+// track lists a request as a running query until the returned done function is called. The returned
+// context is canceled if a caller cancels the query.
 func (a *API) track(ctx context.Context, r *http.Request, s scope, endpoint string) (_ context.Context, one *runningQuery, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	now := a.cfg.Now()

@@ -35,7 +35,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, s scope) {
 // limit, and lists it as a running query. An empty tenant means the operator.
 func (a *API) Admit(w http.ResponseWriter, r *http.Request, tenant string, serve http.HandlerFunc) {
 	name := strings.TrimPrefix(r.URL.Path, "/api/v1/")
-	ctx, cancel, _ := a.withDeadline(r, false) // withDeadline fails only in strict mode
+	ctx, cancel, _ := a.withDeadline(r, false) // ignore the error: withDeadline cannot fail if its strict argument is false
 	defer cancel()
 	ctx, listed, done := a.track(ctx, r, scope{tenant: tenant, all: tenant == "", operator: tenant == ""}, name)
 	defer done()
@@ -51,7 +51,7 @@ func (a *API) Admit(w http.ResponseWriter, r *http.Request, tenant string, serve
 
 // respond runs an endpoint and sends its response. If it returns an error, nothing has been sent.
 func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoint) error {
-	form := a.cfg.Memory.Open(s.tenant) // charge for the form, which stays in memory while the request is queued
+	form := a.cfg.Memory.Open(s.tenant) // reserve memory for the parsed parameters, which stay in memory while the request is queued
 	defer form.Close()
 	if err := readForm(w, r, form); err != nil {
 		return err
@@ -96,8 +96,8 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 }
 
 // run computes the response and checks whether it is complete. It runs the query again if slots or
-// tenants moved in the meantime, or if replicas have conflicting values for a timestamp. listed may
-// be nil.
+// tenants moved in the meantime, or if replicas have conflicting values for a timestamp. The listed
+// argument is the query's entry among the running queries, and may be nil.
 func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
 	leave, err := a.gate.Start(ctx, s.tenant)
 	if err != nil {
@@ -108,7 +108,7 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 	for retried, mode := false, detectDisputes; ; {
 		out, v, err := a.runOnce(ctx, s, e, r, listed, mode)
 		switch {
-		case err != nil && mode == countVotes && ctx.Err() == nil: // counting votes reads more data and may have exceeded a limit
+		case err != nil && mode == countVotes && ctx.Err() == nil: // the rerun that resolves conflicting values by majority reads more data, and may have exceeded a limit
 			mode = skipVotes
 			continue
 		case err != nil:

@@ -16,7 +16,7 @@ type size struct{ sum, max float64 }
 // each returns the size of n series with the same number of bytes each.
 func each(n, bytes float64) size { return size{n * bytes, bytes} }
 
-// plus returns the size when every series consists of both parts, s and o.
+// plus returns the per-series byte count when every series needs the bytes of both s and o.
 func (s size) plus(o size) size { return size{s.sum + o.sum, s.max + o.max} }
 
 // union returns the size of the combined series of two results.
@@ -33,16 +33,17 @@ func (s size) resized(from, to float64) size {
 type shape struct {
 	series, points float64
 	labels         size    // size of each series' label set
-	histograms     size    // size of the sum of each series' histograms; 0 for float series
-	buckets        float64 // bytes for the union of the buckets of all series
+	histograms     size    // bytes of the histogram that results from summing each series' histograms; 0 for float series
+	buckets        float64 // bytes for the union of the histogram buckets of all series
 
 	held float64 // bytes retained by the result
 	peak float64 // peak bytes during the evaluation, including the result
 
-	// value returns the size of a label's values. If it is nil, labels is used as the upper bound.
+	// The value function returns the size of a label's values. If it is nil, the size of the entire
+	// label sets is used as the upper bound.
 	value func(name string) size
-	// group returns the groups into which a grouping divides the series. If it is nil, series is
-	// used as the upper bound.
+	// The group function returns the number and largest size of the groups that a by or without
+	// clause forms. If it is nil, the number of series is used as the upper bound for both.
 	group func(g *grouping) groups
 }
 
@@ -68,7 +69,7 @@ func (s shape) groupsOf(g *grouping) groups {
 	return groups{min(n.count, s.series), min(n.largest, s.series)}
 }
 
-// resized returns the shape adjusted to a different number of series.
+// resized returns the result estimate adjusted to a different number of series.
 func (s shape) resized(series float64) shape {
 	out := s
 	out.series, out.labels, out.histograms = series, s.labels.resized(s.series, series), s.histograms.resized(s.series, series)
@@ -79,7 +80,8 @@ func (s shape) resized(series float64) shape {
 	return out
 }
 
-// aggregated returns the shape after an aggregation into count groups, with one series per group.
+// aggregated returns the result estimate after an aggregation into the given number of groups, with
+// one series per group.
 func (s shape) aggregated(by *grouping, count float64) shape {
 	out := s.resized(count)
 	out.group = func(g *grouping) groups {
@@ -92,13 +94,14 @@ func (s shape) aggregated(by *grouping, count float64) shape {
 	return out
 }
 
-// summed returns the size of the histograms after summing them within each of count groups.
+// summed returns the size of the histograms after summing them within each group, given the number
+// of groups.
 func (s shape) summed(count float64) size {
 	largest := min(s.histograms.sum, max(s.histograms.max, histogramCost+s.buckets))
 	return size{min(s.histograms.sum, count*largest), largest}
 }
 
-// withLabel returns the shape after setting a label to values of the given size.
+// withLabel returns the result estimate after setting a label to values of the given size.
 func (s shape) withLabel(name string, value size) shape {
 	out := s
 	out.labels = s.labels.plus(value).plus(each(s.series, float64(len(name)+8)))
@@ -117,7 +120,7 @@ func (s shape) withLabel(name string, value size) shape {
 	return out
 }
 
-// union returns the shape of the combined series of two results.
+// union returns the estimate for the combined series of two results.
 func (s shape) union(o shape) shape {
 	return shape{
 		series: s.series + o.series, points: s.points + o.points,
@@ -135,7 +138,7 @@ type grouping struct {
 	names   []string // label names in the clause, sorted
 	without bool
 	count   bool                              // whether counting the groups is cheap compared with the evaluation
-	relabel func(labels.Labels) labels.Labels // applied to the labels before grouping; may be nil
+	relabel func(labels.Labels) labels.Labels // function applied to the labels before grouping; may be nil
 	buffer  []byte
 }
 
@@ -175,14 +178,14 @@ type selection struct {
 	lookback   float64    // how long a sample stays visible to the selector, in milliseconds
 	rawSamples bool       // whether the query returns the selected samples directly
 	noBuckets  bool       // whether the engine reads only the count and sum of histograms
-	series     []*replica // nil unless meter.keepsSeries is set
+	series     []*replica // the selected series; nil unless meter.keepsSeries is set
 
 	shape       shape
 	windowBytes float64 // largest memory use of one series' samples within the lookback
 	values      map[string]size
 	groups      map[*grouping]groups
 
-	buckets, seriesBuckets bucketSet // buckets of all series, and of the most recently added series
+	buckets, seriesBuckets bucketSet // histogram buckets of all series, and of the most recently added series
 
 	iterator chunkenc.Iterator
 	decoded  histogram.FloatHistogram
@@ -257,14 +260,15 @@ func longestRow(all []chunk) (most float64) {
 	return most
 }
 
-// current returns the shape of the series that were read so far.
+// current returns the size estimate for the series that the selector has read so far.
 func (s *selection) current() shape {
 	out := s.shape
 	out.value, out.group = s.valueOf, s.groupsOf
 	return out
 }
 
-// maxScans is the maximum number of labels, and of groupings, that are measured for one selection.
+// maxScans limits the passes over one selector's series that the memory estimate makes: at most
+// this many to measure label values, and as many to count groups.
 const maxScans = 8
 
 func (s *selection) valueOf(name string) size {
@@ -306,7 +310,7 @@ func (s *selection) groupsOf(g *grouping) groups {
 	return found
 }
 
-// span returns the series' first and last timestamps, clamped to its period.
+// span returns the series' first and last timestamps, clamped to the queried time range.
 func (r *replica) span() (first, last int64) {
 	first, last = r.period.maxt, r.period.mint
 	for _, c := range r.chunks {

@@ -5,23 +5,25 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// ShippedTo returns the ID of the bucket that has all of this node's samples of a tenant in [mint, maxt],
-// including the samples in adopted stores. It returns "" if a sample may be missing there.
+// ShippedTo returns the ID of the bucket that has all of this node's samples of a tenant in [mint,
+// maxt], including the samples that it keeps for departed nodes. It returns "" if a sample may be
+// missing from the bucket.
 type ShippedTo func(key tsdb.Key, mint, maxt int64) string
 
 // ReportShipped makes the reader report to fetching replicas which samples are already in the
 // bucket and need no upload. Call it before the first read.
 func (r *Reader) ReportShipped(to ShippedTo) { r.shippedTo = to }
 
-// markShipped sets ShippedTo in the responses to a repair fetch. It checks again for each response
-// after its chunks have been read, because late samples may arrive during the stream, and the
-// receiver finishes blocks before the stream ends.
+// markShipped wraps send so that each response to a repair fetch names the bucket that already
+// holds its samples. It checks again for each response after its chunks have been read, because
+// late samples may arrive during the stream, and the receiver finishes blocks before the stream
+// ends.
 func (r *Reader) markShipped(req *peerpb.SelectRequest, send func(*peerpb.SelectResponse) error) func(*peerpb.SelectResponse) error {
 	if r.shippedTo == nil || req.Slots == nil {
 		return send
 	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	bucket := r.shippedTo(key, req.MinTime, req.MaxTime) // also check before the read: an open block stays readable even after it is quarantined
+	bucket := r.shippedTo(key, req.MinTime, req.MaxTime) // also check before the read: a block that is set aside as damaged during the read stays readable
 	return func(resp *peerpb.SelectResponse) error {
 		if bucket != "" && bucket != r.shippedTo(key, req.MinTime, req.MaxTime) {
 			bucket = ""

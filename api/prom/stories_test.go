@@ -207,8 +207,8 @@ func TestOldOwnersAreAskedForOldTimes(t *testing.T) {
 		b.write(key, ls, sample{ms(0), 2})
 		require.Contains(t, to.query("a", "m[5m]").requireComplete(t), `"1"],[`)
 
-		// A write in the old epoch is found by reading any two of the members old[0], old[1] and
-		// from.
+		// A write from before the slot moved is found by reading any two of its three former
+		// replicas.
 		from.Stop()
 		to.query("a", "m[5m]").requireComplete(t)
 		old[1].Stop()
@@ -267,7 +267,7 @@ func TestANodeThatIsBehindAsksAgain(t *testing.T) {
 		b.Join("n4")
 		joined := b.start("n4")
 		b.move(key, left, joined)
-		// The members gone and joined form the write quorum; then gone fails.
+		// Two of the new replicas acknowledge the write, and then one of them fails.
 		for _, m := range []*member{gone, joined} {
 			m.write(key, ls, sample{ms(0), 2})
 		}

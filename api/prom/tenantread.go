@@ -16,7 +16,7 @@ type tenantRead struct {
 	tenant      string
 	incarnation uint64
 	period      ring.Period
-	asked       map[string]bool // keyed by node name
+	asked       map[string]bool // members that were contacted, by node name
 
 	mu      sync.Mutex
 	used    bool // whether the read contributed to the query result
@@ -51,8 +51,9 @@ func (i *tenantRead) markUsed() {
 	i.used = true
 }
 
-// copies returns the coverage of each copy of store s, based on the responses. A response counts
-// only if it came from the store's own node or from a current custodian.
+// copies describes how complete each copy of store s is, based on the responses. A response counts
+// only if it came from the store's own node, or from a node that is currently assigned to keep a
+// copy of the store.
 func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (out []coverage.Copy) {
 	for _, a := range i.answers[s] {
 		if since, ok := st.Custody(s, a.by); a.by != s && (!ok || a.GetCustody() != since) {
@@ -64,7 +65,8 @@ func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (ou
 		out = append(out, coverage.Copy{Node: s, Silent: true})
 	}
 	for _, c := range st.Store(s).GetCustodians() {
-		// A custodian that responded without mentioning the store has no copy of it yet.
+		// If a node that is assigned to keep the store responded without mentioning it, the node
+		// has no copy yet.
 		if node := ring.Store(c); len(i.answers[node]) == 0 {
 			out = append(out, coverage.Copy{Node: node, Silent: true})
 		}
@@ -77,8 +79,8 @@ func (i *tenantRead) hasUnaskedNode(st *state.State, s ring.Store) bool {
 	return slices.ContainsFunc(nodesOf(st, map[ring.Store]bool{s: true}), func(node string) bool { return !i.asked[node] })
 }
 
-// check adds the incomplete parts of this read to v. It uses the control state in v, which may be
-// newer than the query's snapshot.
+// check records in v the slots and time ranges that this read did not cover completely. It uses the
+// control state in v, which may be newer than the query's snapshot.
 func (i *tenantRead) check(v *completeness, now int64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -109,7 +111,8 @@ func (i *tenantRead) check(v *completeness, now int64) {
 	}
 }
 
-// addFaults records the incomplete parts of a data source in v.
+// addFaults records in v why the given slots and time ranges could not be read completely, as
+// errors or as warnings.
 func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []coverage.Part) {
 	st := v.state
 	var absent []ring.Store
@@ -151,15 +154,15 @@ func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []
 	v.missing = append(v.missing, missingPart{note: note})
 }
 
-// addWarnings records in v the power failures and accepted losses that may have affected a part's
-// samples.
+// addWarnings records in v the power failures, and the data losses accepted by an operator, that
+// may have affected the slots and time range in p.
 func (i *tenantRead) addWarnings(v *completeness, p coverage.Part) {
 	if p.Verdict == coverage.Accepted {
 		v.accepted.add(p)
 	}
 	for _, t := range p.Targets {
 		if t.Level == coverage.Fetched && !slices.ContainsFunc(p.Replicas, func(r coverage.Replica) bool { return r.Level == coverage.Cut || r.Level == coverage.Fetched }) {
-			v.powerCuts[powerCut{t.Store, p.Period.Begin, p.Period.End}] = true // use the part's entire period, because the replicas that knew the exact time have left
+			v.powerCuts[powerCut{t.Store, p.Period.Begin, p.Period.End}] = true // warn about the entire time range, because the replicas that knew the exact time of the power failure have left
 		}
 	}
 	for _, s := range p.Stores(coverage.Cut, coverage.Fetched) {
@@ -173,8 +176,8 @@ func (i *tenantRead) addWarnings(v *completeness, p coverage.Part) {
 	}
 }
 
-// nodesOf returns the names of the members that hold the given stores, including the custodians of
-// departed nodes' stores.
+// nodesOf returns the names of the members that hold the given stores, including members that keep
+// a copy of a departed node's store.
 func nodesOf(st *state.State, stores map[ring.Store]bool) []string {
 	keeping := map[uint32]bool{}
 	for s := range stores {

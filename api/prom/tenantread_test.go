@@ -17,7 +17,8 @@ import (
 )
 
 // TestACustodianCountsOnlyForItsStores checks that a response for another node's store counts only
-// if the control state lists the sender as its custodian since the revision given in the response.
+// if the control state has assigned the sender to keep that store, since the revision given in the
+// response.
 func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -37,8 +38,8 @@ func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 			return i
 		}
 		period := ring.Period{Begin: 1000, End: 2000}
-		// level returns the best coverage level among the valid responses, or Silent if there is
-		// none.
+		// The level helper returns how complete the store is according to its best valid response,
+		// or coverage.Silent if there is none.
 		level := func(i *tenantRead) coverage.Level {
 			var levels []coverage.Level
 			for _, c := range i.copies(st, 3, ring.FixedReach(0)) {
@@ -95,7 +96,7 @@ func TestEveryMemberIsAskedForPeriodsLostInARecovery(t *testing.T) {
 }
 
 // TestEveryMemberMustAnswerForPeriodsLostInARecovery checks that even a member without slots must
-// respond, because the lost changes may have assigned it some.
+// respond, because the control state changes lost in a cluster recovery may have assigned it some.
 func TestEveryMemberMustAnswerForPeriodsLostInARecovery(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

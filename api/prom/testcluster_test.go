@@ -27,14 +27,15 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// base is the evaluation time of test queries. It is a whole minute, so that query steps align with
-// the samples.
+// The base variable is the evaluation time of test queries. It is a whole minute, so that query
+// steps align with the samples.
 var base = time.Unix(1_790_000_000/60*60, 0).UTC()
 
 func ms(before time.Duration) int64 { return base.Add(-before).UnixMilli() }
 
 // testCluster is a cluster whose members each have a real TSDB, a real gRPC Read service and a
-// query API. Its commands are applied an hour before base.
+// query API. Its control state commands are dated an hour before the evaluation time of test
+// queries.
 type testCluster struct {
 	*apitest.Cluster
 	t       testing.TB
@@ -206,7 +207,7 @@ func record(t testing.TB, h http.Handler, r *http.Request) reply {
 	return out
 }
 
-// instant returns the encoded form of an instant query at base.
+// instant returns the encoded parameters of an instant query at the tests' fixed evaluation time.
 func instant(expr string, more ...string) string {
 	v := url.Values{"query": {expr}, "time": {fmt.Sprint(base.Unix())}}
 	for i := 0; i+1 < len(more); i += 2 {
@@ -215,7 +216,7 @@ func instant(expr string, more ...string) string {
 	return v.Encode()
 }
 
-// query runs a tenant's instant query at base on the member.
+// query runs a tenant's instant query on the member, at the tests' fixed evaluation time.
 func (m *member) query(tenant, expr string, more ...string) reply {
 	m.cluster.t.Helper()
 	return ask(m.cluster.t, m.api.Tenant(tenant), "query", instant(expr, more...))

@@ -44,8 +44,8 @@ func histogramOf(counts []int64) *histogram.Histogram {
 	return h
 }
 
-// randomSeries returns n samples that end at base, with counter resets, new buckets, stale markers
-// and changes of type.
+// randomSeries returns n samples that end at the tests' evaluation time, with counter resets, new
+// buckets, stale markers and changes of type.
 func randomSeries(rnd *rand.Rand, n int) (all []anySample) {
 	counts, kind, gauge := []int64{1}, rnd.IntN(3), rnd.IntN(4) == 0
 	for i := range n {

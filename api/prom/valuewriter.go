@@ -11,15 +11,15 @@ import (
 // of the "0.0000001" that the engine's own marshaling produces.
 type valueWriter struct {
 	*jsoniter.Stream
-	spill func([]byte) // if set, receives the leading bytes of a long series, which encode then omits from its result
+	spill func([]byte) // optional callback that receives the leading JSON of a long series; the encode method then returns only the rest
 }
 
 func newValueWriter() valueWriter {
 	return valueWriter{Stream: jsoniter.NewStream(jsoniter.ConfigDefault, nil, 512)}
 }
 
-// encode returns the JSON for a value, valid until the next call. ok is false for types that do not
-// occur in long lists, which the caller must encode itself.
+// encode returns the JSON for a value, valid until the next call. The ok result is false for types
+// that do not occur in long lists, which the caller must encode itself.
 func (w valueWriter) encode(v any) (text []byte, ok bool, err error) {
 	w.SetBuffer(w.Buffer()[:0])
 	switch v := v.(type) {

@@ -24,9 +24,9 @@ import (
 type voteMode int
 
 const (
-	detectDisputes voteMode = iota // first run: only detect conflicts
-	countVotes                     // second run: choose the value that more members have
-	skipVotes                      // third run, if the second run failed: choose the greatest value and warn
+	detectDisputes voteMode = iota // first run of a query: only detect conflicting values
+	countVotes                     // second run of a query: of conflicting values, choose the value that more members have
+	skipVotes                      // third run, if the second failed: of conflicting values, choose the greatest and warn
 )
 
 const undecidedText = "replicas have different values for the same series and timestamp, and the result may contain a value that was refused: " +
@@ -36,20 +36,20 @@ const undecidedText = "replicas have different values for the same series and ti
 type votes struct {
 	mode     voteMode
 	disputed atomic.Bool
-	// leads has bit n set if some returned value is on exactly n more members than a conflicting
-	// value.
+	// The leads field records by what margin conflicts were decided: bit n is set if some returned
+	// value is on exactly n more members than a conflicting value.
 	leads atomic.Uint64
 }
 
-// undecided reports whether a returned value might be a refused one, given the number of missing
-// votes.
+// undecided reports whether the result might contain a value whose write was refused, given the
+// number of replicas that could not take part in the majority vote.
 func (v *votes) undecided(missing int) bool {
 	return v.mode == skipVotes && v.disputed.Load() || bits.TrailingZeros64(v.leads.Load()) < min(missing, 64)
 }
 
-// lostVotes returns the highest number of replicas, in any one part, that have a gap or no longer
-// exist. Like unresponsive replicas, they may have acknowledged a value other than the returned
-// one.
+// lostVotes returns the highest number of replicas of any slot and time range that have lost
+// samples or no longer exist. Like unresponsive replicas, they may have acknowledged a value other
+// than the returned one.
 func lostVotes(parts []coverage.Part) (most int) {
 	for _, p := range parts {
 		p.Targets = nil
@@ -84,15 +84,15 @@ func (l *chunkRow) valueID() valueID {
 	}
 }
 
-// lead returns how many more members have c than o, and whether the two values compete. They do not
-// compete if some member has both, because replicas accept several values for an out-of-order
-// timestamp.
+// lead returns how many more members have the value c than the value o, and whether a majority vote
+// decides between the two. It does not if some member has both, because replicas accept several
+// values for an out-of-order timestamp.
 func (c candidate) lead(o candidate) (n int, rivals bool) {
 	return bits.OnesCount32(c.members) - bits.OnesCount32(o.members), c.members&o.members == 0
 }
 
-// choose returns the row whose value wins at the current timestamp. greatest is the row with the
-// greatest value at that timestamp.
+// choose returns the chunk sequence whose value wins when replicas disagree at the current
+// timestamp. The greatest argument is the sequence with the greatest value at that timestamp.
 func (v *votes) choose(rows []*chunkRow, greatest *chunkRow) *chunkRow {
 	all := make([]candidate, 0, 4)
 	for _, l := range rows {
@@ -128,8 +128,8 @@ func (v *votes) choose(rows []*chunkRow, greatest *chunkRow) *chunkRow {
 	return best.row
 }
 
-// mergeWithMembers replaces merge in a run that counts votes. It also records which members have
-// each chunk.
+// mergeWithMembers is used instead of replicaSet.merge when a query is rerun to resolve conflicting
+// values by majority. It also records which members have each chunk.
 func (s *replicaSet) mergeWithMembers() (size int64) {
 	for i, from := range s.active {
 		for _, c := range from.at.chunks {

@@ -118,8 +118,8 @@ func TestOnlyDifferentValuesMakeAQueryRunTwice(t *testing.T) {
 	})
 }
 
-// To count votes, a query needs all chunks from every replica, not only the chunks that the
-// querying node is missing.
+// To resolve conflicting values by majority, a query needs all chunks from every replica, not only
+// the chunks that the querying node is missing.
 func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

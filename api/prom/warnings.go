@@ -12,15 +12,15 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// powerCut is a store's gap caused by a power failure that also hit the other replicas, so that no
-// node has more samples than the result contains.
+// powerCut is a time range in which a store lost samples in a power failure that also hit the other
+// replicas, so that no node has more samples than the query result contains.
 type powerCut struct {
 	store      ring.Store
-	begin, end int64 // time range of the gap, in Unix milliseconds
+	begin, end int64 // time range of the lost writes, in Unix milliseconds
 }
 
-// acceptedLoss holds the combined time range and the stores of the accepted losses that affect a
-// query result.
+// acceptedLoss holds the combined time range and the stores of the data losses that an operator has
+// accepted and that affect a query result.
 type acceptedLoss struct {
 	period ring.Period
 	stores []ring.Store
