@@ -18,10 +18,10 @@ type extendedSet struct {
 	set   storage.ChunkSeriesSet
 	added []pair // labels to add, sorted by name
 
-	pending   []*extendedSeries // stack of series held back because a later series may sort before them; each extends the labels of the previous entry
+	pending   []*extendedSeries // stack of series held back because a later series may sort before them; each entry's labels start with the previous entry's labels
 	ready     []*extendedSeries // sorted series to be returned by Next
-	returned  int               // number of ready series that Next has returned
-	spare     []*extendedSeries // free list for reuse
+	returned  int               // number of entries of the ready slice that Next has already returned
+	spare     []*extendedSeries // series objects that can be reused
 	exhausted bool
 }
 
@@ -68,8 +68,8 @@ func (e *extendedSet) Next() bool {
 	return true
 }
 
-// push releases the pending series that the new series cannot precede, and then adds the new series
-// to the pending stack.
+// push queues for output the held-back series that the new series cannot sort before, and then
+// holds back the new series.
 func (e *extendedSet) push(from storage.ChunkSeries) {
 	if len(e.spare) == 0 {
 		e.spare = append(e.spare, &extendedSeries{})
@@ -91,8 +91,8 @@ func (e *extendedSet) extend(out, stored []byte) []byte {
 	return append(out, stored...)
 }
 
-// release moves to ready the pending series that no later series can precede. latest holds the
-// stored labels of the most recently read series, or nil at the end of the set.
+// release queues for output the held-back series that no later series can sort before. The latest
+// argument holds the stored labels of the most recently read series, or nil at the end of the set.
 //
 // A series is held back only for series whose labels start with all of its labels. Those follow it
 // directly in the TSDB, but sort before it if their next label name is less than the next external

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-const frameBytes = 1 << 20 // the frame size that Thanos uses; the Querier sizes its buffers for it
+const frameBytes = 1 << 20 // the message size that Thanos uses for series; the Querier sizes its buffers for it
 
 // sender is the part of a Series stream that frameWriter needs. Send must finish encoding the
 // message before it returns, because the message's bytes belong to the querier.
@@ -34,17 +34,17 @@ const (
 type frameWriter struct {
 	to    sender
 	batch int
-	// pending is the encoded response, count is the number of series in its batch, and bytes is the
-	// total size of their chunks.
+	// The pending field is the encoded response that has not been sent yet. The count and bytes
+	// fields are the number of series in it and the total size of their chunks.
 	pending      []byte
 	count, bytes int
-	// chunks counts the chunks that were sent.
+	// The chunks field is the number of chunks sent so far.
 	chunks int
 
 	series, part, raw []byte // encoding buffers for the current Series, AggrChunk and Chunk messages
 }
 
-// add sends a series, in as many frames as its chunks need.
+// add sends a series, split into several messages if its chunks exceed frameBytes.
 func (f *frameWriter) add(ls labels.Labels, rest []chunks.Meta) error {
 	f.series = f.series[:0]
 	ls.Range(func(l labels.Label) { f.series = field.AppendPair(f.series, seriesLabels, l.Name, l.Value) })
@@ -79,7 +79,8 @@ func (f *frameWriter) addChunk(m chunks.Meta) error {
 	return nil
 }
 
-// put sends the current series, or adds it to the batch. size is the total size of its chunks.
+// put sends the current series, or adds it to the batch. The size argument is the total size of its
+// chunks in bytes.
 func (f *frameWriter) put(size int) error {
 	if f.batch <= 1 {
 		f.pending = field.AppendBytes(f.pending[:0], responseSeries, f.series)

@@ -22,8 +22,8 @@ import (
 const keepaliveMinTime = 5 * time.Second
 
 // NewServer returns a gRPC server with the settings that Thanos clients expect: messages of any
-// size, frequent keepalives, snappy compression and reflection. opts supplies further options, such
-// as credentials. Interceptors in opts see a panic in the service as an error.
+// size, frequent keepalives, snappy compression and reflection. The caller can pass further
+// options, such as credentials. Interceptors among them see a panic in the service as an error.
 func NewServer(opts ...grpc.ServerOption) *grpc.Server {
 	onPanic := recovery.WithRecoveryHandlerContext(PanicError)
 	all := slices.Concat([]grpc.ServerOption{

@@ -13,7 +13,7 @@ import (
 
 // labelMapper maps the stored labels of a tenant's series to the labels sent to the client.
 type labelMapper struct {
-	external labels.Labels  // external labels to add, excluding dropped labels
+	external labels.Labels  // external labels to add, except those that the request lists in without_replica_labels
 	names    exported.Names // names of all external labels
 	drop     []string       // label names listed in without_replica_labels
 	builder  *labels.Builder
@@ -48,9 +48,9 @@ func (s *labelMapper) firstChanged() string {
 	return s.names.Least(s.drop...)
 }
 
-// selectSeries selects a tenant's series, sorted by their mapped labels. The first set holds the
-// series that only gain external labels, in TSDB order. Each renamed or dropped label gets an
-// additional set, whose series must be sorted again.
+// selectSeries selects a tenant's series, sorted by the labels that are sent to the client. The
+// first set holds the series that only gain external labels, in TSDB order. Each label that must be
+// renamed or dropped gets an additional set, whose series must be sorted again.
 func (s *labelMapper) selectSeries(ctx context.Context, q storage.ChunkQuerier, req *seriesQuery, inner []*labels.Matcher) ([]storage.ChunkSeriesSet, error) {
 	touched := slices.Concat(s.names, s.drop)
 	slices.Sort(touched)

@@ -127,8 +127,8 @@ func (s *Server) LabelNames(ctx context.Context, req *storepb.LabelNamesRequest)
 	return &storepb.LabelNamesResponse{Names: names.list(), Warnings: warnings}, nil
 }
 
-// storedNames returns the stored label names of the series that match any of the parts and all of
-// the additional matchers.
+// storedNames returns the stored label names of the series that match at least one of the matcher
+// lists in parts, and all of the additional matchers.
 func storedNames(ctx context.Context, q storage.ChunkQuerier, parts []exported.Part, more ...*labels.Matcher) ([]string, error) {
 	var out []string
 	for _, p := range parts {

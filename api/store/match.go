@@ -14,7 +14,7 @@ var matchTypes = map[storepb.LabelMatcher_Type]labels.MatchType{
 }
 
 // splitExternal evaluates the matchers on external labels, and returns the remaining matchers for
-// the TSDB to evaluate. ok is false if an external label does not match.
+// the TSDB to evaluate. It returns false if an external label does not match.
 func splitExternal(matchers []*labels.Matcher, external labels.Labels) (inner []*labels.Matcher, ok bool) {
 	for _, m := range matchers {
 		if !external.Has(m.Name) {

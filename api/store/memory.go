@@ -29,7 +29,7 @@ type chargedStream[T any] struct {
 	memory budget.Stream
 }
 
-// Send charges for a message and sends it. It returns once the message has been encoded.
+// Send reserves memory for a message and sends it. It returns once the message has been encoded.
 func (c *chargedStream[T]) Send(resp *T) error {
 	if m, ok := any(resp).(message); ok {
 		if err := c.memory.Charge(m.SizeVT()); err != nil {

@@ -85,7 +85,7 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 	}
 	defer leave()
 	if req.limit == 0 && req.shard == nil { // read ahead only if every series that the TSDB finds will be sent
-		borrowed := s.openAccount(ctx) // a separate account, so that the messages alone still count as a small read
+		borrowed := s.openAccount(ctx) // read-ahead buffers get a separate memory account, so that the call's own account stays small enough to count as a small read
 		defer borrowed.Close()
 		ctx = tsdb.WithReadAhead(ctx, borrowed, nil)
 	}

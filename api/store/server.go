@@ -42,10 +42,11 @@ type Data interface {
 	HeadStats(key tsdb.Key, limit int) *promtsdb.Stats
 }
 
-// AdoptedStores provides access to the stores of departed nodes for which this node is the
-// custodian. Their series are served with the same labels as on the departed nodes.
+// AdoptedStores provides access to the copies that this node keeps of the stores of nodes that have
+// left the cluster. Their series are served with the same labels as on the departed nodes.
 type AdoptedStores interface {
-	// Answering returns the stores of which this node, as their custodian, has a complete copy.
+	// Answering returns the departed nodes' stores of which this node is assigned to keep a copy
+	// and has a complete one.
 	Answering() []adopted.SealedStore
 	// Keys returns the tenants that have blocks in the given store.
 	Keys(store adopted.StoreID) []tsdb.Key
@@ -62,8 +63,8 @@ type Config struct {
 	// Ready returns an error while the node must not serve reads. If it is nil, the node is always
 	// ready.
 	Ready func() error
-	// TenantOf returns the tenant that the caller's certificate is bound to. If it is nil or
-	// bound is false, the caller may read all tenants.
+	// TenantOf returns the tenant that the caller's certificate is bound to, and whether it is
+	// bound to one. If it is not, or if TenantOf is nil, the caller may read all tenants.
 	TenantOf func(ctx context.Context) (tenant string, bound bool)
 	// Adopted is nil if this node keeps no stores of departed nodes.
 	Adopted AdoptedStores
@@ -94,7 +95,7 @@ type Server struct {
 	parser  parser.Parser
 }
 
-// New returns a Server that reads from data. log and reg may be nil.
+// New returns a Server that reads from data. The logger and the registerer may be nil.
 func New(cfg Config, data Data, log *slog.Logger, reg prometheus.Registerer) *Server {
 	cfg.Concurrency = cmp.Or(cfg.Concurrency, 32)
 	return &Server{
@@ -116,10 +117,11 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 // tenantView is one tenant's TSDB as it is presented to Thanos.
 type tenantView struct {
 	key tsdb.Key
-	// external holds the labels that are added to all of the tenant's series.
+	// The external field holds the labels that are added to all of the tenant's series.
 	external labels.Labels
 	data     Data
-	// kept is the departed node's store that holds the TSDB, or nil for this node's own store.
+	// The kept field is the departed node's store that holds the TSDB, or nil for this node's own
+	// store.
 	kept *keptStore
 }
 
@@ -143,9 +145,8 @@ func (v tenantView) status() tsdb.Status {
 	return v.data.Status(v.key)
 }
 
-// visibleTenants returns the TSDBs that the caller may read. It skips TSDBs whose tenant
-// incarnation is not in the control state, because those tenants were deleted and their data is
-// being removed.
+// visibleTenants returns the TSDBs that the caller may read. It skips the TSDBs of deleted tenants,
+// whose data is being removed, even if a new tenant with the same ID exists.
 func (s *Server) visibleTenants(ctx context.Context) ([]tenantView, error) {
 	if s.cfg.Ready != nil {
 		if err := s.cfg.Ready(); err != nil {
@@ -189,8 +190,8 @@ func (s *Server) visibleTenants(ctx context.Context) ([]tenantView, error) {
 	return out, nil
 }
 
-// waitTurn blocks until the concurrency limit allows the call to run. The caller must call leave
-// when the call has finished.
+// waitTurn blocks until the concurrency limit allows the call to run. The caller must call the
+// returned function when the call has finished.
 func (s *Server) waitTurn(ctx context.Context) (leave func(), err error) {
 	s.metrics.pending.Inc()
 	defer s.metrics.pending.Dec()

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// A call that holds one message at a time counts as a small read, even if its frames are full.
+// A call that holds only one message at a time, even of the maximum size, needs so little memory
+// that it may run although its tenant has used up its share.
 func TestAHeavyQueryDoesNotStopACallWithFullFrames(t *testing.T) {
 	memory := budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
 	b := newTestServer(t, func(c *Config, _ *Data) { c.Memory = memory })

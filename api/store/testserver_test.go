@@ -68,7 +68,8 @@ type sample struct {
 type point struct {
 	labels  labels.Labels
 	samples []sample
-	// histograms replaces samples if set. The histograms start at time 0 and are one second apart.
+	// The histograms field, if set, is written instead of the float samples. The histograms start
+	// at time 0 and are one second apart.
 	histograms []*histogram.Histogram
 	floats     []*histogram.FloatHistogram
 }
@@ -106,9 +107,9 @@ type tb interface {
 	Helper()
 }
 
-// got holds everything that a Series call streamed.
+// The got type holds everything that a Series call streamed.
 type got struct {
-	series   []*storepb.Series // one entry per frame, so a long series can appear several times
+	series   []*storepb.Series // series as received; a long series that was split across messages appears several times
 	messages []int             // number of series in each message
 	warnings []string
 }
