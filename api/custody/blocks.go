@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// tenantExists reports whether this incarnation of the tenant exists in the control state or can be
-// restored.
+// tenantExists reports whether the tenant that key identifies exists in the control state or can be
+// restored. A newer tenant with the same ID does not count.
 func tenantExists(st *state.State, key tsdb.Key) bool {
 	t := st.TenantWithData(key.Tenant)
 	return t != nil && t.GetIncarnation() == key.Incarnation

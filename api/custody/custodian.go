@@ -25,8 +25,8 @@ type CustodianConfig struct {
 	// Store is the ID of this node's own store.
 	Store [16]byte
 	State func() *state.State
-	// Propose is used to release kept stores that are no longer needed. If it is nil, they are
-	// kept. It requires Health and Now.
+	// Propose is used to stop keeping a departed node's store once it is no longer needed. If
+	// Propose is nil, such stores are kept. Setting it also requires Health and Now.
 	Propose Propose
 	Health  func() []*clusterpb.Health
 	Now     func() time.Time
@@ -63,8 +63,8 @@ func NewCustodian(stores *adopted.Stores, cfg CustodianConfig) *Custodian {
 // Register adds the service to the gRPC server of the cluster port.
 func (t *Custodian) Register(to grpc.ServiceRegistrar) { peerpb.RegisterCustodyServer(to, t) }
 
-// Answering returns the stores, other than its own, for which this node serves reads: the stores of
-// which it is the custodian and has all blocks.
+// Answering returns the departed nodes' stores for which this node serves reads: those that it is
+// assigned to keep and of which it has all blocks.
 func (t *Custodian) Answering() []adopted.SealedStore {
 	st := t.cfg.State()
 	own := storeNumber(st, t.cfg.Store)

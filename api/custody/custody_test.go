@@ -178,7 +178,7 @@ func TestACancelledRemovalEndsTheCustody(t *testing.T) {
 		require.Len(t, taker.Answering(), 1)
 		b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
 		require.Empty(t, taker.Answering())
-		for _, current := range []bool{false, true} { // an unconfirmed control state may predate the handover, so nothing may be removed
+		for _, current := range []bool{false, true} { // a control state that no leader has confirmed may be older than the handover of the blocks, so none may be removed
 			taker.cfg.Current = func() bool { return current }
 			require.NoError(t, taker.RemoveExpired(t.Context()))
 			require.Equal(t, current, len(taker.StoreIDs()) == 0)
@@ -186,8 +186,8 @@ func TestACancelledRemovalEndsTheCustody(t *testing.T) {
 	})
 }
 
-// The upgrade interrupted a block handover before it was sealed. The removal continues without the
-// custodian.
+// An upgrade interrupted the handover of a leaving node's blocks before the final block list was
+// sent. The removal continues without the node that was to keep them.
 func TestAnUnfinishedTransferIsGivenUp(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		n2, n3 := b.nodes["n2"], b.nodes["n3"]

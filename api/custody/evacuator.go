@@ -32,8 +32,8 @@ type EvacuatorConfig struct {
 	Store   [16]byte
 	State   func() *state.State
 	Propose Propose
-	// Announced returns the highest revision for which this node has no write in flight that is
-	// based on an older control state.
+	// Announced returns the highest control state revision that this node has confirmed in its
+	// heartbeat, meaning that it has no write in flight that is based on an older state.
 	Announced func() uint64
 	// Current reports whether a leader has confirmed the control state since this node started.
 	Current func() bool
@@ -53,21 +53,21 @@ type Evacuator struct {
 	cfg EvacuatorConfig
 	log *slog.Logger
 
-	cutTenants map[tsdb.Key]bool // tenants whose heads have been compacted since cutVersion
-	cutVersion uint64            // version of the member record when the removal started
+	cutTenants map[tsdb.Key]bool // tenants whose heads have been compacted during the current removal
+	cutVersion uint64            // version of this node's member record when the removal started; identifies the removal
 
 	mu      sync.Mutex
 	emptied bool
-	text    string // description of the current stage and its progress
-	stage   string // stage that the current attempt has reached
+	text    string // description of the current stage of the removal and its progress
+	stage   string // stage of the removal that the current attempt has reached
 	failure failure
 }
 
-// failure records why a stage failed. It stays visible while the next attempt repeats the earlier
-// stages.
+// failure records why a stage of the node's removal failed. It stays visible in the status while
+// the next attempt repeats the earlier stages.
 type failure struct {
 	stage string
-	err   string // empty if there is no failure
+	err   string // error text; empty if there is no failure
 	since time.Time
 }
 
@@ -108,8 +108,8 @@ func (l *Evacuator) Progress() (emptied bool, text string) {
 	return l.emptied, l.text
 }
 
-// setProgress records the current stage. Reaching the next stage clears a failure of the previous
-// stage.
+// setProgress records the current stage of the node's removal. Reaching the next stage clears a
+// failure of the previous stage.
 func (l *Evacuator) setProgress(stage, format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -119,7 +119,8 @@ func (l *Evacuator) setProgress(stage, format string, args ...any) {
 	l.stage, l.text = stage, stage+": "+fmt.Sprintf(format, args...)
 }
 
-// setFailure records why the current stage failed. Only new errors are logged.
+// setFailure records why the current stage of the node's removal failed. Only new errors are
+// logged.
 func (l *Evacuator) setFailure(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,7 +146,8 @@ type waitingError string
 
 func (w waitingError) Error() string { return string(w) }
 
-// step makes one attempt to empty the store, if the node is being removed.
+// step makes one attempt to compact and upload all of the store's samples, if the node is being
+// removed.
 func (l *Evacuator) step(ctx context.Context) {
 	st := l.cfg.State()
 	m, own := st.Member(l.cfg.Node), st.StoreByID(l.cfg.Store[:])
@@ -182,7 +184,8 @@ func (l *Evacuator) reset() {
 	l.setStatus(false, "")
 }
 
-// showResult sets the status to emptied once the control state records the store as emptied.
+// showResult reports this node's part of its removal as finished, once the control state records
+// the store as emptied.
 func (l *Evacuator) showResult(st *state.State, own *clusterpb.Store) {
 	store := st.Store(ring.Store(own.GetNumber()))
 	if store.GetEmptied() == 0 {
@@ -195,7 +198,8 @@ func (l *Evacuator) showResult(st *state.State, own *clusterpb.Store) {
 	l.setStatus(true, fmt.Sprintf("emptied at revision %d%s", store.GetEmptied(), kept))
 }
 
-// emptyStore runs all stages of emptying the store. Each stage skips completed work, so that the
+// emptyStore prepares the store for the node's removal: it waits for the last write, compacts the
+// heads, uploads the blocks and notifies the leader. Each stage skips completed work, so that the
 // next attempt, or the next process after a crash, can resume; see doc.go.
 func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, own *clusterpb.Store) error {
 	if own.GetEmptied() != 0 {

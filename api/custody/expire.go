@@ -30,8 +30,9 @@ func (t *Custodian) Run(ctx context.Context) error {
 	}
 }
 
-// RemoveExpired removes blocks that are older than their tenant's retention, blocks of deleted tenants,
-// and stores that this node is no longer a custodian of.
+// RemoveExpired removes, from the stores that this node keeps for departed nodes, the blocks that
+// are older than their tenant's retention and the blocks of deleted tenants. It also removes the
+// stores that this node is no longer assigned to keep.
 func (t *Custodian) RemoveExpired(ctx context.Context) error {
 	if !t.cfg.Current() {
 		return nil
@@ -78,8 +79,8 @@ func retentionOf(st *state.State, key tsdb.Key, diskFull bool) (keep time.Durati
 	}
 }
 
-// endCustody releases a kept store that the members have backfilled, or that this node never
-// received completely.
+// endCustody proposes that this node stop keeping a departed node's store, if the members have
+// backfilled the store or if this node never received it completely.
 func (t *Custodian) endCustody(ctx context.Context, st *state.State, s *clusterpb.Store, own ring.Store) error {
 	if t.cfg.Propose == nil || !st.Supports(state.Backfill) {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// KeptStores returns the heartbeat entries for the stores of which this node is the custodian.
+// KeptStores returns the heartbeat entries for the departed nodes' stores that this node keeps.
 func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 	st := t.cfg.State()
 	var out []*clusterpb.KeptStore
@@ -26,8 +26,8 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 			ReportsGaps: true,
 		}
 		if all, own := t.Gaps(s.Store); len(all)+len(own) > 0 {
-			// The current time is not needed, because retention already removes expired gaps from
-			// the store's seal.
+			// The current time is not needed to filter out expired ranges of lost samples, because
+			// retention already removes them from the store's manifest.
 			kept.Gaps = ReportGaps(st, time.UnixMilli(0), func(k tsdb.Key) []tsdb.Interval { return slices.Concat(all, own[k]) })
 			open := func(g tsdb.Interval) bool { return g.Mint > 0 && !g.Fetched }
 			kept.Lossy = slices.ContainsFunc(all, open)
@@ -40,8 +40,8 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 	return out
 }
 
-// ReportGaps summarizes the gaps of a store's tenants for a heartbeat. It omits gaps that no node
-// can fill any further.
+// ReportGaps summarizes, for a heartbeat, the time ranges in which a store's tenants may have lost
+// samples. It omits ranges for which no node has any more samples to contribute.
 func ReportGaps(st *state.State, now time.Time, gapsOf func(tsdb.Key) []tsdb.Interval) []*clusterpb.Gap {
 	return coverage.Report(st, now.UnixMilli(), func(t *clusterpb.Tenant) (out []coverage.Gap) {
 		for _, g := range gapsOf(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}) {

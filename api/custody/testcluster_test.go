@@ -91,7 +91,8 @@ func (b *testCluster) upgrade() {
 	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Backfill)})
 }
 
-// handOver starts a node's removal and hands its blocks to a custodian, as an older release did.
+// handOver starts a node's removal and hands its blocks to another node to keep, as an older
+// release did.
 func (b *testCluster) handOver(from, to *testNode) []blockdir.Block {
 	b.t.Helper()
 	b.write(from)
@@ -124,7 +125,7 @@ func (b *testCluster) write(p *testNode) {
 type fakeBucket struct {
 	err   error
 	safe  bool
-	lacks ulid.ULID // block that is reported as missing even if safe is true
+	lacks ulid.ULID // block that is reported as missing even if the bucket has all others
 }
 
 func (f *fakeBucket) Ship(context.Context) error         { return f.err }
