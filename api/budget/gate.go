@@ -21,14 +21,14 @@ type Gate struct {
 	reads *gate.Gate
 }
 
-// NewGate returns a gate that admits as many concurrent reads as limit returns, but at least one.
-// limit is called each time a read starts or ends.
+// NewGate returns a gate that admits as many concurrent reads as the limit function returns, but at
+// least one. The function is called each time a read starts or ends.
 func NewGate(limit func() int) *Gate {
 	return &Gate{limit, gate.New(gate.Config{Capacity: 1, MaxWaiting: maxWaiting, Wait: math.MaxInt64})}
 }
 
-// Start blocks until the read may run. The caller must call done once when the read has finished.
-// The error is either ErrGateFull or the cause of ctx's cancellation.
+// Start blocks until the read may run. The caller must call the returned function once, when the
+// read has finished. The error is either ErrGateFull or the cause of ctx's cancellation.
 func (g *Gate) Start(ctx context.Context, tenant string) (done func(), err error) {
 	g.resize()
 	read, err := g.reads.Reserve(ctx, tenant, 1)

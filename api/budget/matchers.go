@@ -9,9 +9,9 @@ import (
 // maxMatchers is the maximum number of matchers in one read, each of which the TSDB must intersect.
 const maxMatchers = 1000
 
-// ParseMatchers compiles the protobuf label matchers of a request, and charges them to account,
-// which may be nil. types maps the protobuf matcher types to Prometheus' types. Errors have the
-// gRPC code InvalidArgument or ResourceExhausted.
+// ParseMatchers compiles the protobuf label matchers of a request, and charges their memory to the
+// account, which may be nil. The types map converts protobuf matcher types to Prometheus' types.
+// Errors have the gRPC code InvalidArgument or ResourceExhausted.
 func ParseMatchers[T ~int32, M interface {
 	GetName() string
 	GetValue() string

@@ -12,16 +12,17 @@ import (
 var ErrMemory = errors.New("not enough memory for this query")
 
 const (
-	// Reads may charge up to readSixteenths/16 of the node's budget, and only while the process
-	// uses less than processSixteenths/16 of it. Writes are refused from 12/16.
+	// Reads may reserve up to readSixteenths/16 of the node's memory budget, and only while the
+	// process uses less than processSixteenths/16 of it. Writes are refused once the process uses
+	// 12/16.
 	readSixteenths    = 8
 	processSixteenths = 10
 	// guaranteedParts/64 of the budget is always available to reads, so that a node that is full of
 	// series can still be queried.
 	guaranteedParts = 2
-	// smallRead is the number of bytes that a read may charge even if its tenant has used up its
-	// share. A heavy query therefore blocks neither the light queries of the same dashboard nor
-	// reads from other members, which hold three copies of one message at a time.
+	// smallRead is the number of bytes that a read may reserve even if its tenant has used up its
+	// share of the memory. A heavy query therefore blocks neither the light queries of the same
+	// dashboard nor reads from other members, which hold three copies of one message at a time.
 	smallRead = 4 << 20
 	// accountStep is the minimum that an account reserves at once, so that small charges avoid the
 	// shared lock.
@@ -30,9 +31,9 @@ const (
 	usageInterval = 10 * time.Millisecond
 )
 
-// Memory is the part of a node's memory budget that reads may use. A tenant may charge as much as
-// it leaves free for other tenants, so a single tenant can use half. The zero value and a nil
-// Memory impose no limit.
+// Memory is the part of a node's memory budget that reads may use. A tenant may reserve only as
+// much as then remains free for other tenants, so a single tenant can use half. The zero value and
+// a nil Memory impose no limit.
 type Memory struct {
 	budget int64
 	usage  Usage
@@ -106,7 +107,7 @@ func (m *Memory) fits(tenant string, n int64, small bool) bool {
 	if small {
 		processLimit += m.budget / 16
 	} else {
-		free -= m.tenants[tenant] + n // after the charge, at least as much must remain free as the tenant holds
+		free -= m.tenants[tenant] + n // after this reservation, at least as much memory must remain free as the tenant holds
 	}
 	used := m.processUse() + n
 	return n <= free && (m.charged+n <= m.budget/64*guaranteedParts || used <= processLimit)
@@ -170,9 +171,9 @@ func (a *Account) Charge(n int64) error {
 	return nil
 }
 
-// Borrow charges n bytes for an optional optimization, and reports whether it succeeded. It
-// succeeds only if all reads together then use at most an eighth of their budget. A failure is not
-// counted as a refusal.
+// Borrow charges n bytes for an optional optimization, such as a read-ahead buffer, and reports
+// whether it succeeded. It succeeds only if all reads together then use at most an eighth of their
+// budget. A failure is not counted as a refused read.
 func (a *Account) Borrow(n int64) bool {
 	if a == nil || a.memory == nil || a.memory.budget <= 0 {
 		return true
@@ -239,7 +240,7 @@ type Stream struct {
 // Charge must be called with the size in bytes of each message before it is sent. Any error wraps
 // ErrMemory.
 func (s *Stream) Charge(size int) error {
-	const copies = 3 // the series buffer, the message buffer, and the copy queued for the client
+	const copies = 3 // a message is in memory three times: in the series buffer, in the message buffer, and queued for the client
 	if size <= s.largest {
 		return nil
 	}

@@ -56,7 +56,7 @@ func TestAStreamIsChargedForItsLargestMessage(t *testing.T) {
 }
 
 func TestQueriesFailBeforeWritesAreRefused(t *testing.T) {
-	m := node(150 * mib) // writes are refused from 192 MiB
+	m := node(150 * mib) // the process uses 150 MiB, and writes are refused from 192 MiB
 	a := m.Open("a")
 	require.NoError(t, a.Charge(7*mib), "a node that is full of series can still be asked")
 	err := a.Charge(8 * mib)
@@ -74,7 +74,7 @@ func TestRefundsCountBeforeTheNextGarbageCollection(t *testing.T) {
 	cycle, live = 2, 155*mib
 	m.usageRead = m.usageRead.Add(-usageInterval)
 	require.Error(t, m.Open("b").Charge(10*mib))
-	a.Close() // refund without a garbage collection in between
+	a.Close() // release the memory, with no garbage collection before the next charge
 	require.NoError(t, m.Open("b").Charge(40*mib))
 }
 

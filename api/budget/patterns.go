@@ -10,10 +10,11 @@ import (
 // Estimated memory needed to compile a regular expression, in bytes.
 const (
 	patternCost      = 2 << 10
-	patternByteCost  = 96       // per byte of the pattern
-	instructionCost  = 128      // per instruction, including the matcher's queues
-	unicodeClassCost = 32 << 10 // per Unicode class, such as \pL
-	// maxAlternatives is the largest number of strings into which Prometheus expands an expression.
+	patternByteCost  = 96       // bytes per byte of the pattern
+	instructionCost  = 128      // bytes per compiled instruction, including the matcher's queues
+	unicodeClassCost = 32 << 10 // bytes per Unicode class, such as \pL
+	// maxAlternatives is the largest number of literal strings into which Prometheus expands a
+	// regular expression.
 	maxAlternatives = 256
 )
 
@@ -21,10 +22,11 @@ const (
 // single value can be interrupted.
 const (
 	maxPatternBytes = 128 << 20
-	// maxWideClasses limits the number of classes such as [^a], for each of which the compiler
-	// visits all of Unicode.
+	// maxWideClasses limits the number of character classes such as [^a], for each of which the
+	// regexp compiler visits all of Unicode.
 	maxWideClasses = 200
-	// maxBranches limits the number of states that the matchers can be in at once.
+	// maxBranches limits the total number of states that a request's regexp matchers can be in at
+	// once.
 	maxBranches = 50_000
 )
 
@@ -32,7 +34,7 @@ var wideClass = regexp.MustCompile(`\[\^|\[:\^|\\[pPDSW]|-\\x|-[^\x00-\x7f]`)
 
 // Patterns charges for the regular expressions of one request before they are compiled.
 type Patterns struct {
-	Account *Account // if nil, only the fixed limits apply
+	Account *Account // memory account to charge; if nil, only the fixed limits apply
 
 	bytes, wideClasses, branches int64
 }
@@ -83,8 +85,8 @@ func (p *Patterns) charge(n int64) error {
 // keep these numbers from overflowing.
 type programSize struct {
 	bytes, branches int64
-	// alternatives is the number of strings that the expression matches, up to maxAlternatives, and
-	// longest is the length of the longest.
+	// The alternatives field is the number of strings that the regular expression matches, up to
+	// maxAlternatives, and the longest field is the length of the longest such string.
 	alternatives, longest int64
 }
 

@@ -14,9 +14,9 @@ import (
 const (
 	scannedValueCost  = 16
 	selectedValueCost = 128
-	// freeScans is the number of scanning matchers that a lookup may have without being charged.
-	// They need less memory than the series that have those values, and counting them would slow
-	// down every query.
+	// freeScans is the number of matchers that may scan all values of a label in one index lookup
+	// without reserving memory. So few matchers need less memory than the series that have those
+	// values, and measuring them would slow down every query.
 	freeScans = 3
 )
 
@@ -29,7 +29,7 @@ func (a *Account) Querier(q storage.ChunkQuerier) storage.ChunkQuerier {
 type chargedQuerier struct {
 	storage.ChunkQuerier
 	account *Account
-	charged int64 // bytes to refund on Close
+	charged int64 // bytes charged for index lookups, which Close refunds
 }
 
 func (q *chargedQuerier) Close() error {

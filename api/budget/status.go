@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// StatusError converts the error of a read that failed during the action act to a gRPC error. The
-// code is the context's if the caller ended the call, ResourceExhausted if the read ran out of
-// memory or the queue was full, and otherwise Internal.
+// StatusError converts the error of a failed read to a gRPC error; act describes the step that
+// failed. The code is derived from the context if the caller ended the call, is ResourceExhausted
+// if the read ran out of memory or the queue was full, and is otherwise Internal.
 func StatusError(ctx context.Context, act string, err error) error {
 	if ctx.Err() != nil {
 		return status.FromContextError(ctx.Err()).Err()
