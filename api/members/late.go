@@ -18,10 +18,10 @@ var errLate = errors.New("member has not responded to an earlier report request 
 // absences tracks the members that do not respond to one kind of report.
 type absences struct {
 	mu sync.Mutex
-	// late has a channel for each member whose response is still awaited. The channel is closed
-	// when the request finishes.
+	// The late map has a channel for each member whose response is overdue but still awaited. The
+	// channel is closed when the request finishes.
 	late map[string]<-chan struct{}
-	// missing lists the members that did not respond to the last AskTogether call.
+	// The missing field lists the members that did not respond to the last AskTogether call.
 	missing []string
 }
 
@@ -33,8 +33,9 @@ func (a *absences) isLate(node string) bool {
 	return a.late[node] != nil
 }
 
-// await marks the member as late until done is closed. It returns false if the member is already
-// late, because one outstanding request is enough to detect its recovery.
+// await marks the member's response as overdue until the done channel is closed. It returns false
+// if a response from the member is already overdue, because one outstanding request is enough to
+// detect its recovery.
 func (a *absences) await(node string, done <-chan struct{}) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -106,14 +107,14 @@ func (q Question[Q, A]) askInTime(ctx context.Context, node string, query Q) (no
 }
 
 // AskTogether is like AskAll, for reports in which each member's part depends on which other
-// members respond. query receives the members that are expected to respond, based on the previous
-// call. If a different set responds, the request is repeated once.
+// members respond. The query callback builds the request from the members that are expected to
+// respond, based on the previous call. If a different set responds, the request is repeated once.
 func (q Question[Q, A]) AskTogether(ctx context.Context, query func(answering []string) Q) (answers []Answer[A], missing []string) {
 	for range 2 {
 		live, _ := q.group.Live()
 		expected := q.absences.expect(live)
 		answers, missing = q.AskAll(ctx, query(expected))
-		if ctx.Err() != nil { // the caller gave up, so the missing members are not at fault
+		if ctx.Err() != nil { // the caller canceled, so do not record the members that did not respond as missing
 			break
 		}
 		q.absences.setMissing(missing)

@@ -83,12 +83,12 @@ func TestAMemberThatHangsDelaysOneReport(t *testing.T) {
 		synctest.Wait()
 		check([]string{"n2"}, 3*time.Second, 5)
 		check([]string{"n2"}, 0, 5)
-		b.question = b.question.Apart() // a separate copy does not know that n2 is late
+		b.question = b.question.Apart() // the copy that Apart returns has no record of n2's overdue response
 		check([]string{"n2"}, 3*time.Second, 6)
 	})
 }
 
-// A caller that cancels early must not cause members to be marked as late.
+// A caller that cancels early must not cause members to be marked as overdue and skipped.
 func TestNoMemberIsLateForACallerThatLeaves(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newLateFixture(t)

@@ -78,8 +78,8 @@ type Question[Q, A any] struct {
 	absences *absences
 }
 
-// Handle registers a kind of report. local computes this node's response, and may be called
-// concurrently. All reports must be registered before Register is called.
+// Handle registers a kind of report. The local function computes this node's response, and may be
+// called concurrently. All reports must be registered before Register is called.
 func Handle[Q, A any](g *Group, subject string, local func(ctx context.Context, query Q) (A, error)) Question[Q, A] {
 	g.subjects[subject] = func(ctx context.Context, raw []byte) ([]byte, error) {
 		var query Q
@@ -102,8 +102,9 @@ func (q Question[Q, A]) Within(timeout time.Duration) Question[Q, A] {
 	return q
 }
 
-// Apart returns a copy of the Question that tracks late members separately, for a different class
-// of callers. A member that is late for one copy is still contacted through the other.
+// Apart returns a copy of the Question that keeps its own record of members with overdue responses,
+// for a different class of callers. A member that one copy skips as overdue is still contacted
+// through the other.
 func (q Question[Q, A]) Apart() Question[Q, A] {
 	q.absences = &absences{}
 	return q
@@ -170,9 +171,9 @@ func (q Question[Q, A]) AskAll(ctx context.Context, query Q) (answers []Answer[A
 	return answers, missing
 }
 
-// Share returns how many list entries each member may send so that the merged list has about total
-// entries. The result is at least minimum, because the relevant entries are not spread evenly
-// across members.
+// Share returns how many list entries each member may send so that the merged list has about the
+// given total. The result is at least the given minimum, because the relevant entries are not
+// spread evenly across members.
 func (g *Group) Share(total, minimum int) int {
 	live, _ := g.Live()
 	return max(total/max(len(live), 1), minimum)
