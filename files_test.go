@@ -17,7 +17,7 @@ const (
 	maxFileLines     = 450
 	maxFunctionLines = 80
 	maxTypeMethods   = 60
-	maxFolderFiles   = 60 // not counting test files
+	maxFolderFiles   = 60 // maximum number of non-test files in a directory
 )
 
 // walk calls f for each source file in the repository, skipping build output and data directories.

@@ -28,7 +28,8 @@ var imports = map[string][]string{
 
 	"cluster/state": {"ring", "proto", "cluster/pki"},
 
-	// The parts of a node get their dependencies from cmd/muster/server, which only wires them.
+	// The following packages are components of a node. They import little, because
+	// cmd/muster/server injects their dependencies.
 	"api/listener":              {},
 	"api/otlpgrpc":              {"api/listener", "api/store"},
 	"api/ports":                 {"api/admin", "api/listener", "api/otlpgrpc", "api/tlsconfig", "cluster/door", "cluster/network", "cluster/state", "proto"},
@@ -69,7 +70,7 @@ func TestImportsRunDownwards(t *testing.T) {
 		if strings.HasSuffix(path, "_test.go") {
 			allowed = append(allowed, folder, "scripts") // tests may import the test helpers in scripts
 			if slices.Contains(imports[folder], "cluster") {
-				allowed = append(allowed, "cluster/pki", "cluster/state/statetest") // certificates and control states for tests
+				allowed = append(allowed, "cluster/pki", "cluster/state/statetest") // packages that create certificates and cluster states for tests
 			}
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The page on upgrading Prometheus must name only existing files and tests, and the module version
-// in go.mod.
+// The documentation page on upgrading the Prometheus dependency must name only files and tests that
+// exist, and must name the same module version as go.mod.
 func TestFilesAndTestsOfThePrometheusPageExist(t *testing.T) {
 	read := func(path string) string {
 		text, err := os.ReadFile(path)

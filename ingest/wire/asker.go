@@ -7,23 +7,27 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 )
 
-// Asker describes the sender and type of a sample in an HA coverage query. It is encoded in the
-// sample's value: ID is the integer part and the flags are the fraction, which older releases
-// without flags ignore.
+// Asker describes the sender and type of a sample in an HA coverage query, which checks whether
+// another sender of the same HA group has already delivered a scrape. It is encoded in the sample's
+// float value: ID is the integer part and the flags are the fraction, which older releases without
+// flags ignore.
 type Asker struct {
 	ID uint32
-	// Known is false if the query comes from a release without flags. ID then identifies a standby,
-	// but differs from the ID under which its samples are stored, and is 0 for an exemplar.
+	// Known is false if the HA coverage query comes from an older release that encodes no flags. ID
+	// then identifies a standby sender, but differs from the ID under which that sender's samples
+	// are stored, and is 0 for an exemplar.
 	Known bool
-	// Preferred is true if the sender is not a standby. Marker is true if the sample is a stale
-	// marker.
+	// Preferred is true if the sample comes from the preferred sender of its HA group, not from a
+	// standby. Marker is true if the sample is a stale marker.
 	Preferred, Marker, Exemplar bool
 }
 
-// askerFlags is the denominator of the fraction that holds the flags.
+// askerFlags is the denominator of the fraction that holds an Asker's four flag bits in a float
+// value.
 const askerFlags = 16
 
-// AskerOf decodes an Asker from a non-negative sample value in a coverage query.
+// AskerOf decodes the sender ID and flags from the non-negative value of a sample in an HA coverage
+// query.
 func AskerOf(v float64) Asker {
 	n := uint64(v * askerFlags)
 	return Asker{ID: uint32(n / askerFlags), Known: n&1 != 0, Preferred: n&2 != 0, Marker: n&4 != 0, Exemplar: n&8 != 0}
@@ -68,9 +72,9 @@ func (r *Reader) Postpone(t int64) {
 	binary.LittleEndian.PutUint64(sample, uint64(max(t, int64(binary.LittleEndian.Uint64(sample)))))
 }
 
-// AddTimes adds a series of another batch to the coverage query b, under the same hash. Each sample
-// or exemplar becomes a float sample whose value encodes who. AddTimes sets the flags Known, Marker
-// and Exemplar itself.
+// AddTimes adds the timestamps of a series of another batch to the HA coverage query b, under the
+// same series hash. Each sample or exemplar becomes a float sample whose value encodes the given
+// Asker. AddTimes sets the Asker's flags Known, Marker and Exemplar itself.
 func (b *Batch) AddTimes(from *Batch, s Series, who Asker, withLabels bool) {
 	var r Reader
 	r.Init(from.Frame(s))
@@ -97,7 +101,8 @@ func (b *Batch) AddValue(hash uint64, v float64) {
 	b.endQuestion(start, hash, 0, 1)
 }
 
-// endQuestion completes the last frame of a coverage query, as a frame of floats.
+// endQuestion writes the header of the last frame of an HA coverage query, which holds float
+// samples, and adds its series to the batch.
 func (b *Batch) endQuestion(start int, hash uint64, labelBytes int, samples uint32) {
 	putHeader(b.Frames[start:], Floats, hash, labelBytes, int(samples))
 	b.Series = append(b.Series, Series{Hash: hash, Start: uint32(start), End: uint32(len(b.Frames)), First: uint32(b.Samples), Samples: samples})

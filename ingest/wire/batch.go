@@ -25,8 +25,8 @@ type Batch struct {
 	Starts int
 	// Received counts all series that arrived, including refused ones.
 	Received int
-	// Oldest is the time of the oldest accepted sample before Limits.LateTime; 0 if there is
-	// none.
+	// Oldest is the timestamp of the oldest accepted sample that counts as late, because it is
+	// older than Limits.LateTime. It is 0 if no sample is late.
 	Oldest int64
 	// Refused counts the permanently refused samples.
 	Refused Refusals
@@ -35,7 +35,7 @@ type Batch struct {
 	Exemplars        int
 	RefusedExemplars Refusals
 	// Metadata counts the valid metadata entries, and RefusedMetadata the invalid ones.
-	// Descriptions holds the entries that Limits.Describe selected.
+	// Descriptions holds the encoded entries that the Limits.Describe callback chose to keep.
 	Metadata, RefusedMetadata int
 	Descriptions              Descriptions
 	// IgnoredExemplars and IgnoredMetadata count the items that were ignored because of
@@ -50,7 +50,7 @@ type Batch struct {
 	natives        []histogramEntry
 	exemplars      []exemplarEntry
 	exemplarLabels []label // labels of the exemplar being decoded
-	entries        []byte  // encoded entries of natives and exemplars
+	entries        []byte  // encoded native histograms and exemplars of the series being decoded
 	fault          error   // validation error of the series' first invalid histogram
 	decoding       decoding
 	symbols        symbols
@@ -71,7 +71,7 @@ func (b *Batch) Reset() {
 		b.Descriptions = Descriptions{}
 	}
 	clear(b.exemplarLabels[:cap(b.exemplarLabels)])
-	clear(b.labels[:cap(b.labels)]) // the labels reference the body, whose buffer is reused
+	clear(b.labels[:cap(b.labels)]) // drop the labels' references to the request body, whose buffer is reused
 	*b = Batch{
 		Frames: b.Frames[:0], Series: b.Series[:0], Senders: Senders{Of: b.Senders.Of[:0]},
 		labels: b.labels[:0], points: b.points[:0], natives: b.natives[:0], entries: b.entries[:0],
@@ -81,16 +81,19 @@ func (b *Batch) Reset() {
 	}
 }
 
-// clearSeries empties the lists in which the slow path collects a series.
+// clearSeries empties the scratch lists in which the slow decoding path collects the labels,
+// samples and exemplars of one series.
 func (b *Batch) clearSeries() {
 	b.labels, b.points, b.natives, b.entries = b.labels[:0], b.points[:0], b.natives[:0], b.entries[:0]
 	b.exemplars, b.fault = b.exemplars[:0], nil
 }
 
-// collected returns the number of samples collected for the current series.
+// collected returns the number of float and histogram samples decoded so far for the current
+// series.
 func (b *Batch) collected() int { return len(b.points) + len(b.natives) }
 
-// keptEntries is the largest entry buffer, in bytes, that Reset keeps for reuse.
+// keptEntries is the size, in bytes, of the largest buffer of encoded histograms, exemplars or
+// metadata that Batch.Reset keeps for reuse.
 const keptEntries = 64 << 10
 
 // keptLabels is the largest label slice capacity that Reset keeps for reuse.
@@ -119,7 +122,8 @@ func (b *Batch) begin(n int) int {
 	return start
 }
 
-// label and point are a label and a float sample as collected by the slow path.
+// The label and point types hold a decoded label and a decoded float sample until their series is
+// validated and encoded.
 type (
 	label struct{ name, value []byte }
 	point struct {

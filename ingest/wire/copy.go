@@ -8,8 +8,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// Copy adds a series of another batch with the labels ls, after relabelling or splitting by tenant.
-// The series is validated as if it had arrived with these labels.
+// Copy adds a series of another batch under the new labels ls, which result from relabelling or
+// from splitting a request by tenant. The series is validated as if it had arrived with these
+// labels.
 func (l *Layout) Copy(from *Batch, s Series, ls labels.Labels) error {
 	if err := l.w.begin(); err != nil {
 		return err
@@ -94,8 +95,8 @@ func (b *Batch) labelsOf(s Series) []byte {
 	return frame[headerBytes : headerBytes+n]
 }
 
-// WithoutSeriesLimits returns limits that check a request as a whole and leave the checks of
-// each series to Layout.Copy.
+// WithoutSeriesLimits returns a copy of l that enforces only the per-request limits. Use it when
+// Layout.Copy validates each series later, after relabelling.
 func (l Limits) WithoutSeriesLimits() Limits {
 	l.Names, l.NameLength, l.ValueLength = 0, 0, 0
 	l.MinTime, l.MaxTime, l.LateTime = -1<<62, 0, -1<<62

@@ -8,10 +8,11 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 )
 
-// histogramEntry is a native histogram collected by the slow path.
+// histogramEntry describes a decoded native histogram that has yet to be written to its series'
+// frame.
 type histogramEntry struct {
 	t, began int64 // timestamp and start timestamp
-	from, to int   // range of the histogram's entry in Batch.entries
+	from, to int   // byte range of the encoded histogram in Batch.entries
 	bad      bool  // whether the histogram is invalid
 }
 
@@ -38,7 +39,8 @@ func (w *walker) slowHistogram(f fields) error {
 	return w.checkSize()
 }
 
-// checkHistograms refuses the invalid collected histograms and encodes the rest as frames.
+// checkHistograms refuses the current series' native histograms that are invalid or outside the
+// limits, and encodes the rest as frames.
 func (w *walker) checkHistograms() {
 	b := w.b
 	kept := b.natives[:0]
@@ -71,7 +73,7 @@ func (w *walker) checkHistograms() {
 	}
 }
 
-// layHistograms writes a frame with the collected labels and the given histograms.
+// layHistograms writes a frame with the current series' labels and the given histograms.
 func (w *walker) layHistograms(part []histogramEntry, size int) {
 	b := w.b
 	start, labels := w.layLabels(entriesBytes + size)
@@ -83,7 +85,8 @@ func (w *walker) layHistograms(part []histogramEntry, size int) {
 	b.Histograms += len(part)
 }
 
-// decoding is the histogram that is being decoded. Its memory is reused.
+// The decoding type holds the fields of the native histogram that is being decoded. Its memory is
+// reused for the next histogram.
 type decoding struct {
 	t       int64
 	began   int64
@@ -91,7 +94,8 @@ type decoding struct {
 	integer histogram.Histogram
 	floats  histogram.FloatHistogram
 
-	// The repeated fields of the message, with the positive side at index 0.
+	// These slices hold the repeated fields of the protobuf Histogram message. Index 0 is for the
+	// positive buckets, and index 1 for the negative buckets.
 	spans  [2][]histogram.Span
 	deltas [2][]int64
 	counts [2][]float64
@@ -107,7 +111,8 @@ const (
 // keptBuckets is the largest bucket slice capacity that a batch keeps for reuse.
 const keptBuckets = 1 << 10
 
-// kept returns an empty decoding that reuses the memory if it is not too large.
+// The kept method returns an empty histogram decoding state that reuses d's slices, unless they are
+// too large to retain.
 func (d *decoding) kept() decoding {
 	out := decoding{bounds: kept(d.bounds)}
 	for i := range 2 {
@@ -192,8 +197,9 @@ func (d *decoding) read(f fields, v2 bool) error {
 	return f.err
 }
 
-// side returns positive if the field number equals of, the number of the positive side's field, and
-// negative otherwise.
+// The side function returns the index of the positive buckets if both protobuf field numbers are
+// equal, and the index of the negative buckets otherwise. Callers pass the field number for
+// positive buckets as the second argument.
 func side(number, of int32) int {
 	if number == of {
 		return positive
@@ -294,7 +300,7 @@ func orNil(list []float64) []float64 {
 	return list
 }
 
-// append appends the entry of the histogram to dst.
+// append encodes the decoded histogram and appends it to dst.
 func (d *decoding) append(dst []byte) []byte {
 	if d.float {
 		return appendHistogram(dst, d.t, nil, &d.floats)

@@ -21,7 +21,8 @@ const exemplarHead = 16
 // labels. The TSDB and OpenMetrics have the same limit.
 const MaxExemplarLabels = 128
 
-// notLabels is an invalid label encoding, returned for malformed exemplars.
+// notLabels is a deliberately invalid label encoding. Reader.Exemplar returns it as the labels of a
+// malformed exemplar.
 var notLabels = []byte{0}
 
 // Exemplar returns the next exemplar of the frame: its labels, valid until the next call of
@@ -56,17 +57,17 @@ func appendExemplar(dst []byte, p point, labels []label) []byte {
 	return dst
 }
 
-// exemplarEntry is an exemplar collected by the slow path.
+// exemplarEntry describes a decoded exemplar that has yet to be written to its series' frame.
 type exemplarEntry struct {
 	t        int64
-	from, to int  // range of the exemplar's entry in Batch.entries
+	from, to int  // byte range of the encoded exemplar in Batch.entries
 	bad      bool // whether the exemplar is invalid
 }
 
 const exemplarBytes = 32 // memory used by one exemplarEntry
 
-// slowExemplar collects an exemplar. An error means that the message is malformed or refers to
-// unknown symbols.
+// slowExemplar decodes an Exemplar message and adds it to the current series. An error means that
+// the message is malformed or refers to unknown symbols.
 func (w *walker) slowExemplar(f fields) error {
 	b := w.b
 	if w.lim.SamplesOnly {
@@ -100,7 +101,8 @@ func (w *walker) slowExemplar(f fields) error {
 	return w.checkSize()
 }
 
-// addExemplar collects an exemplar with the labels from the preceding calls of addExemplarLabel.
+// addExemplar adds an exemplar to the current series, with the labels from the preceding calls of
+// addExemplarLabel.
 func (b *Batch) addExemplar(p point) {
 	e := exemplarEntry{t: p.t, from: len(b.entries), bad: !b.sortExemplarLabels()}
 	if !e.bad {
@@ -135,9 +137,8 @@ func (b *Batch) sortExemplarLabels() bool {
 	return size <= MaxExemplarLabels
 }
 
-// checkExemplars refuses the invalid collected exemplars and encodes the rest as frames. Refused
-// exemplars are counted but do not fail the write, because a missing exemplar leaves no gap in a
-// series.
+// checkExemplars refuses the current series' invalid exemplars and encodes the rest as frames.
+// Refused exemplars are counted but do not fail the write, because the series loses no samples.
 func (w *walker) checkExemplars() {
 	b := w.b
 	kept := b.exemplars[:0]
@@ -167,5 +168,6 @@ func (w *walker) checkExemplars() {
 	}
 }
 
-// maxExemplarsOfFrame keeps a frame below partBytes: an exemplar takes at most a kilobyte.
+// maxExemplarsOfFrame is the maximum number of exemplars per frame. An exemplar takes at most a
+// kilobyte, so a frame stays within the 1 MiB size limit (partBytes).
 const maxExemplarsOfFrame = 1 << 10

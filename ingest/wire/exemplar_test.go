@@ -218,7 +218,7 @@ func FuzzExemplarsV1(f *testing.F) {
 	for _, request := range rareRequestsV1() {
 		f.Add(request)
 	}
-	var b Batch // reused across inputs, as on a node
+	var b Batch // the batch is reused across fuzz inputs, as a node reuses it across requests
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b.Reset()
 		err := WalkV1(raw, anyTime, &b)

@@ -67,7 +67,8 @@ const (
 	newestKind = Descriptors
 )
 
-// partBytes is the size at which the entries of a series continue in another frame.
+// partBytes is the maximum size of a frame's encoded histograms or exemplars. A series with more
+// data is split into several frames.
 const partBytes = 1 << 20
 
 // ErrFrame means that data is not a valid sequence of frames.
@@ -82,10 +83,10 @@ type Reader struct {
 	hash    uint64
 	labels  []byte
 	samples []byte // samples of the current frame if it holds floats
-	entries []byte // entries of the current frame; nil if it holds floats
-	count   int    // number of entries
+	entries []byte // encoded histograms, exemplars or metadata of the current frame; nil if it holds floats
+	count   int    // number of histograms, exemplars or metadata entries in the current frame
 	began   int64  // start timestamp; 0 if there is none
-	next    int    // offset of the next sample in samples or entries
+	next    int    // byte offset of the next unread item within the current frame's samples or entries
 	err     error
 }
 
@@ -159,7 +160,8 @@ func (r *Reader) nextEntries(f []byte) bool {
 	return r.nextStart(first)
 }
 
-// entriesEnd returns where the n entries at the start of f end; 0 if they are malformed.
+// entriesEnd returns the offset in f at which a list of n length-prefixed entries ends, or 0 if the
+// list is malformed.
 func entriesEnd(f []byte, n int) int {
 	if len(f) < entriesBytes {
 		return 0
@@ -182,7 +184,8 @@ func entriesEnd(f []byte, n int) int {
 	return entriesBytes + size
 }
 
-// cutEntry returns the first entry and the rest; false if there is none or it is truncated.
+// cutEntry splits f into its first length-prefixed entry and the remaining bytes. It returns false
+// if f is empty or the entry is truncated.
 func cutEntry(f []byte) (entry, rest []byte, ok bool) {
 	n, k := binary.Uvarint(f)
 	if k <= 0 || n > uint64(len(f)-k) {
@@ -207,7 +210,7 @@ func (r *Reader) Frame() []byte { return r.frames[r.start:r.at] }
 // Labels returns the encoded labels of the current frame, without copying them.
 func (r *Reader) Labels() []byte { return r.labels }
 
-// Hash returns the xxhash64 of Labels as stated in the frame.
+// Hash returns the xxhash64 of the current frame's labels, as stored in the frame header.
 func (r *Reader) Hash() uint64 { return r.hash }
 
 // Kind returns the kind of the current frame's samples.
@@ -221,7 +224,8 @@ func (r *Reader) Kind() Kind {
 // Samples returns the number of samples of the current frame, of any kind.
 func (r *Reader) Samples() int { return len(r.samples)/sampleBytes + r.count }
 
-// entry returns the next entry of a frame that does not contain floats; false at the end.
+// The entry method returns the next encoded histogram, exemplar or metadata entry of the current
+// frame, or false if there is none.
 func (r *Reader) entry() ([]byte, bool) {
 	if r.entries == nil {
 		return nil, false

@@ -92,7 +92,7 @@ func FuzzLabelBytes(f *testing.F) {
 			return
 		}
 		own := string(raw)
-		ls := *(*labels.Labels)(unsafe.Pointer(&own)) // the same cast that a replica uses
+		ls := *(*labels.Labels)(unsafe.Pointer(&own)) // replicas use the same unsafe cast to read encoded labels as labels.Labels
 		i := 0
 		ls.Range(func(l labels.Label) {
 			if l.Name != want[i] || l.Value != want[i+1] {

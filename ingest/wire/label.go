@@ -21,7 +21,8 @@ func appendString(dst, s []byte) []byte {
 	return append(dst, s...)
 }
 
-// nextString returns the first name or value and the rest; false if it is truncated.
+// nextString splits encoded labels into the first name or value and the remaining bytes. It returns
+// false if the input is truncated.
 func nextString(b []byte) (s, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return nil, nil, false
@@ -107,13 +108,14 @@ func Text(labels []byte) string {
 	return t.String()
 }
 
-// text builds the truncated PromQL notation of a label set.
+// The text type formats a label set in PromQL notation, and truncates long output.
 type text struct {
 	b    strings.Builder
 	full bool
 }
 
-// label adds a label. It returns false if the text has reached its maximum length.
+// The label method appends a name and value to the formatted label set. It returns false if the
+// output has reached its maximum length.
 func (t *text) label(name, value []byte) bool {
 	if t.b.Len() == 0 {
 		t.b.WriteByte('{')

@@ -23,8 +23,8 @@ func NewLayout(lim Limits, b *Batch) *Layout {
 	return &Layout{walker{b: b, lim: unlimited(lim)}}
 }
 
-// Float adds a sample of a series. t and the start timestamp began are in Unix milliseconds;
-// began is 0 if unknown.
+// Float adds a float sample of a series. Both its start timestamp (began, 0 if unknown) and its
+// timestamp (t) are in Unix milliseconds.
 func (l *Layout) Float(ls labels.Labels, began, t int64, v float64) error {
 	if err := l.w.begin(); err != nil {
 		return err
@@ -93,8 +93,8 @@ func (l *Layout) Describe(family, kind, help, unit string) error {
 }
 
 // Refuse counts n samples as permanently refused. t is their timestamp, used if the reason is
-// TooOld or TooNew. show formats their series, and is called only for the first refusal with each
-// reason.
+// TooOld or TooNew. The show callback formats their series for the error message, and is called
+// only for the first refusal with each reason.
 func (l *Layout) Refuse(reason Reason, t int64, n int, show func() string) error {
 	l.w.b.received += n
 	switch r := &l.w.b.Refused; reason {
@@ -109,8 +109,8 @@ func (l *Layout) Refuse(reason Reason, t int64, n int, show func() string) error
 }
 
 // collect starts a new series with the labels ls, which it references without copying. Their size
-// counts as work even if the series is refused, because a few bytes of a body can expand to many
-// labels.
+// counts towards the request's size limit even if the series is refused, because a few bytes of a
+// body can expand to many labels.
 func (l *Layout) collect(ls labels.Labels) {
 	b := l.w.b
 	b.clearSeries()

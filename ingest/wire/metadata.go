@@ -18,12 +18,13 @@ import (
 
 // Metadata describes a metric family.
 type Metadata struct {
-	// Type is the number of the type, which is the same in remote write 1.0 and 2.0.
+	// Type is the protobuf enum value of the metric type, which is the same in remote write 1.0 and
+	// 2.0.
 	Type               uint8
 	Family, Help, Unit []byte
 }
 
-// metricTypes are Prometheus' names of the types.
+// metricTypes holds Prometheus' names of the metric types, indexed by their protobuf enum value.
 var metricTypes = [...]string{"unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset"}
 
 // TypeName returns Prometheus' name of the type.
@@ -41,8 +42,8 @@ const (
 	maxUnit = 256
 )
 
-// Descriptions holds the metadata frames of a batch. They are kept apart from the samples, because
-// they are routed like series and sent in separate shares.
+// Descriptions holds the encoded metric metadata of a batch. Metadata is routed to replicas like a
+// series, but is kept apart from the samples because it is sent in separate shares.
 type Descriptions struct {
 	Frames []byte
 	Series []Series
@@ -72,8 +73,8 @@ func (r *Reader) Metadata() (m Metadata, ok bool) {
 
 const nameLabel = "__name__"
 
-// describe validates a metadata entry and, if Limits.Describe selects it, encodes it as a frame. It
-// counts invalid entries.
+// describe validates and counts a metric metadata entry. It encodes a valid entry as a frame,
+// unless the Limits.Describe callback filters it out.
 func (w *walker) describe(m Metadata) error {
 	b := w.b
 	switch {
@@ -138,9 +139,9 @@ func (w *walker) describeV1(f fields) error {
 	return w.describe(m)
 }
 
-// describeOnce decodes the metadata of the series that fastRefs has just read. It skips metadata
-// that equals the previous series' metadata, because the series of a metric are usually
-// consecutive.
+// describeOnce decodes the remote write 2.0 metadata of the current series in the fast path. It
+// skips metadata that equals the previous series' metadata, because the series of a metric are
+// usually consecutive.
 func (w *walker) describeOnce(meta []byte) bool {
 	b := w.b
 	if len(w.meta) > 0 && bytes.Equal(meta, w.meta) && bytes.Equal(w.name, w.metaOf) {
@@ -181,8 +182,8 @@ func (w *walker) describeV2(f fields, name []byte) error {
 	return w.describe(m)
 }
 
-// slowMetadata decodes the metadata of the series that the slow path has collected. It does so even
-// if the series has no name, because a malformed message must always fail the request.
+// slowMetadata decodes the remote write 2.0 metadata of the current series in the slow path. It
+// does so even if the series has no name, because a malformed message must always fail the request.
 func (w *walker) slowMetadata(meta []byte, end int) error {
 	if len(meta) == 0 {
 		return nil
@@ -197,7 +198,8 @@ func (w *walker) slowMetadata(meta []byte, end int) error {
 	return w.describeV2(fields{b: meta, end: end}, name)
 }
 
-// symbol sets *to to the symbol that the current field references.
+// The symbol method looks up the current protobuf field's value in the remote write 2.0 symbol
+// table, and stores the string in *to.
 func (w *walker) symbol(f *fields, to *[]byte) {
 	s := w.symbols
 	ref := uint32(f.value)

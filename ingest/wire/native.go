@@ -56,7 +56,7 @@ func appendHistogram(dst []byte, t int64, h *histogram.Histogram, fh *histogram.
 		copy(dst[start+3:], dst[start+guess:len(dst)-1])
 		dst[start+2] = byte(n >> 14)
 	}
-	// The length is padded to two bytes even if one would suffice.
+	// The varint that holds the entry's length is padded to two bytes even if one would suffice.
 	dst[start], dst[start+1] = byte(n)|0x80, byte(n>>7)&0x7f
 	if n >= 1<<14 {
 		dst[start+1] |= 0x80
@@ -205,8 +205,8 @@ func histogramOf(entry []byte) (t int64, h *histogram.Histogram, fh *histogram.F
 	return t, h, fh
 }
 
-// cursor reads the values of an entry. Once the entry turns out to be truncated, bad is set
-// and all values are 0.
+// cursor reads numbers from an encoded native histogram. If the input is truncated, it sets its bad
+// flag and returns 0 from then on.
 type cursor struct {
 	b   []byte
 	bad bool

@@ -24,7 +24,7 @@ const (
 // field order, unknown fields, and non-minimal varints.
 type fields struct {
 	b   []byte
-	end int // offset of the end of b in the whole body
+	end int // offset in the request body at which this message ends
 	err error
 
 	number int32
@@ -72,13 +72,14 @@ func (f *fields) expect(wire int) bool {
 	return f.wire == wire || f.fail("unexpected wire type")
 }
 
-// double, int32 and zigzag32 convert the value of the current field. As in protobuf, 32-bit types
-// use the low bits.
+// The methods double, int32 and zigzag32 convert the value of the current protobuf field. As in
+// protobuf, 32-bit types use the low bits.
 func (f *fields) double() float64 { return math.Float64frombits(f.value) }
 func (f *fields) int32() int32    { return int32(uint32(f.value)) }
 func (f *fields) zigzag32() int32 { return int32(uint32(f.value)>>1) ^ -int32(f.value&1) }
 
-// numbers calls take for each number of a repeated field, packed or not.
+// The numbers method passes each element of a repeated numeric protobuf field, packed or not, to
+// the callback.
 func (f *fields) numbers(wire int, take func(uint64)) {
 	if f.wire == wire {
 		take(f.value)
@@ -148,7 +149,8 @@ func (f *fields) skip(n int) bool {
 	return true
 }
 
-// group skips a group without recursion, so that nesting costs no stack.
+// The group method skips a protobuf group. It does not recurse, so deeply nested groups cannot
+// exhaust the stack.
 func (f *fields) group() bool {
 	for depth := 1; depth > 0; {
 		tag, ok := f.varint()

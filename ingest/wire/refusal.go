@@ -68,12 +68,14 @@ func (r Reason) String() string {
 	}
 }
 
-// Refusals counts refused samples by reason and keeps the first series of each.
+// Refusals counts refused samples by reason, and keeps the first refused series for each reason as
+// an example.
 type Refusals struct {
 	count [reasons]int
 	first [reasons]string
 	total int
-	// old and young are the timestamps of the first TooOld sample and the first TooNew sample.
+	// The old and young fields hold the timestamps of the first samples refused as too old and as
+	// too new.
 	old, young int64
 }
 
@@ -133,8 +135,8 @@ func (r *Refusals) addAges(a ages, show func() string) {
 	r.add(TooNew, a.young, show)
 }
 
-// add counts n refused samples. show formats their series, and is called only for the first refusal
-// with each reason.
+// add counts n refused samples. The show callback formats their series for the error message, and
+// is called only for the first refusal with each reason.
 func (r *Refusals) add(reason Reason, n int, show func() string) {
 	if n == 0 {
 		return

@@ -37,30 +37,34 @@ func (g *Grouping) SenderOf(ls labels.Labels) Sender {
 // NoSender is the sender index of series that are stored unchanged, without deduplication.
 const NoSender = -1
 
-// Senders identifies the HA sender of each series in a batch. It is empty without a Grouping.
+// Senders identifies the HA sender of each series in a batch. It is empty if Limits.Grouping is
+// nil, that is, without HA deduplication.
 type Senders struct {
-	// List holds the accepted senders. Of holds each series' index in List, or NoSender.
+	// List holds the accepted HA senders. The Of slice has one element per series: the index of its
+	// sender in List, or NoSender.
 	List []Sender
 	Of   []int32
-	// Incomplete counts the samples of series that have only some of the grouping labels.
-	// NotAccepted counts the samples of senders that Grouping.Accept rejected.
+	// Incomplete counts the samples of series that have some, but not all, of the HA replica and
+	// cluster labels. NotAccepted counts the samples of senders that Grouping.Accept rejected.
 	Incomplete, NotAccepted int
 }
 
-// senderFinder finds the senders of the series of one batch.
+// senderFinder identifies the HA sender of each series in one batch from its replica and cluster
+// labels.
 type senderFinder struct {
 	values, last [][]byte // values of the replica and cluster labels in the current and the previous series
 	lastSender   int32
 	known        map[Sender]int32
-	// span holds the previous series' encoded labels, from the second label through the last
-	// grouping label. The next series usually has the same bytes there. from and to delimit the
-	// replica label within span.
+	// The span field caches the previous series' encoded labels, from the second label through the
+	// last HA replica or cluster label. The next series usually has the same bytes there, and thus
+	// the same sender. The from and to offsets delimit the replica label within span.
 	span     []byte
 	from, to int
 }
 
-// takeSender records the sender of the last frame, whose labels start at the offset at, and removes
-// the replica label. It returns the size of the remaining labels.
+// takeSender records the HA sender of the series that was just encoded, and removes the replica
+// label from its labels, which start at the given offset. It returns the size of the remaining
+// labels.
 func (w *walker) takeSender(at, size, samples int) int {
 	f, s, labels := &w.senders, &w.b.Senders, w.b.Frames[at:at+size]
 	_, rest, _ := nextString(labels)
@@ -84,8 +88,9 @@ func (w *walker) takeSender(at, size, samples int) int {
 	return size - (f.to - f.from)
 }
 
-// read sets values, span, from and to from encoded labels, and returns the number of grouping
-// labels found. first is the encoded size of the first label.
+// The read method extracts the values and positions of the HA replica and cluster labels from
+// encoded labels into f, and returns how many of them it found. The last argument is the encoded
+// size of the series' first label.
 func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
 	if f.values == nil {
 		f.values, f.last, f.known = make([][]byte, 1+len(g.ClusterLabels)), make([][]byte, 1+len(g.ClusterLabels)), map[Sender]int32{}
@@ -112,7 +117,8 @@ func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
 	return found
 }
 
-// find sets lastSender to the index of the sender that f.values identifies.
+// The find method looks up the HA sender for the replica and cluster label values in f.values, and
+// stores its index in f.lastSender.
 func (f *senderFinder) find(g *Grouping, s *Senders) {
 	if slices.EqualFunc(f.values, f.last, bytes.Equal) {
 		return

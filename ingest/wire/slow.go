@@ -6,9 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// slow encodes a series that the fast paths cannot handle. It decodes the message as Prometheus
-// does, drops labels with empty values and sorts the rest, so the frame is the same as for a
-// normalized series. An error means that the body is malformed or too large.
+// The slow method encodes a series that the fast paths cannot handle. It decodes the message as
+// Prometheus does, drops labels with empty values and sorts the rest, so the frame is the same as
+// for a normalized series. An error means that the body is malformed or too large.
 func (w *walker) slow(ts []byte, end int) error {
 	b, v2, f := w.b, w.symbols != nil, fields{b: ts, end: end}
 	b.clearSeries()
@@ -35,8 +35,8 @@ func (w *walker) slow(ts []byte, end int) error {
 			err = w.slowHistogram(f.sub())
 		case len(meta) == 0:
 			meta = f.bytes
-		default: // protobuf merges repeated messages
-			meta = append(meta, f.bytes...) // append copies, because f.bytes has no spare capacity
+		default: // a message field that occurs several times is merged, as protobuf requires
+			meta = append(meta, f.bytes...) // does not overwrite the request body, because f.bytes has no spare capacity
 		}
 		if err != nil {
 			return err
@@ -119,7 +119,8 @@ func (w *walker) checkSize() error {
 	return nil
 }
 
-// checkSeries refuses the invalid parts of the collected series, and encodes the rest as frames.
+// checkSeries validates the labels, samples and exemplars of the series just decoded. It refuses
+// the invalid parts, and encodes the rest as frames.
 func (w *walker) checkSeries() {
 	b := w.b
 	if reason, ok := w.sortLabels(); !ok {
@@ -149,7 +150,7 @@ func (w *walker) checkSeries() {
 	w.checkExemplars()
 }
 
-// show formats the collected labels for error messages.
+// The show method formats the current series' labels for error messages.
 func (w *walker) show() string {
 	var t text
 	for _, l := range w.b.labels {
@@ -204,7 +205,7 @@ func laidOut(s []byte) int {
 	return 4 + len(s)
 }
 
-// layFloats writes a frame with the collected labels and the given float samples.
+// layFloats writes a frame with the current series' labels and the given float samples.
 func (w *walker) layFloats(points []point, began int64) {
 	b := w.b
 	start, labels := w.layLabels(len(points) * sampleBytes)
@@ -214,7 +215,8 @@ func (w *walker) layFloats(points []point, began int64) {
 	w.close(Floats, start, labels, len(points), began)
 }
 
-// layLabels starts a frame with the collected labels, and reserves n more bytes.
+// layLabels starts a frame with the current series' labels, and reserves n more bytes for its
+// samples.
 func (w *walker) layLabels(n int) (start, labels int) {
 	b := w.b
 	start = b.begin(n)
@@ -233,7 +235,8 @@ type labelRefs struct {
 	size     int // encoded size of the series' labels
 }
 
-// field reads the symbol references of a field, packed or not. An invalid reference sets f.err.
+// The field method reads the symbol references in a repeated protobuf field, packed or not. An
+// invalid reference sets f.err.
 func (p *labelRefs) field(f *fields) {
 	f.numbers(wireVarint, func(ref uint64) { p.add(f, uint32(ref)) })
 }

@@ -9,12 +9,13 @@ import (
 // Each sample of a counter or histogram may carry a start timestamp: the time at which it started
 // counting. The TSDB cannot store start timestamps, but a replica can store a zero sample at that
 // time if the series has no newer sample. A start timestamp is therefore sent at the end of its
-// sample's frame. It is not counted as a sample, and never changes an outcome.
+// sample's frame. It is not counted as a sample, and never affects whether a write succeeds.
 //
 // A series has the same start timestamp for as long as its process runs, so the replicas already
-// have nearly all of them. Limits.Starts filters those out.
+// have nearly all start timestamps. The Limits.Starts callback filters those out.
 
-// hasStart is set in the kind of a frame that ends with a start timestamp.
+// hasStart is the flag bit in a frame's kind byte that indicates that the frame ends with a start
+// timestamp.
 const hasStart Kind = 1 << 7
 
 const startBytes = 8
@@ -42,8 +43,8 @@ func (r *Reader) nextStart(first []byte) bool {
 	return true
 }
 
-// starts tracks the start timestamp of a series in the fast path. n is the number of samples that
-// had the start timestamp began.
+// The starts type tracks the start timestamp of a series in the fast decoding path, and counts the
+// samples that carry it.
 type starts struct {
 	n     int
 	began int64
@@ -59,8 +60,9 @@ func (s *starts) add(start int64) bool {
 	return s.began == start
 }
 
-// start appends a start timestamp to a frame if wanted returns true for it. It is omitted if it is
-// not before the first sample, or if that sample is a stale marker.
+// The start method appends a start timestamp to a frame if the wanted callback accepts it. The
+// start timestamp is omitted if it is not before the frame's first sample, or if that sample is a
+// stale marker.
 func (b *Batch) start(at, samples int, hash uint64, began int64, wanted func(uint64, int64) bool) {
 	first := b.Frames[samples:]
 	if Kind(b.Frames[at]) == Histograms {
@@ -85,8 +87,8 @@ func (b *Batch) Start(s Series) int64 {
 	return int64(binary.LittleEndian.Uint64(frame[len(frame)-startBytes:]))
 }
 
-// run returns the number of points that go into the next frame, and their start timestamp. If more
-// is set, a change of the start timestamp ends the frame.
+// The run function returns how many of the leading samples go into the next frame, and their start
+// timestamp. If the boolean argument is true, a change of the start timestamp ends the frame.
 func run(points []point, more bool) (n int, began int64) {
 	most := min(len(points), FrameSamples)
 	for n, began = 1, points[0].began; n < most; n++ {

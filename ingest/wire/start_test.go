@@ -28,8 +28,9 @@ type startSample struct {
 	h        bool
 }
 
-// requestWithStarts returns a request of one series. If tidy is false, its labels are unsorted,
-// which forces the slow path.
+// requestWithStarts returns a remote write 2.0 request with one series whose samples have start
+// timestamps. If the tidy argument is false, the labels are unsorted, which forces the slow
+// decoding path.
 func requestWithStarts(tidy bool, all ...startSample) *writev2.Request {
 	ts := writev2.TimeSeries{LabelsRefs: []uint32{1, 2, 3, 4}}
 	if !tidy {

@@ -29,7 +29,7 @@ func (s *symbols) add(at int) error {
 	return nil
 }
 
-// get returns the symbol of a valid reference.
+// get returns the string at index ref of the symbol table. The index must be in range.
 func (s *symbols) get(ref uint32) []byte {
 	b := s.body[s.at[ref]:]
 	if n := b[0]; n < 0x80 {

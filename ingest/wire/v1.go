@@ -13,11 +13,11 @@ import (
 type Limits struct {
 	// Series and Samples limit the numbers of series and samples in the whole request.
 	Series, Samples int
-	// Bytes limits the size of the frames, because a sample can take two bytes in a body but takes
-	// sixteen in a frame.
+	// Bytes limits the total size of the encoded series (frames). A limit on the body is not
+	// enough, because a sample can take two bytes in a body but takes sixteen in a frame.
 	Bytes int
-	// Grow, if not nil, is called when the frames exceed Bytes. It returns the number of additional
-	// bytes allowed; an error aborts decoding.
+	// Grow, if not nil, is called when the encoded series exceed the Bytes limit. It returns the
+	// number of additional bytes allowed; an error aborts decoding.
 	Grow func(bytes int) (int, error)
 	// Names limits the number of labels per series. NameLength and ValueLength limit the bytes of
 	// each label name and value.
@@ -31,12 +31,14 @@ type Limits struct {
 	// Describe selects the metadata entries to keep; nil keeps all. Its argument points into the
 	// body.
 	Describe func(Metadata) bool
-	// Starts selects the start timestamps to keep, by the hash of the series; nil means none.
+	// Starts reports whether to keep a start timestamp of the series with the given hash. If it is
+	// nil, all start timestamps are dropped.
 	Starts func(hash uint64, start int64) bool
 	// MinTime and MaxTime are the oldest and newest accepted sample times, in Unix
 	// milliseconds.
 	MinTime, MaxTime int64
-	// LateTime is the time before which accepted samples are tracked in Batch.Oldest.
+	// LateTime is the timestamp before which an accepted sample counts as late. Batch.Oldest
+	// records the oldest late sample.
 	LateTime int64
 	// Grouping, if not nil, identifies the HA sender of each series.
 	Grouping *Grouping
@@ -119,11 +121,11 @@ type walker struct {
 	lim          Limits
 	series       int
 	symbols      *symbols // symbol table of a remote write 2.0 request; nil for 1.0
-	starts       starts   // start timestamps of the series that fastSamples has read
-	name         []byte   // metric name of the series that fastRefs has read
+	starts       starts   // start timestamps of the series being decoded in the fast path
+	name         []byte   // metric name of the series being decoded in the remote write 2.0 fast path
 	meta, metaOf []byte   // encoded Metadata and metric name of the previous series
-	// work counts the bytes of the labels that were resolved, even for refused series, because a
-	// one-byte reference can expand to a megabyte.
+	// The work field counts the bytes of decoded labels towards the request's size limit, even for
+	// refused series, because a one-byte symbol reference can expand to a megabyte.
 	work    int
 	senders senderFinder
 }
@@ -143,7 +145,7 @@ func (w *walker) walkSeries(ts []byte, end int) error {
 	return w.end()
 }
 
-// begin counts a series before it is read.
+// The begin method counts a new series, and fails if the request has too many series.
 func (w *walker) begin() error {
 	w.b.Received++
 	if w.series++; w.series > w.lim.Series {
@@ -152,7 +154,7 @@ func (w *walker) begin() error {
 	return nil
 }
 
-// end checks the limits of the request after each series.
+// The end method checks the request's sample and size limits after each series.
 func (w *walker) end() error {
 	b := w.b
 	if b.received > w.lim.Samples {
@@ -248,7 +250,8 @@ type sampleCounts struct {
 	ages
 }
 
-// fastSamples appends the samples at the start of s and returns the rest.
+// fastSamples encodes the protobuf samples at the start of s into the current frame, and returns
+// the remaining bytes of s.
 func (w *walker) fastSamples(s []byte) (rest []byte, n sampleCounts, ok bool) {
 	w.starts = starts{}
 	dst := w.b.Frames
@@ -292,8 +295,8 @@ func (w *walker) fastSamples(s []byte) (rest []byte, n sampleCounts, ok bool) {
 	return s, n, w.starts.n == 0 || w.starts.n == n.received
 }
 
-// tooOld reports whether a sample before LateTime is too old to be accepted. If it is not, tooOld
-// updates Batch.Oldest.
+// tooOld reports whether a late sample (older than Limits.LateTime) is too old to be accepted.
+// Otherwise it updates Batch.Oldest, the timestamp of the oldest accepted late sample.
 func (w *walker) tooOld(t int64) bool {
 	if t < w.lim.MinTime {
 		return true
@@ -313,7 +316,8 @@ func (w *walker) startTime(m []byte) (int64, bool) {
 	return int64(start), k > 0 && k == len(m)-1
 }
 
-// finish counts the samples and completes the frame at start.
+// finish counts the series' received and refused samples, and completes its frame, which begins at
+// the given offset.
 func (w *walker) finish(start, labels int, n sampleCounts) {
 	b := w.b
 	shown := b.Frames[start+headerBytes : start+headerBytes+labels]
@@ -323,8 +327,8 @@ func (w *walker) finish(start, labels int, n sampleCounts) {
 	w.close(Floats, start, labels, n.received-n.old-n.young, w.starts.began)
 }
 
-// close completes the frame at start, or drops it if it has no samples. began is the start
-// timestamp of its first sample; 0 if there is none.
+// close completes the frame that begins at the given offset, or drops the frame if it has no
+// samples. The began argument is the start timestamp of its first sample, or 0 if there is none.
 func (w *walker) close(kind Kind, start, labels, samples int, began int64) {
 	b := w.b
 	if samples == 0 {

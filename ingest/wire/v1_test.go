@@ -35,12 +35,13 @@ func series(samples []prompb.Sample, pairs ...string) prompb.TimeSeries {
 
 func one(t int64, v float64) []prompb.Sample { return []prompb.Sample{{Timestamp: t, Value: v}} }
 
-// read is one sample as read from a frame.
+// The read type holds one sample decoded from a frame.
 type read struct {
 	labels string
 	t      int64
 	bits   uint64
-	// native is the text of a histogram, including every field that Prometheus keeps.
+	// The native field is a native histogram formatted as text, including every field that
+	// Prometheus keeps.
 	native string
 }
 
@@ -339,7 +340,7 @@ func FuzzWalkV1(f *testing.F) {
 	for _, request := range rareRequestsV1() {
 		f.Add(request)
 	}
-	var b Batch // reused across inputs, as on a node
+	var b Batch // the batch is reused across fuzz inputs, as a node reuses it across requests
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b.Reset()
 		err := WalkV1(raw, samplesOnly, &b)
@@ -353,7 +354,7 @@ func FuzzWalkV1(f *testing.F) {
 			return
 		}
 		if err != nil && strings.Contains(err.Error(), packed) {
-			return // Prometheus reads past the end of a packed field
+			return // known difference: Prometheus' decoder reads past the end of a truncated packed field
 		}
 		if err != nil {
 			t.Fatalf("Prometheus takes what we refused: %v", err)

@@ -57,8 +57,8 @@ func fastField(f *fields) bool {
 	return true
 }
 
-// table reads the symbol table. Symbols may appear anywhere in the body, but are needed before the
-// first series.
+// The table method reads the symbol table of a remote write 2.0 request in a separate pass. Symbols
+// may appear anywhere in the body, but are needed before the first series.
 func (w *walker) table(body []byte) error {
 	s := w.symbols
 	s.body, s.ascii = body, true
@@ -177,8 +177,8 @@ func (w *walker) fastRefs(refs []byte) bool {
 		(w.symbols.ascii || validUTF8(dst[labels:]))
 }
 
-// shortRef reads a reference of up to three bytes and returns where it ends; 0 if it is longer
-// or truncated.
+// shortRef decodes a symbol reference, a varint of up to three bytes, and returns it with its end
+// offset. The offset is 0 if the varint is longer or truncated.
 func shortRef(refs []byte, i int) (ref uint32, end int) {
 	if i >= len(refs) {
 		return 0, 0

@@ -287,7 +287,7 @@ func FuzzWalkV2(f *testing.F) {
 	for _, request := range rareRequestsV2() {
 		f.Add(request)
 	}
-	var b Batch // reused across inputs, as on a node
+	var b Batch // the batch is reused across fuzz inputs, as a node reuses it across requests
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b.Reset()
 		err := WalkV2(raw, samplesOnly, &b)
@@ -305,10 +305,10 @@ func FuzzWalkV2(f *testing.F) {
 			return
 		}
 		if err != nil && strings.Contains(err.Error(), "of prometheus.WriteRequest") && !tidyFields(raw) {
-			return // only gogo/protobuf accepts such malformed fields
+			return // known difference: only Prometheus' decoder (gogo/protobuf) accepts malformed protobuf fields
 		}
 		if err != nil && strings.Contains(err.Error(), packed) {
-			return // Prometheus reads past the end of a packed field
+			return // known difference: Prometheus' decoder reads past the end of a truncated packed field
 		}
 		if ok != (err == nil) {
 			t.Fatalf("%v, but Prometheus' decoding says %t", err, ok)

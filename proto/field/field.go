@@ -37,8 +37,8 @@ func AppendPair(b []byte, n Number, first, second string) []byte {
 // HeadRoom is the maximum size of a field's tag and length, in bytes.
 const HeadRoom = binary.MaxVarintLen32 + binary.MaxVarintLen64
 
-// Enclose turns the message at b[HeadRoom:] into field n by writing the tag and length into the
-// unused bytes before it. It does not copy the message.
+// Enclose wraps the encoded message at b[HeadRoom:] as protobuf field number n, by writing the tag
+// and length into the unused bytes before it. It does not copy the message.
 func Enclose(b []byte, n Number) []byte {
 	size := uint64(len(b) - HeadRoom)
 	b = b[HeadRoom-protowire.SizeTag(n)-protowire.SizeVarint(size):]
@@ -46,14 +46,15 @@ func Enclose(b []byte, n Number) []byte {
 	return b
 }
 
-// Encoded sets up an empty message to marshal as the given encoded fields, and returns it. It does
-// not copy the fields.
+// Encoded attaches already encoded protobuf fields to an empty message, so that marshalling the
+// message yields exactly those bytes. It returns the message and does not copy the bytes.
 func Encoded[M proto.Message](empty M, fields []byte) M {
 	empty.ProtoReflect().SetUnknown(fields)
 	return empty
 }
 
-// Each calls take for each field of an encoded message, passing the field's varint or bytes value.
+// Each invokes the callback for each field of an encoded protobuf message, passing the field's
+// number and its varint or bytes value.
 func Each(b []byte, take func(n Number, varint uint64, body []byte) error) error {
 	for len(b) > 0 {
 		n, kind, size := protowire.ConsumeTag(b)

@@ -30,8 +30,9 @@ type Values struct {
 
 var unset = &clusterpb.Limits{}
 
-// Resolve returns the effective limits. Each value comes from own if set, then from the
-// cluster-wide defaults in all, then from the built-in defaults. Both arguments may be nil.
+// Resolve returns a tenant's effective limits. Each value comes from the tenant's settings (own) if
+// set, then from the cluster-wide defaults (all), then from the built-in defaults. Both arguments
+// may be nil.
 func Resolve(own, all *clusterpb.Limits) Values {
 	own, all = cmp.Or(own, unset), cmp.Or(all, unset)
 	first := func(a, b *int64, otherwise int64) int64 {
@@ -61,8 +62,8 @@ type Field struct {
 	Value *int64
 }
 
-// Fields lists all limits in l, which may be nil. The names and their order appear in the control
-// state's events and refusals, so they must never change.
+// Fields lists all limits in l, which may be nil. The names and their order appear in the events
+// and error messages of the Raft state machine, so they must never change.
 func Fields(l *clusterpb.Limits) []Field {
 	l = cmp.Or(l, unset)
 	return []Field{

@@ -19,7 +19,7 @@ const (
 	// MaxNameBytes limits the length of group and sender names, which clients choose and the
 	// control state stores.
 	MaxNameBytes = 256
-	// Expiry is how long a group is kept after it was last seen.
+	// Expiry is how long an HA sender group is kept after it was last seen.
 	Expiry = 24 * time.Hour
 )
 
@@ -27,8 +27,8 @@ const (
 type Options struct {
 	ReplicaLabel  string
 	ClusterLabels []string
-	// Failover is the age at which a standby's sample is stored if the preferred sender has not
-	// covered its timestamp.
+	// Failover is how old a standby sender's sample must be before it is stored, provided that the
+	// preferred sender has not delivered data for that time.
 	Failover  time.Duration
 	MaxGroups int
 }
@@ -52,8 +52,8 @@ func Resolve(own, all *clusterpb.HAOptions) *Options {
 // make all groups write the same series.
 func (o Options) MergesGroups() bool { return slices.Contains(o.ClusterLabels, o.ReplicaLabel) }
 
-// Merge returns options in which each value comes from own if set, then from the cluster-wide
-// defaults in all, then from the built-in defaults.
+// Merge returns HA options in which each value comes from the tenant's settings (own) if set, then
+// from the cluster-wide defaults (all), then from the built-in defaults.
 func Merge(own, all *clusterpb.HAOptions) Options {
 	o := defaults
 	for _, set := range []*clusterpb.HAOptions{all, own} {
@@ -67,7 +67,7 @@ func Merge(own, all *clusterpb.HAOptions) Options {
 	return o
 }
 
-// List holds a tenant's groups, sorted by name.
+// List holds a tenant's HA sender groups, sorted by name.
 type List []*clusterpb.SenderGroup
 
 // Search returns the index of the named group, or the index at which to insert it.
@@ -83,8 +83,9 @@ func (l List) Find(name string) *clusterpb.SenderGroup {
 	return nil
 }
 
-// Expired reports whether a group has expired at now, in Unix milliseconds. An expired group stays
-// in the list until a preferred sender is next chosen for its tenant.
+// Expired reports whether an HA sender group has expired at the given time, in Unix milliseconds.
+// An expired group stays in its tenant's list until the next time that a preferred sender is chosen
+// for one of the tenant's groups.
 func Expired(g *clusterpb.SenderGroup, now int64) bool {
 	return now-g.GetSeenMs() > Expiry.Milliseconds()
 }

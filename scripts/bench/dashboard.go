@@ -88,9 +88,10 @@ func prometheusDashboard(ctx context.Context, o options) (dashboard, error) {
 	return watch(ctx, o, &p.server, start)
 }
 
-// musterDashboard fills nodes that have a 24-hour block duration, and restarts them with the
-// default duration. Nodes compact the head by the wall clock, so with the default they would
-// compact a window while it is being filled, and store the rest of it as late samples.
+// musterDashboard runs the dashboard benchmark on a muster cluster. It writes the historical
+// samples with a 24-hour block duration, and then restarts the nodes with the default duration.
+// Nodes compact the head by the wall clock, so with the default they would compact a block range
+// while it is still being written, and store the rest of it as late samples.
 func musterDashboard(ctx context.Context, o options, nodes int) (dashboard, error) {
 	const setting = "MUSTER_TSDB_BLOCK_DURATION"
 	if err := os.Setenv(setting, "24h"); err != nil {
@@ -137,12 +138,13 @@ func fillHistory(ctx context.Context, o options, s *server) (start time.Time, er
 			series = append(series, i)
 		}
 	}
-	rounds := int(panelRange.Milliseconds()/step) + readRounds // extra rounds for the range of the first rate()
+	rounds := int(panelRange.Milliseconds()/step) + readRounds // extra samples per series, to fill the range of the first rate() evaluation
 	start = time.Now().Add(-time.Duration(rounds) * step * time.Millisecond)
 	return start, fill(ctx, o, s, series, start.UnixMilli(), rounds)
 }
 
-// watch writes to all series, first without the dashboard and then for the same duration with it.
+// watch measures write latency and CPU time under a constant write load, first without dashboard
+// queries and then for the same duration with them.
 func watch(ctx context.Context, o options, s *server, start time.Time) (d dashboard, err error) {
 	l, err := newLoad(s.targets, o)
 	if err != nil {
@@ -152,7 +154,7 @@ func watch(ctx context.Context, o options, s *server, start time.Time) (d dashbo
 	l.Closed(ctx, l.Rounds(0, 1, l.Now))
 	stop := l.Open(ctx, writeRate, 1)
 	defer stop()
-	// Every node checks for windows to compact within this time.
+	// Wait long enough for every node to check whether its head needs compaction.
 	if err := fleet.Rest(ctx, 15*time.Second); err != nil {
 		return d, err
 	}
@@ -180,10 +182,11 @@ func watch(ctx context.Context, o options, s *server, start time.Time) (d dashbo
 	return d, nil
 }
 
-// warmUp waits until the history is in blocks, checks one panel's result, and refreshes the
-// dashboard once.
+// warmUp waits until the historical samples have been compacted into blocks, checks one panel's
+// result, and refreshes the dashboard once.
 func warmUp(ctx context.Context, s *server, start time.Time) error {
-	// muster and Prometheus both write a two-hour block at most 72 minutes after its end.
+	// muster and Prometheus both write a two-hour block at most 72 minutes after the end of its
+	// time range.
 	const window, delay = 2 * time.Hour, 72 * time.Minute
 	due := int(time.Now().Add(-delay).Truncate(window).Sub(start.Truncate(window)) / window)
 	if err := fleet.AwaitWithin(ctx, 3*time.Minute, time.Second, func(context.Context) error {

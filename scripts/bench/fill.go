@@ -15,15 +15,16 @@ import (
 )
 
 const (
-	// fillRounds is the number of samples of a series in one request, so that its labels are rarely
-	// sent and looked up. They span half an hour: a TSDB accepts in-order samples up to an hour
-	// older than its newest sample.
+	// fillRounds is the number of samples per series in one request. It is large, so that labels
+	// are rarely sent and looked up. The samples span only half an hour, because a TSDB accepts
+	// in-order samples only up to an hour older than its newest sample.
 	fillRounds = 120
 	// fillSamples is the maximum number of samples in a request.
 	fillSamples = 20_000
 )
 
-// fill writes rounds samples to each of the series, in order, beginning at the timestamp start.
+// fill writes the given number of samples (rounds) to each series, in time order, beginning at the
+// start timestamp.
 func fill(ctx context.Context, o options, s *server, series []int, start int64, rounds int) error {
 	began := time.Now()
 	for from := 0; from < rounds; from += fillRounds {

@@ -137,7 +137,8 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	for i, r := range results {
-		// A peer may store part of a request that it refuses.
+		// Thanos and VictoriaMetrics may store part of a request that they refuse, so queries may
+		// count more samples than they acknowledged.
 		if extra := r.counted - r.acked - r.warm; extra < 0 || extra > 0 && (i < len(o.nodes) || r.refused == 0) {
 			return fmt.Errorf("%s: acknowledged %d samples, but queries count %d", r.name, r.acked+r.warm, r.counted)
 		}
@@ -145,7 +146,7 @@ func run(ctx context.Context, o options) (err error) {
 	return nil
 }
 
-// measurePeer measures the writes of another project's cluster.
+// measurePeer runs the write benchmark against a Thanos or VictoriaMetrics cluster.
 func measurePeer(ctx context.Context, o options, start startPeerCluster) (r result, err error) {
 	var p peer
 	defer p.stop()
@@ -237,8 +238,8 @@ func measureOthers(ctx context.Context, o options) error {
 // step is the time between two samples of a series.
 const step = 15_000
 
-// measureLoad sends one round that creates the series, one warm-up round, and then the measured
-// rounds.
+// measureLoad measures the cost of writes. It sends rounds of one sample per series: one round that
+// creates the series, one warm-up round, and then the measured rounds.
 func measureLoad(ctx context.Context, l *load.Load, o options, start int64, usage func() fleet.Usage) result {
 	at := func(round int) int64 { return start + int64(round)*step }
 	before := usage()

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/load"
 )
 
-// pairSender is one of the senders that take turns in measurePairs.
+// pairSender is one sender of an HA pair in the deduplication benchmark.
 type pairSender struct {
 	tenant, replica string
 	offset          int64 // scrape time offset in milliseconds
@@ -34,8 +34,8 @@ func measurePairs(ctx context.Context, o options) error {
 	return w.Flush()
 }
 
-// takeTurns sends each sender's rounds in turn to one cluster, and records the cluster's CPU time
-// per sender.
+// takeTurns lets the senders write to one cluster alternately, one scrape at a time, and records
+// the CPU time that the cluster spends on each sender.
 func takeTurns(ctx context.Context, o options, nodes int, all []*pairSender) error {
 	f, err := startMuster(ctx, o, nodes)
 	if err != nil {

@@ -21,8 +21,9 @@ import (
 // readRounds is how many samples each series has when it is read: five minutes.
 const readRounds = 20
 
-// reads lists the measured requests, each as a path of Prometheus' API and a parameter. The first
-// runs only once: it sorts all series, and later requests reuse that order.
+// The reads table lists the benchmarked queries, each as a path of Prometheus' API and a parameter.
+// The first query runs only once: it makes the server sort all series, and later queries reuse that
+// order.
 var reads = []struct{ name, path, parameter, value string }{
 	{"first count", "query", "query", `count({__name__=~".+"})`},
 	{"count", "query", "query", `count({__name__=~".+"})`},
@@ -38,7 +39,8 @@ type cost struct {
 	memory    int64 // peak growth of the resident memory
 }
 
-// reading is a run of the read benchmark, which compares servers that hold the same series.
+// The reading type holds the state of the query benchmark, which compares servers that hold the
+// same series.
 type reading struct {
 	options
 	start  int64     // timestamp of the first samples
@@ -84,7 +86,7 @@ func (r *reading) fill(ctx context.Context, s *server) error {
 	return fill(ctx, r.options, s, slices.Collect(load.From(0, r.series)), r.start, readRounds)
 }
 
-// read measures each request on s and prints a row for it.
+// The read method measures each benchmark query on the server s, and prints a table row per query.
 func (r *reading) read(ctx context.Context, s *server) {
 	at := strconv.FormatInt(r.start/1000+readRounds*step/1000, 10)
 	for i, q := range reads {
@@ -165,7 +167,8 @@ func inTurn(ctx context.Context, times int, servers []*server, path string) ([]c
 	return costs, nil
 }
 
-// measure calls read at least the given number of times, and returns the mean cost of a call.
+// measure runs the read callback at least the given number of times, and returns the mean time and
+// CPU time per call and the peak memory growth.
 func (s *server) measure(least int, read func() error) (c cost, err error) {
 	before, began, calls := s.usage(), time.Now(), 0
 	done, peak := make(chan struct{}), make(chan int64)
@@ -194,7 +197,8 @@ func (c cost) String() string {
 	return fmt.Sprintf("%v\t%v\t+%d MiB", short(c.wall), short(c.cpu), c.memory>>20)
 }
 
-// against returns two table columns: the ratios of c's wall time and CPU time to other's.
+// The against method formats two table columns: the ratios of c's wall time and CPU time to those
+// of the given cost.
 func (c cost) against(other cost) string {
 	return ratio(c.wall, other.wall) + "\t" + ratio(c.cpu, other.cpu)
 }

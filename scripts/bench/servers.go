@@ -51,7 +51,8 @@ type peer struct {
 	processes []*exec.Cmd
 }
 
-// start starts another process of the peer, and waits until it is ready at address.
+// The start method launches one more process of a third-party server, and waits until it reports
+// ready at the given address.
 func (p *peer) start(ctx context.Context, address, binary string, args ...string) error {
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stderr = os.Stderr
@@ -89,8 +90,9 @@ const quiet = "--log.level=error"
 // peerNodes is the number of storage nodes, and the replication factor, of other projects' clusters.
 const peerNodes = 3
 
-// startThanos starts receivers that each store every sample, and calls fill. It starts the Querier
-// afterwards, because a running Querier discovers new tenants only after a delay.
+// startThanos starts Thanos receivers that each store every sample, and calls the fill callback to
+// write the data. It starts the Querier afterwards, because a running Querier discovers new tenants
+// only after a delay.
 func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) error) error {
 	const n = peerNodes
 	free, err := freeAddresses(ctx, 4*n+2)
@@ -130,7 +132,7 @@ func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) er
 }
 
 // startVictoriaMetrics runs a cluster of three vmstorage nodes, one vminsert and one vmselect, and
-// calls fill.
+// calls the fill callback to write the data.
 func (p *peer) startVictoriaMetrics(ctx context.Context, o options, fill func(*server) error) error {
 	const n = peerNodes
 	free, err := freeAddresses(ctx, 3*n+2)
@@ -169,7 +171,8 @@ func (p *peer) startVictoriaMetrics(ctx context.Context, o options, fill func(*s
 	return nil
 }
 
-// startPeerCluster starts another project's cluster and calls fill when it accepts writes.
+// startPeerCluster starts a Thanos or VictoriaMetrics cluster. Once the cluster accepts writes, it
+// calls the fill callback to write the data.
 type startPeerCluster func(p *peer, ctx context.Context, o options, fill func(*server) error) error
 
 // peerClusters returns the clusters of other projects whose programs are installed.

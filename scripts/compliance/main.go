@@ -55,7 +55,7 @@ func run(ctx context.Context, o options) error {
 		return err
 	}
 	defer f.Stop()
-	node := f.Nodes[len(f.Nodes)-1] // Use a follower, as most requests do.
+	node := f.Nodes[len(f.Nodes)-1] // Send the requests to a Raft follower, because most requests in production reach one.
 	url := node.WriteURL()
 	return errors.Join(testV1(ctx, o, url), testV2(ctx, o, url, dir))
 }
@@ -90,7 +90,8 @@ func testV2(ctx context.Context, o options, url, dir string) error {
 	return err
 }
 
-// answer is a test's response, together with the allowed status codes.
+// The answer type holds the HTTP response to one compliance test, and the status codes allowed for
+// it.
 type answer struct {
 	test string
 	code int

@@ -20,11 +20,11 @@ const (
 	// receiver is the node's name in the suite's configuration. It is also the last name element of
 	// every subtest that sends a request.
 	receiver = "muster"
-	// minAnswers is the number of responses that the pinned suite produces. It guards against a
-	// suite that passes without sending requests.
+	// minAnswers is the number of HTTP responses that the pinned version of the compliance suite
+	// logs. It guards against a suite that passes without sending requests.
 	minAnswers = 205
-	// validTwin is the name suffix of a test that repeats another test's request and requires
-	// status 204. Its presence marks the request as valid.
+	// validTwin is the name suffix of a compliance test that repeats another test's request and
+	// requires status 204. If such a test exists, the original test's request is valid too.
 	validTwin = "_returns_204"
 )
 
@@ -89,8 +89,8 @@ func readEvents(out []byte) (codes map[string]int, bodies map[string]string, nam
 	return codes, bodies, names, failed, lines.Err()
 }
 
-// withoutTwin lists the allowed status codes for tests that have no validTwin counterpart but are
-// not expected to return 400.
+// withoutTwin lists the allowed status codes for exceptional compliance tests. Any other test must
+// get status 400, unless the suite repeats its request in a test named "…_returns_204".
 var withoutTwin = map[string][]int{
 	"TestBadContentTypes/application_json":            {415},
 	"TestBadContentTypes/image_png":                   {415},
@@ -113,7 +113,7 @@ func wanted(test string, codes map[string]int) []int {
 		return []int{204}
 	}
 	twin := test + validTwin
-	if base, ok := strings.CutSuffix(test, "/#00"); ok { // go test calls an unnamed subtest #00, and its counterpart's name is only the suffix.
+	if base, ok := strings.CutSuffix(test, "/#00"); ok { // go test names an unnamed subtest "#00", but the subtest that repeats its request is "_returns_204", not "#00_returns_204".
 		twin = base + "/" + validTwin
 	}
 	if _, ok := codes[twin]; ok {
