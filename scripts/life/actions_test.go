@@ -20,8 +20,9 @@ type chaos struct {
 	longest time.Duration // maximum duration of an outage
 }
 
-// actions maps names to faults and operator actions. Each action leaves the number of running nodes
-// and tenants unchanged. Tenant changes also happen during outages.
+// The actions table maps names to the faults and operator actions that the simulation picks from.
+// Each action leaves the number of running nodes and tenants unchanged. Tenants are also changed
+// during outages.
 var actions = map[string]func(*chaos){
 	"stop":      (*chaos).stopNode,
 	"kill":      (*chaos).killNode,
@@ -46,15 +47,15 @@ func (x *chaos) upTo(d time.Duration) time.Duration {
 	return time.Duration(x.random.Int64N(int64(d))).Truncate(time.Millisecond)
 }
 
-// span returns a random outage duration. It may be shorter than the heartbeat timeout, or longer
-// than dead_after, a block or a retention period.
+// The span method returns a random outage duration. It may be shorter than the heartbeat timeout,
+// or longer than the dead_after setting, a block duration or a retention period.
 func (x *chaos) span() time.Duration {
 	d := pick(x, []time.Duration{time.Second, 20 * time.Second, 10 * time.Minute, 45 * time.Minute, 45 * time.Minute, 3 * time.Hour, 3 * time.Hour, 7 * time.Hour, 17 * time.Hour})
 	return min(d+x.upTo(d/2), x.longest)
 }
 
-// outage waits for a random duration while a fault is active. If the cluster still has a leader, it
-// may change a tenant meanwhile.
+// The outage method sleeps for a random duration while a fault is active. If the cluster still has
+// a leader, it may move or recreate a tenant meanwhile.
 func (x *chaos) outage(what string, leaderRemains bool) {
 	d := x.span()
 	x.note("%s for %v", what, d.Round(time.Second))
@@ -72,8 +73,8 @@ func (x *chaos) stopNode() {
 	x.start(n)
 }
 
-// killNode kills a node, sometimes together with a second node, and sometimes again during its
-// repair.
+// killNode kills a node, sometimes together with a second node. It sometimes kills the restarted
+// node again while that node is fetching the samples it missed.
 func (x *chaos) killNode() {
 	victims := x.some(1 + x.random.IntN(3)/2)
 	x.kill(victims...)
@@ -148,7 +149,8 @@ func (x *chaos) blackout() {
 }
 
 // drain drains and restarts a node as the manual describes. The cluster refuses a drain that would
-// cost a slot its write quorum, so the two-replica ring uses a write quorum of one meanwhile.
+// leave a slot without a write quorum, so the test lowers the write quorum of the two-replica ring
+// to one meanwhile.
 func (x *chaos) drain() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	n := pick(x, x.nodes)
@@ -160,7 +162,8 @@ func (x *chaos) drain() {
 	x.operate("ring", "set", "pair", "--write-quorum", "majority")
 }
 
-// replace adds a node and removes another. A five-node cluster removes the node first.
+// replace adds a node and removes another. If the cluster already has five nodes, the removal comes
+// first.
 func (x *chaos) replace() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	steps := []func(){x.join, x.remove}
@@ -189,7 +192,8 @@ func (x *chaos) discard(n *node) {
 	require.NoError(x.t, os.RemoveAll(n.cfg.DataDir))
 }
 
-// moveTenant moves the second tenant to the other ring.
+// moveTenant moves the second test tenant from the three-replica ring to the two-replica ring, or
+// back.
 func (x *chaos) moveTenant() {
 	t := x.tenants[1]
 	t.ring = map[string]string{"default": "pair", "pair": "default"}[t.ring]
@@ -197,8 +201,9 @@ func (x *chaos) moveTenant() {
 	x.operate("tenant", "set", t.name, "--ring", t.ring)
 }
 
-// deleteTenant deletes the last tenant. It then either undeletes the tenant within the deletion
-// delay, or recreates it before or after the delay has ended.
+// deleteTenant deletes the last test tenant. It then either undeletes the tenant during the grace
+// period before its data is purged, or creates a tenant of the same name before or after the grace
+// period has ended.
 func (x *chaos) deleteTenant() {
 	t := x.delete()
 	switch x.random.IntN(3) {

@@ -36,8 +36,8 @@ func (c *cluster) liveTenants() (live []*tenant) {
 
 func (t *tenant) isLive() bool { return slices.Contains(t.cluster.liveTenants(), t) }
 
-// recover waits until the cluster has recovered from all faults, and checks all guarantees except
-// the bucket's contents.
+// The recover method waits until the cluster has recovered from all faults, and then runs all
+// correctness checks except the check of the bucket's contents.
 func (c *cluster) recover() {
 	c.await("the cluster is healthy", recoveryTimeout, c.checkHealthy)
 	c.await("the senders have no backlog", time.Hour, c.checkBacklogs)
@@ -87,8 +87,8 @@ func (c *cluster) checkBacklogs() (err error) {
 	return err
 }
 
-// verify runs `cluster verify`. It ignores the expiry finding if the test uses certificates that
-// last only days.
+// verify runs `cluster verify`. It ignores the complaint that a certificate expires soon if the
+// test deliberately uses certificates that last only days.
 func (c *cluster) verify() error {
 	out, err := c.try(c.nodes[0], "cluster", "verify")
 	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "its certificate expires in") {
@@ -120,7 +120,8 @@ func (c *cluster) checkStores(before time.Time) error {
 	return nil
 }
 
-// collectNode reads a node's store.
+// collectNode reads all of the tenant's samples from one node's TSDB, and records that the node
+// holds them.
 func (t *tenant) collectNode(n *node, into found) error {
 	number, _ := strconv.Atoi(strings.TrimPrefix(n.cfg.Name, "n"))
 	key := tsdb.Key{Tenant: t.name, Incarnation: n.run.Cluster.State().Tenant(t.name).GetIncarnation()}
@@ -211,7 +212,8 @@ func (t *tenant) collectBlock(dir string, into found) error {
 	return t.collect(q, anyHolder, into)
 }
 
-// finish checks all guarantees after the faults have ended.
+// finish runs the final checks on cluster health, stored samples, deleted tenants and the bucket,
+// after all faults have ended.
 func (c *cluster) finish() (samples int) {
 	c.recover()
 	now := time.Now()

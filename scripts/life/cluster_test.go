@@ -30,11 +30,11 @@ const (
 	day           = 24 * time.Hour
 	blockDuration = 2 * time.Hour
 	deletionDelay = 3 * time.Hour
-	// longestRetention is the longest tenant retention. It is also the default retention, so that
-	// epochs expire within a run.
+	// longestRetention is the longest retention of any test tenant. It is also the cluster's
+	// default retention, so that old epochs expire before the simulation ends.
 	longestRetention = 18 * time.Hour
-	// ballastBytes is the size of the file that reserves disk space for Raft. A simulated kill does
-	// not copy that file.
+	// ballastBytes is the size of the file that reserves disk space for Raft. When the test copies
+	// a data directory to simulate a kill, it hard-links this large file instead.
 	ballastBytes = 64 << 20
 )
 
@@ -45,11 +45,12 @@ type settings struct {
 	slots  string
 }
 
-// production has the timing of a real cluster.
+// The production settings use the same timeouts and intervals as a real cluster.
 var production = settings{scrape: time.Minute, slots: "4096"}
 
-// stretched makes heartbeat intervals 60 times as long, which saves most of the CPU time.
-// Certificates are renewed and the Raft log is compacted several times per simulated week.
+// The stretched settings make heartbeat intervals 60 times as long as in production, which saves
+// most of the simulation's CPU time. Certificates are renewed and the Raft log is compacted several
+// times per simulated week.
 var stretched = settings{scrape: 5 * time.Minute, slots: "64", timing: timing.Timing{
 	Heartbeat: 2 * time.Minute, Election: 2 * time.Minute, Lease: time.Minute, Commit: 20 * time.Second,
 	Report: time.Minute, Round: time.Minute, Fresh: 3 * time.Minute, Batch: 30 * time.Second, MinInterval: time.Minute,
@@ -206,7 +207,8 @@ func copyDir(from, to string) error {
 	})
 }
 
-// try runs a command on a node's socket, and returns its standard output.
+// The try method runs a CLI command once over a node's Unix socket, and returns its standard
+// output.
 func (c *cluster) try(n *node, args ...string) (string, error) {
 	var out, messages bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
@@ -220,7 +222,7 @@ func (c *cluster) try(n *node, args ...string) (string, error) {
 // commandTimeout limits how long a CLI command may run or be retried.
 const commandTimeout = 6 * time.Hour
 
-// must retries a command on one node until it succeeds.
+// The must method retries a CLI command on one node until it succeeds.
 func (c *cluster) must(n *node, args ...string) (out string) {
 	c.await("muster "+strings.Join(args[:2], " ")+" succeeds", commandTimeout, func() (err error) {
 		out, err = c.try(n, args...)
@@ -241,7 +243,7 @@ func (c *cluster) operate(args ...string) {
 	})
 }
 
-// join adds a member.
+// join starts a new node and joins it to the cluster.
 func (c *cluster) join() {
 	through := c.running()[0]
 	var made struct{ Token string }

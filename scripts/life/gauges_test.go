@@ -27,8 +27,8 @@ const maxIdleEntriesPerHour = 50
 // gauges holds the resource usage of the test process, which must not grow over time.
 type gauges struct {
 	goroutines, heapKiB, descriptors, connections, files int
-	// epochKiB is the heap memory used by ended epochs. It depends on the faults of the last two
-	// days.
+	// epochKiB is the heap memory that the nodes use to remember past epochs. It depends on how
+	// many slots moved because of faults in the last two simulated days.
 	epochKiB int
 }
 
@@ -37,8 +37,8 @@ func (g gauges) String() string {
 		g.goroutines, g.heapKiB, g.epochKiB, g.descriptors, g.connections, g.files)
 }
 
-// measure returns the lowest value of each gauge over one block duration, because most gauges rise
-// and fall with head compactions.
+// measure returns the lowest resource usage (goroutines, heap, files and so on) seen over one block
+// duration, because most of these values rise and fall with head compactions.
 func (c *cluster) measure() gauges {
 	const readings = 4
 	low := c.read()
@@ -78,8 +78,9 @@ func (c *cluster) read() gauges {
 	return g
 }
 
-// checkEpochs counts a node's ended epochs, and checks that they expire a day after the longest
-// retention. A late sample that exceeds its retention before it is uploaded delays the expiry.
+// checkEpochs counts the past epochs that a node remembers, and checks that each is dropped a day
+// after the longest retention has passed. The check allows extra time, because a late sample that
+// outlives its retention before it is uploaded to the bucket delays the dropping.
 func (c *cluster) checkEpochs(n *node) (count int) {
 	expired := time.Now().Add(-longestRetention - day - blockTimeout - 2*c.timing.WithDefaults().Expire)
 	for _, r := range n.run.Cluster.State().AllRings() {
@@ -93,10 +94,10 @@ func (c *cluster) checkEpochs(n *node) (count int) {
 	return count
 }
 
-// checkGrowth compares the final gauges with their values after the first day, when the cluster had
-// the same number of nodes.
+// checkGrowth detects leaks. It compares the final resource usage with the usage after the first
+// simulated day, when the cluster had the same number of nodes.
 func (c *cluster) checkGrowth(first, last gauges) {
-	if c.settings == production { // Exclude epochs, because moving all 4,096 slots once adds 5% to the heap.
+	if c.settings == production { // Exclude the memory for past epochs, because moving all 4,096 slots once adds 5% to the heap.
 		first.heapKiB, last.heapKiB = first.heapKiB-first.epochKiB, last.heapKiB-last.epochKiB
 	}
 	for _, g := range []struct {

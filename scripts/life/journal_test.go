@@ -21,7 +21,8 @@ import (
 var logFlag = flag.Bool("logs", false, "print the timeline and the logs of all nodes while the test runs")
 
 const (
-	// timelineLength is how many events a failure prints.
+	// timelineLength is the number of recent simulation events that are printed when the test
+	// fails.
 	timelineLength = 25
 	// maxLinesPerHour limits the log output of each node, even during faults.
 	maxLinesPerHour = 2000
@@ -47,7 +48,7 @@ func (j *journal) begin(t *testing.T) {
 
 // watchClock crashes the process with all stack traces if the virtual clock stops advancing. That
 // happens when a goroutine waits for a mutex whose holder waits for a timer. Call it outside the
-// bubble.
+// synctest bubble.
 func (j *journal) watchClock() (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	last := int64(-1)
@@ -62,12 +63,12 @@ func (j *journal) watchClock() (stop func()) {
 	return stop
 }
 
-// age formats a time as the day of the run and the time of day.
+// The age function formats a time as the day of the simulation and the time of day.
 func age(t time.Time) string {
 	return fmt.Sprintf("day %d %s", 1+t.Sub(testkit.Epoch.Truncate(day))/day, t.UTC().Format(time.TimeOnly))
 }
 
-// note adds an event to the timeline.
+// The note method adds an event to the timeline that is printed if the test fails.
 func (j *journal) note(format string, args ...any) {
 	line := age(time.Now()) + "  " + fmt.Sprintf(format, args...)
 	if *logFlag {
@@ -79,7 +80,8 @@ func (j *journal) note(format string, args ...any) {
 	j.notes++
 }
 
-// fail reports the first failure with the timeline. Any goroutine may call it.
+// fail marks the test as failed and prints the recent events. Only the first failure is reported.
+// Any goroutine may call it.
 func (j *journal) fail(format string, args ...any) {
 	j.lock.Lock()
 	defer j.lock.Unlock()

@@ -19,21 +19,22 @@ type point struct {
 	at     int64
 }
 
-// holders has one bit for each node that has a sample.
+// The holders type is a bitmask of the nodes that store a given sample.
 type holders uint64
 
-// anyHolder is the holder for samples from query results and the bucket, where replicas are not
-// counted.
+// anyHolder is a placeholder node bitmask for samples read from query results or the bucket, where
+// the test does not count replicas.
 const anyHolder holders = 1
 
-// found maps each sample that was read to the nodes that hold it.
+// The found type maps each sample that the test read back to the nodes that store it.
 type found map[point]holders
 
-// expectation selects the ledger entries that must be present: the samples in (from, to] that were
-// acknowledged before ackedBefore.
+// expectation selects which of the samples that the test sent must be present: samples with
+// timestamps in (from, to] that were acknowledged before the time ackedBefore.
 type expectation struct {
 	from, to, ackedBefore int64
-	// replicated requires each sample to be on as many nodes as its ring's replication factor.
+	// The replicated flag requires each sample to be on as many nodes as its ring's replication
+	// factor.
 	replicated bool
 }
 
@@ -72,7 +73,8 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 	return checked, nil
 }
 
-// collect adds the samples of a store or block, checks their values, and closes the querier.
+// collect reads the samples of a store or block into the given set, checks their values, and closes
+// the querier.
 func (t *tenant) collect(q storage.ChunkQuerier, holder holders, into found) (err error) {
 	defer func() { err = errors.Join(err, q.Close()) }()
 	set := q.Select(context.Background(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m"))

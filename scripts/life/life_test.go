@@ -93,8 +93,9 @@ func TestLife(t *testing.T) {
 	})
 }
 
-// play repeatedly runs all actions in random order while more returns true. A third of the actions
-// start before the cluster has recovered from the previous action.
+// play runs the named faults and operator actions over and over, in random order, until the
+// callback returns false. A third of the actions start before the cluster has recovered from the
+// previous action.
 func (x *chaos) play(names []string, more func(played int) bool) {
 	var order []int
 	for played := 0; more(played); played++ {

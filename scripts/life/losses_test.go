@@ -61,8 +61,9 @@ func (c *cluster) replaceDisk(n *node, dirs ...string) string {
 	return c.must(n, "cluster", "join", "--replace", "--token", made.Token, through.cfg.Peer, "-o", "json")
 }
 
-// acceptLosses accepts the reported data losses until done returns nil. Only tenants with two
-// replicas may lose data. Their samples from the affected period are no longer expected.
+// acceptLosses runs `cluster accept-loss` repeatedly until the done callback returns nil. Only
+// tenants with two replicas may lose data, and the test no longer expects their samples from the
+// affected period.
 func (c *cluster) acceptLosses(done func() error) {
 	var last time.Time
 	c.await("the losses are accepted", recoveryTimeout, func() error {
@@ -78,7 +79,7 @@ func (c *cluster) acceptLosses(done func() error) {
 		for _, loss := range answer.Losses {
 			c.note("accepted: %s", loss.Text)
 			until, err := time.Parse(time.RFC3339, loss.Until)
-			if err != nil { // The loss has no end time because an epoch was still open.
+			if err != nil { // The reported data loss has no end time if it affects an epoch that is still open.
 				until = time.Now().Add(recoveryTimeout)
 			}
 			if until.After(last) {
@@ -95,7 +96,8 @@ func (c *cluster) acceptLosses(done func() error) {
 	c.sleep(time.Until(last) + 2*c.scrape)
 }
 
-// forgive marks the samples acknowledged so far as allowed to be missing.
+// forgive allows the tenant's samples that were written with only two replicas to be missing, after
+// a data loss was accepted. It fails the test for a tenant that always has three replicas.
 func (t *tenant) forgive(until time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -133,7 +135,7 @@ func (x *chaos) deleteFiles() {
 	}
 	x.start(n)
 	x.await("a read finds the damage", time.Hour, func() error { return x.tenants[0].collectNode(n, found{}) })
-	x.sleep(10 * time.Minute) // The next heartbeat reports the gap to the leader.
+	x.sleep(10 * time.Minute) // Wait for the node to report its missing samples to the leader in a heartbeat.
 	damaged, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", "*", "archive", "*.damaged"))
 	require.NoError(x.t, err)
 	for _, path := range damaged { // Clear the alert by deleting the damaged blocks, as an operator would.
@@ -176,8 +178,9 @@ func TestAllDisksAreReplacedInTurn(t *testing.T) {
 	})
 }
 
-// TestADrainIsRefusedWhileARepairNeedsTheNode stalls a backfill by preventing it from saving its
-// progress. The status must report the repair, and the repair's source nodes cannot be drained.
+// TestADrainIsRefusedWhileARepairNeedsTheNode stalls the backfill of a replaced disk by preventing
+// it from saving its progress. The cluster status must report the repair, and the nodes that the
+// samples are copied from cannot be drained.
 func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {
 	simulate(t, stretched, 4, func(c *cluster) {
 		c.operate("ring", "set", "default", "--nodes", "n1,n2,n3")

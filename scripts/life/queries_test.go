@@ -22,8 +22,8 @@ const queryInterval = 10 * time.Minute
 // queryCounts counts the background queries and how many of their results were complete.
 type queryCounts struct{ all, complete int }
 
-// queryContinuously queries random nodes for random tenants, and fails the test if a complete
-// result differs from the ledger.
+// queryContinuously queries random nodes for random tenants, and fails the test if a result that is
+// marked complete differs from the samples that the test wrote.
 func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var counts queryCounts
@@ -49,8 +49,9 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 	return func() queryCounts { cancel(); running.Wait(); return counts }
 }
 
-// query reads the raw samples of the most recent span through a node. It returns an error if there
-// is no complete result, and fails the test if a complete result is wrong.
+// query reads the tenant's raw samples for the given duration up to now through a node. It returns
+// an error if the result is not marked complete, and fails the test if a result marked complete is
+// wrong.
 func (t *tenant) query(n *node, span time.Duration) error {
 	now := time.Now().Truncate(time.Second)
 	form := url.Values{"query": {fmt.Sprintf("m[%ds]", span/time.Second)}, "time": {strconv.FormatInt(now.Unix(), 10)}}

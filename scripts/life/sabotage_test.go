@@ -39,8 +39,9 @@ func TestSabotageIsCaught(t *testing.T) {
 	}
 }
 
-// TestTheModelNeedsEachRule disables one replica coverage rule at a time, and expects the model
-// test to find a violated guarantee.
+// TestTheModelNeedsEachRule is a mutation test for the rules that decide whether replicas have all
+// of a slot's samples. It disables one rule at a time, and expects the model-based test of those
+// rules to fail.
 func TestTheModelNeedsEachRule(t *testing.T) {
 	const judge, planner = "cluster/coverage/judge.go", "cluster/coverage/targets.go"
 	for name, bug := range map[string]struct{ file, correct, broken string }{

@@ -20,7 +20,8 @@ const (
 	// steadySeries is the number of series that get a sample in every scrape. The first
 	// histogramSeries of them are native histograms.
 	steadySeries, histogramSeries = 14, 3
-	// lateSeries is the number of steady series that also get late samples.
+	// lateSeries is the number of test series that get out-of-order samples in addition to their
+	// regular scrapes.
 	lateSeries = 6
 	// maxLateness is the greatest age of a late sample when it is first sent.
 	maxLateness = 6 * time.Hour
@@ -31,7 +32,8 @@ const (
 	scrapesPerRequest = 24
 )
 
-// scrape is a ledger entry for a set of series that each have one sample at the same timestamp.
+// The scrape type records one simulated scrape that the test sends: a set of series that each have
+// one sample at the same timestamp.
 type scrape struct {
 	at     int64
 	acked  int64 // time of the acknowledgement; if 0, the samples may or may not be stored
@@ -39,7 +41,8 @@ type scrape struct {
 	copies int8 // replication factor at the time of the write
 }
 
-// series returns the IDs of the scrape's series. Two of them are replaced every hour.
+// The series method returns the IDs of the scrape's series. To simulate churn, two of them are
+// replaced every hour.
 func (s scrape) series() []int {
 	ids := make([]int, steadySeries, steadySeries+2)
 	for i := range ids {
@@ -52,7 +55,8 @@ func (s scrape) series() []int {
 	return append(ids, 2*hour, 2*hour+1)
 }
 
-// tenant sends samples with a retry backlog, like Prometheus, and keeps a ledger of all samples.
+// The tenant type simulates a tenant's sender. Like Prometheus, it queues samples until they are
+// acknowledged. It also keeps a ledger, a record of all samples sent, to check the cluster against.
 type tenant struct {
 	cluster *cluster
 	name    string
@@ -62,14 +66,15 @@ type tenant struct {
 
 	mu     sync.Mutex
 	ledger []scrape
-	next   int // ledger[next:] is the backlog
+	next   int // index of the first scrape in the ledger that still has to be sent
 	copies int8
-	// retention applies until shorterAt, and shorter applies from then on. shorterAt is zero if no
-	// change is pending.
+	// The retention field is the tenant's current retention. The shorter field is a pending,
+	// reduced retention that takes effect at the time shorterAt, which is zero if no change is
+	// pending.
 	retention, shorter time.Duration
 	shorterAt          time.Time
-	expired            time.Time // samples up to this time may be gone
-	lostUntil          time.Time // queries for times up to this one return a warning about an accepted loss
+	expired            time.Time // samples up to this time may have been deleted by retention
+	lostUntil          time.Time // end of the last data loss that the operator accepted; queries up to this time return a warning
 }
 
 // replicationFactors maps each ring's name to its replication factor.
@@ -121,8 +126,8 @@ func (t *tenant) start() {
 	})
 }
 
-// send tries to send the oldest part of the backlog to each node in turn, and reports whether that
-// part left the backlog.
+// send offers the oldest unacknowledged scrapes to each node in turn, and reports whether they were
+// removed from the sender's queue.
 func (t *tenant) send(turn int) bool {
 	t.mu.Lock()
 	part := t.ledger[t.next:min(len(t.ledger), t.next+scrapesPerRequest)]
@@ -176,7 +181,8 @@ func (t *tenant) request(part []scrape) []byte {
 	return snappy.Encode(nil, raw)
 }
 
-// horizon returns the time up to which samples may have expired, in milliseconds.
+// horizon returns the time up to which the tenant's samples may have been deleted by retention, in
+// Unix milliseconds.
 func (t *tenant) horizon() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -22,8 +22,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// machinePrograms returns the directory into which scripts/packages/machine.sh unpacks its
-// programs.
+// machinePrograms returns the directory into which scripts/packages/machine.sh unpacks the
+// third-party tools that the installation tests need.
 func machinePrograms(t *testing.T) string {
 	t.Helper()
 	needRoot(t)
@@ -62,8 +62,9 @@ func TestExamplesMakeClustersOfNewMachines(t *testing.T) {
 	onACopy(t, ". /ansible.sh", programs, deb, filepath.Join(dir, "secret"), "docs/examples/ansible.yml", "scripts/packages/testdata/machines.sh", "scripts/packages/testdata/ansible.sh")
 }
 
-// TestCopiesDoNotDependOnTheServicesOfThisMachine gives the host a SysV script that fails, as
-// Debian's openipmi does in a container, and a unit that never finishes starting.
+// TestCopiesDoNotDependOnTheServicesOfThisMachine checks that test machines, which boot from an
+// overlay copy of the host, start even if the host has broken services. It adds a SysV script that
+// fails, as Debian's openipmi does in a container, and a systemd unit that never finishes starting.
 func TestCopiesDoNotDependOnTheServicesOfThisMachine(t *testing.T) {
 	t.Chdir(filepath.Join("..", ".."))
 	onACopy(t, `
@@ -97,7 +98,8 @@ func TestContainerRunsAsDocumented(t *testing.T) {
 	said, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", said)
 
-	// Wait for the server to start before the last command, as a user would.
+	// Make the documented commands wait for the server to start before `docker exec`, as a user
+	// would.
 	commands := strings.NewReplacer("VERSION", "v1.0.0", "    docker exec", "until docker exec n1 muster health; do sleep 0.2; done\ndocker exec").
 		Replace(installCommands(t, "as an OCI archive that Docker and Podman load:", "\n\n", "\n\n"))
 	forPodman := regexp.MustCompile("`(--health-cmd '.+?')`").FindStringSubmatch(installDocument(t))

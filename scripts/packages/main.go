@@ -84,7 +84,7 @@ func (r release) build(ctx context.Context, arch, binary string) error {
 	return errors.Join(r.pack(ctx, "deb", arch, stage), r.pack(ctx, "rpm", arch, stage))
 }
 
-// pack builds a deb or an rpm from the files in stage.
+// pack builds a deb or an rpm from the files in the staging directory.
 func (r release) pack(ctx context.Context, kind, arch, stage string) error {
 	version, err := packageVersion(r.version)
 	if err != nil {

@@ -48,7 +48,8 @@ type options struct {
 	profile bool
 }
 
-// parts lists the parts of a run in execution order. Slow parts run only if --only names them.
+// The parts table lists the groups of fault scenarios in execution order. Groups marked as slow run
+// only if --only names them.
 var parts = []struct {
 	name string
 	run  func(context.Context, options) error
@@ -101,8 +102,8 @@ func main() {
 	}
 }
 
-// memoryDisk is an in-memory file system. memoryWanted is the maximum number of bytes that the
-// growth scenario writes.
+// memoryDisk is the path of an in-memory file system for the nodes' data. memoryWanted is the free
+// space that it needs: the maximum number of bytes that the cluster growth scenario writes.
 const (
 	memoryDisk   = "/dev/shm"
 	memoryWanted = 8 << 30

@@ -49,7 +49,8 @@ func (o options) onEachSize(ctx context.Context, part string, scenario func(cont
 	return errors.Join(failed...)
 }
 
-// limits makes tenants exceed their series limit and counts the accepted series.
+// The limits function runs the scenario in which tenants exceed their series limit, and counts the
+// accepted series.
 func limits(ctx context.Context, o options) error {
 	return o.onEachSize(ctx, "limits", func(ctx context.Context, r *testbed.Run) error {
 		return scenarios.Limits(ctx, r, scenarios.OverLimit{Tenants: 20, Series: o.limit, PerRequest: 500, Rounds: 3})
@@ -75,7 +76,7 @@ const faultTime = 12 * time.Second
 // fencingTests starts each cluster in fencingClusters and runs its scenarios sequentially.
 func fencingTests(ctx context.Context, o options) error {
 	var failed []error
-	for i := range max(1, o.seeds/4) { // One fencing seed takes as long as four consistency seeds.
+	for i := range max(1, o.seeds/4) { // Run a quarter as many seeds, because the fencing scenarios take four times as long as the consistency check.
 		for _, f := range fencingClusters {
 			c := fencing.Config{Factor: f.factor, Hold: faultTime}
 			part := fmt.Sprintf("fencing RF %d", f.factor)
@@ -104,7 +105,8 @@ func fencingTests(ctx context.Context, o options) error {
 // growthTime limits the duration of the growth measurement, excluding the final count of samples.
 const growthTime = 17 * time.Minute
 
-// growth adds one node and removes another under load.
+// The growth function runs the scenario in which one node joins and another is removed under write
+// load.
 func growth(ctx context.Context, o options) error {
 	began, left := time.Now(), len(o.sizes())
 	return o.onEachSize(ctx, "growth", func(ctx context.Context, r *testbed.Run) error {
@@ -119,7 +121,7 @@ func growth(ctx context.Context, o options) error {
 }
 
 // coresOf returns the CPU quota of each node. The machine's cores are divided among the initial
-// nodes, the joining node and the load generator, which gets a double share.
+// nodes, the joining node and the load generator, which gets twice as much as a node.
 func coresOf(o options, nodes int) float64 {
 	if o.cores >= 0 {
 		return o.cores
@@ -133,13 +135,14 @@ func coresOf(o options, nodes int) float64 {
 	return cores
 }
 
-// storm makes one tenant send as fast as it can while other tenants write at a steady rate.
+// The storm function runs the scenario in which one tenant sends as fast as it can while other
+// tenants write at a steady rate.
 func storm(ctx context.Context, o options) error {
 	c := scenarios.Storm{
-		Budget: 512 << 20, // small enough that a flood of new series exhausts the budget in a minute or two
+		Budget: 512 << 20, // memory budget per node, small enough that a flood of new series exhausts it in a minute or two
 		Steady: 4, Series: 4000, SteadyPerRequest: 100, Rate: 4000,
 		Senders: 64, PerRequest: 1000, Each: min(o.duration, 40*time.Second),
-		Cores: max(o.cores, 0), // With a CPU quota, the storm would throttle all tenants.
+		Cores: max(o.cores, 0), // No CPU quota by default: the overloading tenant would use it up and get all tenants throttled.
 	}
 	storm := func(ctx context.Context, r *testbed.Run) error { return scenarios.RunStorm(ctx, r, c) }
 	err := o.onEachSize(ctx, "storm", storm)

@@ -67,7 +67,7 @@ func Bubble(t *testing.T, test func(t *testing.T)) {
 		worlds.Store(t, w)
 		t.Cleanup(func() {
 			w.Client.CloseIdleConnections()
-			time.Sleep(time.Hour) // Let goroutines that wait for a timer exit.
+			time.Sleep(time.Hour) // Advance the virtual clock, so that goroutines that wait for a timer can exit.
 			w.Close()
 			worlds.Delete(t)
 		})
@@ -97,7 +97,8 @@ func reportLeaks(t *testing.T, id string, panicked any) {
 		panic(panicked)
 	}
 	for stack := range strings.SplitSeq(stacks(16<<20, true), "\n\n") {
-		// Raft never completes a future if it is shut down at the wrong moment.
+		// Ignore goroutines that wait for a Raft future, which never completes if Raft is shut down
+		// at the wrong moment.
 		if bubbleID.FindString(stack) == id && !strings.Contains(stack, "cluster/consensus.answerOf") {
 			t.Errorf("a goroutine has outlived the test:\n%s", stack)
 		}

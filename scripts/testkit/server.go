@@ -9,7 +9,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/network"
 )
 
-// Host returns the address of host i in the test's World. On the real clock all hosts are 127.0.0.1.
+// Host returns the address of host i in the test's in-memory network. In a test that runs on the
+// real clock, all hosts are 127.0.0.1.
 func Host(t testing.TB, i int) string {
 	if w := WorldOf(t); w != nil {
 		return w.Host(i)

@@ -76,7 +76,8 @@ func Missing(t testing.TB, what string) {
 	t.Skipf("this test needs %s", what)
 }
 
-// Program returns the path of a program on the PATH, or calls Missing.
+// Program returns the path of a program on the PATH. If it is not installed, the test is skipped,
+// or fails in CI.
 func Program(t testing.TB, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
@@ -86,8 +87,8 @@ func Program(t testing.TB, name string) string {
 	return path
 }
 
-// Cases returns how many random cases a test should run: full in make test-all, quick in make test,
-// and a tenth of quick in make test-short.
+// Cases returns how many random cases a test should run: the second argument in `make test-all`,
+// the first in `make test`, and a tenth of the first in `make test-short`.
 func Cases(quick, full int) int {
 	switch {
 	case Integration:

@@ -13,22 +13,25 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// counts holds a scenario's statistics, which show whether the scenario tested anything.
+// The counts type holds a fencing scenario's write statistics, which show whether the scenario
+// tested anything.
 type counts struct {
-	// unaffected counts writes to slots that did not move, sent to nodes that could reach a quorum.
-	// refused counts how many of these writes were refused, and must be 0.
+	// The unaffected field counts writes to slots that did not move, sent to nodes that could reach
+	// a quorum. The refused field counts how many of these writes were refused, and must be 0.
 	unaffected, refused int
-	// moving counts writes to slots that moved. movingRefused counts how many of these writes were
-	// refused and need a retry.
+	// The moving field counts writes to slots that moved to other nodes. movingRefused counts how
+	// many of these writes were refused and need a retry.
 	moving, movingRefused int
-	// closed counts refused writes that a node with an outdated slot table sent in a closed epoch.
-	// partly counts requests that were stored except for the series of moved slots. late counts
-	// samples that reached a former owner after the move, and which it must not store.
+	// The closed field counts writes that were refused because a node with an outdated slot table
+	// sent them in an epoch that had been closed. The partly field counts requests that were stored
+	// except for the series of moved slots. The late field counts samples that reached a slot's
+	// former replica after the move, and which that replica must not store.
 	closed, partly, late int
 }
 
-// check queries every node one last time, checks all writes and stores, and sets the summary.
-// counted holds the nodes' counters at the start of the scenario.
+// check queries every node one last time, checks all write responses and stores, and sets the
+// scenario's summary. The map argument holds each node's metric counters from the start of the
+// scenario.
 func (a *scenarioRun) check(ctx context.Context, counted map[string]map[string]float64) error {
 	for _, n := range a.Fleet.Nodes {
 		if err := a.readers.lastAnswer(ctx, n); err != nil {
@@ -50,8 +53,8 @@ func (a *scenarioRun) check(ctx context.Context, counted map[string]map[string]f
 		stale += c["stale series"] + c["stale shares"] - counted[node]["stale series"] - counted[node]["stale shares"]
 	}
 	for _, n := range a.Fleet.Nodes {
-		// Repair fetches entire minutes, including minutes in which a slot moved, so skip repaired
-		// stores.
+		// Skip stores that fetched samples from other replicas. Repair copies whole minutes of
+		// data, which may include samples written just after a slot moved away.
 		if fetched := "fetched from replicas"; a.Undisturbed(n.Name) && now[n.Name][fetched] == counted[n.Name][fetched] {
 			if err := a.checkStore(ctx, n, answers); err != nil {
 				return err
@@ -105,8 +108,8 @@ func (a *scenarioRun) checkWrite(p *load.Answer, after testbed.Table) {
 	if p.Acked() || excused == len(parts) {
 		return
 	}
-	// In a request with all series, only series that moved or had no reachable quorum may miss
-	// their quorum.
+	// A request that spans all test slots may fail partly, but only for series whose slot moved or
+	// had no reachable quorum.
 	if m := lacking.FindStringSubmatch(p.Says); m != nil && !single {
 		if n, _ := strconv.Atoi(m[1]); n <= excused {
 			a.partly++
@@ -122,8 +125,9 @@ var lacking = regexp.MustCompile(`^(\d+) of \d+ samples lack their quorum`)
 
 func clock(t time.Time) string { return t.Format("15:04:05.000") }
 
-// checkClosed checks that a node that could not know of a slot's move acknowledged no write after
-// the slot's previous epoch was closed.
+// checkClosed checks the writes sent to a node that was cut off from slot table updates. Once a
+// slot has moved and its previous epoch is closed, that node must not acknowledge writes to the
+// slot.
 func (a *scenarioRun) checkClosed(p *load.Answer) {
 	unaware := a.unawareAt(p.Target, p.Began)
 	if !p.Ended.Before(unaware.end) {
@@ -143,10 +147,10 @@ func (a *scenarioRun) checkClosed(p *load.Answer) {
 	}
 }
 
-// checkStore checks that a node without faults stores no sample that was written after the node
-// learned that the slot had moved away and the previous epoch was closed. It counts such samples
-// that were sent by a node that did not know of the move yet. Slots of a leaving node are skipped,
-// because any node may have backfilled them.
+// checkStore checks that a healthy node stores no sample written after it learned that the sample's
+// slot had moved away and the previous epoch was closed. It also counts the attempts to write such
+// samples by nodes with an outdated slot table. Slots of a node being removed are skipped, because
+// their data may have been backfilled to any node.
 func (a *scenarioRun) checkStore(ctx context.Context, n *fleet.Node, answers load.Answers) error {
 	held := map[int]map[int64]bool{} // stored timestamps by series number
 	err := load.Chunks(ctx, n, answers[0].Tenant, "", func(series int, chunk []load.Sample) error {

@@ -11,14 +11,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// raised is the node weight that attracts more slots, and usual is the default weight.
+// Node weights: the test raises a node's weight to move more slots to it, and afterwards restores
+// the usual, default weight.
 const (
 	raised = 150
 	usual  = 100
 )
 
-// addWeight gives a node more slots. n is nil if every node holds every slot, and a new node joins
-// instead.
+// addWeight makes slots move by raising the weight of node n. If n is nil, because every node
+// already holds every slot, a new node joins instead.
 func (a *scenarioRun) addWeight(ctx context.Context, n *fleet.Node) error {
 	if n == nil {
 		ctx, cancel := context.WithTimeout(ctx, waitTimeout)
@@ -52,7 +53,8 @@ func (a *scenarioRun) setRingNodes(ctx context.Context, nodes []*fleet.Node, fla
 	return a.cli(ctx, append([]string{"ring", "rebalance"}, flags...)...)
 }
 
-// moved returns the watched slots that have moved since the scenario started.
+// The moved method returns the slots under test that have changed replicas since the scenario
+// started.
 func (a *scenarioRun) moved(t testbed.Table) (all []int) {
 	for _, s := range a.watched {
 		if a.before.Slots[s].Changed != t.Slots[s].Changed {
@@ -62,9 +64,9 @@ func (a *scenarioRun) moved(t testbed.Table) (all []int) {
 	return all
 }
 
-// settled waits until the watched slots have stopped moving; some may be blocked by an unresponsive
-// node. It also waits until the previous epochs are closed for the moved slots whose original state
-// matches the filter.
+// The settled method waits until the slots under test have stopped moving; some moves may be
+// blocked by an unresponsive node. It also waits until the previous epoch is closed for each moved
+// slot that the filter selects, based on the slot's state before the move.
 func (a *scenarioRun) settled(ctx context.Context, which func(testbed.Slot) bool) error {
 	const idleTime = 3 * time.Second // time without a move after which no more moves are expected
 	last, since := 0, time.Now()
@@ -78,9 +80,9 @@ func (a *scenarioRun) settled(ctx context.Context, which func(testbed.Slot) bool
 	})
 }
 
-// mayMoveTo returns a filter for the slots that may move to a node whose weight is raised. About
-// half of the slots that the node does not hold will move. It returns nil if a node joins instead,
-// because most slots move then.
+// mayMoveTo returns a filter for the slots that may move to a node whose weight is raised: the
+// slots that it does not hold yet, about half of which will move. If the node is nil, a new node
+// joins and most slots move, so no filter is needed and the result is nil.
 func mayMoveTo(gains *fleet.Node) func(testbed.Slot) bool {
 	if gains == nil {
 		return nil
@@ -91,7 +93,8 @@ func mayMoveTo(gains *fleet.Node) func(testbed.Slot) bool {
 // watchedSlots is the number of slots that a scenario writes to.
 const watchedSlots = 32
 
-// chooseSlots picks random slots. If preferred is not nil, half of the slots match it.
+// chooseSlots picks the random slots that a scenario writes to. If the filter is not nil, half of
+// the chosen slots match it.
 func (a *scenarioRun) chooseSlots(preferred func(testbed.Slot) bool) (chosen []int) {
 	all := a.Rng.Perm(len(a.before.Slots))
 	if preferred == nil {

@@ -16,16 +16,17 @@ import (
 
 const (
 	readPace = 700 * time.Millisecond
-	// readTimeout is the query timeout. It is longer than a node waits for a leader plus an
-	// unresponsive member.
+	// readTimeout is the client's query timeout. It exceeds the sum of the server's timeouts for
+	// finding a leader and for an unresponsive member.
 	readTimeout = 30 * time.Second
 )
 
-// reading is a node's response to a query.
+// The reading type holds a node's parsed response to a query.
 type reading struct {
 	complete bool
 	reason   string // reason why the result is incomplete
-	// found holds the sample values by series number and timestamp in Unix milliseconds.
+	// The found map holds the returned sample values by series number and timestamp in Unix
+	// milliseconds.
 	found map[int]map[int64]float64
 }
 
@@ -61,8 +62,8 @@ func readingOf(status int, complete string, answer []byte) (reading, error) {
 	return r, err
 }
 
-// explains reports whether an incomplete result names the ring, the slots and the missing nodes, or
-// explains why they are unknown.
+// The explains method reports whether an incomplete query result names the ring, the slots and the
+// missing nodes, or gives a reason why they are unknown.
 func (r reading) explains() bool {
 	switch {
 	case strings.Contains(r.reason, "incomplete answer"):
@@ -73,8 +74,8 @@ func (r reading) explains() bool {
 	}
 }
 
-// lost counts the acknowledged samples that are missing from a query result, and describes the
-// first.
+// The lost method counts the acknowledged samples that are missing from a query result, and
+// describes the first missing sample.
 func (a *scenarioRun) lost(r reading, before load.Answers) (n int, first string) {
 	for i := range before {
 		p := &before[i]
@@ -93,7 +94,7 @@ func (a *scenarioRun) lost(r reading, before load.Answers) (n int, first string)
 	return n, first
 }
 
-// readers queries every node and checks the results.
+// The readers type queries every node during a scenario and checks the results.
 type readers struct {
 	*scenarioRun
 	tenant string
@@ -103,8 +104,8 @@ type readers struct {
 	asked                map[string]time.Time // start time of the last completed query, by node
 }
 
-// once queries a node and checks the result. It reports whether the result is marked complete, and
-// the reason if not.
+// The once method sends one query to a node and checks the result. It reports whether the result is
+// marked complete, and the reason if not.
 func (r *readers) once(ctx context.Context, n *fleet.Node) (complete bool, says string) {
 	before := r.load.Answers() // Every write acknowledged before the query must be in its result.
 	began := time.Now()
@@ -141,8 +142,8 @@ func (r *readers) ask(ctx context.Context, n *fleet.Node) {
 	}
 }
 
-// answered waits until each node has responded to a query that was sent after since. If a member is
-// unresponsive, the first response takes ten seconds.
+// The answered method waits until each node has responded to a query that was sent after the given
+// time. If a member is unresponsive, the first response takes ten seconds.
 func (r *readers) answered(ctx context.Context, nodes []*fleet.Node, since time.Time) error {
 	return fleet.AwaitWithin(ctx, waitTimeout, 50*time.Millisecond, func(context.Context) error {
 		r.mu.Lock()

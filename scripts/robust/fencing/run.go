@@ -17,7 +17,7 @@ import (
 // Scenario injects one or more faults while slots move.
 type Scenario struct {
 	Name string
-	// do picks the nodes, starts the load and injects the faults.
+	// The do function picks the nodes, starts the write load and injects the faults.
 	do func(context.Context, *scenarioRun) error
 }
 
@@ -44,8 +44,8 @@ type scenarioRun struct {
 	counts
 	meter  *testbed.Meter
 	before testbed.Table
-	// leader, voters and others group the nodes by their Raft role at the start of the scenario.
-	// voters does not include the leader.
+	// These three fields group the nodes by their Raft role at the start of the scenario: the
+	// leader, the other voters, and the non-voters.
 	leader         *fleet.Node
 	voters, others []*fleet.Node
 	weights        map[string]bool // whether a node's weight differs from the default, by node name
@@ -55,9 +55,9 @@ type scenarioRun struct {
 	first  []*fleet.Node // nodes at the start of the scenario
 
 	load *load.Load
-	// watched lists the slots that are written to, and series holds the number of one series in
-	// each slot. parts maps a request template to the indexes of its series in both slices. A
-	// request has either one series or all of them.
+	// The watched slice lists the slots that the test writes to, and the series slice holds the ID
+	// of one series in each slot. The parts map gives, for each prebuilt request, the indexes of
+	// its series in both slices. A request has either one series or all of them.
 	watched, series []int
 	parts           map[*load.Template][]int
 	all             *load.Template
@@ -134,7 +134,7 @@ func (a *scenarioRun) begin(ctx context.Context) error {
 // waitTimeout is the timeout for every wait in a scenario.
 const waitTimeout = 90 * time.Second
 
-// await polls the slot table until ok returns true.
+// await polls the slot table until it satisfies the given condition.
 func (a *scenarioRun) await(ctx context.Context, what string, ok func(testbed.Table) bool) error {
 	return fleet.AwaitWithin(ctx, waitTimeout, lookPace, func(ctx context.Context) error {
 		t, err := a.look(ctx)
@@ -155,8 +155,8 @@ func (a *scenarioRun) awaitClosed(ctx context.Context, t *testbed.Table) error {
 }
 
 const (
-	// writePace is the interval between requests to a node. One in mixedEvery requests contains all
-	// series instead of the series of one slot.
+	// writePace is the interval between write requests to a node. Most requests contain a single
+	// series, but every eighth (mixedEvery) contains the series of all slots under test.
 	writePace  = 25 * time.Millisecond
 	mixedEvery = 8
 	// maxPending limits the in-flight requests to each node. inFlight is the number of requests in a
@@ -202,7 +202,7 @@ func (a *scenarioRun) prepare(watched []int) (err error) {
 // start starts writing to and querying every node, and polling the slot table. It returns after the
 // load has run briefly.
 //
-// The writes go to random slots, half of which match preferred unless it is nil.
+// The writes go to random slots. If the filter is not nil, half of those slots match it.
 func (a *scenarioRun) start(ctx context.Context, preferred func(testbed.Slot) bool) error {
 	if err := a.prepare(a.chooseSlots(preferred)); err != nil {
 		return err
@@ -227,18 +227,18 @@ func (a *scenarioRun) start(ctx context.Context, preferred func(testbed.Slot) bo
 	}
 	a.running.Go(func() {
 		for fleet.Rest(loading, lookPace) == nil {
-			_, _ = a.look(loading) // A failed poll only leaves a gap in the slot history.
+			_, _ = a.look(loading) // Ignore errors: a failed poll only means one observation less of the slot table.
 		}
 	})
 	return fleet.Rest(ctx, 500*time.Millisecond)
 }
 
-// once sends a request to a node without retrying.
+// The once method sends a write request to a node without retrying.
 func (a *scenarioRun) once(ctx context.Context, n *fleet.Node, t *load.Template) load.Answer {
 	return a.load.Once(ctx, load.TargetsOf([]*fleet.Node{n})[0], t)
 }
 
-// request returns the template for a writer's i-th request.
+// The request method returns the prebuilt write request to send as the i-th request to a node.
 func (a *scenarioRun) request(i int) *load.Template {
 	if i%mixedEvery == 0 {
 		return a.all
@@ -291,8 +291,8 @@ func (a *scenarioRun) cli(ctx context.Context, args ...string) error {
 	}
 }
 
-// end restores the nodes' weights and the ring, waits until no slots are moving, and stops the
-// load.
+// The end method undoes the scenario's changes to node weights and ring membership, waits until no
+// slots are moving, and stops the write load.
 func (a *scenarioRun) end(ctx context.Context) error {
 	restoring, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()

@@ -27,14 +27,14 @@ var Frozen = Scenario{"node frozen", func(ctx context.Context, a *scenarioRun) e
 	if err := errors.Join(a.addWeight(ctx, gains), a.settled(ctx, anySlot)); err != nil {
 		return err
 	}
-	a.wait(ctx, a.Hold+3*lookPace) // Wait until the slot history has recorded the move.
+	a.wait(ctx, a.Hold+3*lookPace) // Give the slot table poller time to observe the move.
 	err := a.thaw(ctx, frozen, victim)
 	wait()
 	return err
 }}
 
-// thaw resumes a frozen node. Its link from the leader is restored last, because the node might
-// otherwise learn of the move before its writes hit a fence.
+// thaw resumes a frozen node, but blocks the leader's messages to it for another second. Otherwise
+// the node might learn that slots have moved before its outdated writes hit a fence.
 func (a *scenarioRun) thaw(ctx context.Context, frozen *testbed.Outage, n *fleet.Node) error {
 	a.Fleet.Links.Cut(a.leader.Name, n.Name)
 	defer a.Fleet.Links.Heal(false)
@@ -43,8 +43,8 @@ func (a *scenarioRun) thaw(ctx context.Context, frozen *testbed.Outage, n *fleet
 	return err
 }
 
-// Removed is like Frozen, but another node is removed from the cluster meanwhile. Some of the
-// removed node's slots can only move to the frozen node, and must wait for it.
+// Removed is a scenario that freezes one node while another is removed from the cluster. Some of
+// the removed node's slots can only move to the frozen node, and must wait for it.
 var Removed = Scenario{"node frozen while another is removed", func(ctx context.Context, a *scenarioRun) error {
 	var victim *fleet.Node
 	if victim, a.leaver = a.pickNodes(); a.leaver == nil {
@@ -109,8 +109,8 @@ func (a *scenarioRun) receiver(ctx context.Context, from []*fleet.Node, out, in 
 	a.wait(ctx, a.Hold+hold)
 	wait := a.burst(ctx, victim)
 	a.wait(ctx, time.Second)
-	// Restore the leader's links last, or the node might learn of the move before its writes hit a
-	// fence.
+	// Restore the links to the leader last, or the partitioned node might learn that slots have
+	// moved before its outdated writes hit a fence.
 	a.Fleet.Links.Heal(cut.Broken, a.leader.Name)
 	a.wait(ctx, testbed.Reconnected)
 	waitAgain := a.burst(ctx, victim)
@@ -147,7 +147,7 @@ var Minority = Scenario{"two of five nodes cut off", func(ctx context.Context, a
 	}
 	begun := time.Now()
 	a.writeSlots(ctx, away, theirs, 3*time.Second)
-	// The minority now holds samples that a query on the majority side would miss.
+	// The two partitioned nodes now hold samples that a query on the majority side would miss.
 	if err := a.readers.answered(ctx, append([]*fleet.Node{a.leader}, a.voters...), time.Now()); err != nil {
 		return err
 	}
@@ -213,9 +213,9 @@ func (a *scenarioRun) checkOpenEpochs(ctx context.Context, which func(testbed.Sl
 	return nil
 }
 
-// Restart kills all voters during a slot move and restarts only one, so that there is no leader.
-// The other nodes continue with their last known control state, and one of them does not know of
-// the move.
+// Restart is a scenario that kills all Raft voters during a slot move and restarts only one, so
+// that there is no leader. The non-voters continue with the last cluster state that they received,
+// and one of them has not learned of the move.
 var Restart = Scenario{"voters killed during a move", func(ctx context.Context, a *scenarioRun) error {
 	if len(a.others) < 2 || len(a.voters) < 2 {
 		return fmt.Errorf("the cluster has %d voting followers and %d non-voters, but the scenario needs two of each", len(a.voters), len(a.others))
@@ -246,7 +246,7 @@ var Restart = Scenario{"voters killed during a move", func(ctx context.Context, 
 		return err
 	}
 	a.wait(ctx, a.Hold+6*time.Second)
-	told() // Any restarted voter may become leader and update the partitioned node.
+	told() // Stop assuming that the partitioned node is out of date: any restarted voter may become leader and update it.
 	for _, outage := range slices.Delete(dead, 1, 2) {
 		if err := a.Return(ctx, outage); err != nil {
 			return err
@@ -255,8 +255,9 @@ var Restart = Scenario{"voters killed during a move", func(ctx context.Context, 
 	return nil
 }}
 
-// Silent freezes a node while the write quorum is one. The node's slots must not move, writes to
-// them must succeed, and the ring status must name the node as the cause.
+// Silent is a scenario that freezes a node while the write quorum is one. The node's slots must not
+// move, writes to them must succeed, and the ring status must name the frozen node as what blocks
+// the move.
 var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context, a *scenarioRun) error {
 	victim, gains := a.pickNodes()
 	of := func(s testbed.Slot) bool { return has(s.Replicas, victim) }
@@ -268,7 +269,7 @@ var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context,
 	if err := errors.Join(a.addWeight(ctx, gains), a.settled(ctx, func(s testbed.Slot) bool { return !of(s) })); err != nil {
 		return err
 	}
-	var held testbed.Table // slot table after all other nodes have announced the last step of the move
+	var held testbed.Table // slot table at the point when the move waits only for the frozen node
 	if err := a.await(ctx, "the status to list only "+victim.Name, func(t testbed.Table) bool {
 		held = t
 		return slices.Equal(t.WaitingFor, []string{victim.Name})
@@ -306,8 +307,9 @@ var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context,
 	return err
 }}
 
-// pickNodes picks a node to fail and a node to gain slots, neither of which is the leader. gains is
-// nil if every node holds every slot, in which case a new node joins.
+// pickNodes picks a node to fail and a node to gain slots, neither of which is the leader. The
+// second result is nil if every node already holds every slot, in which case a new node must join
+// to make slots move.
 func (a *scenarioRun) pickNodes() (suffers, gains *fleet.Node) {
 	all := slices.Concat(a.voters, a.others)
 	a.Rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -317,14 +319,15 @@ func (a *scenarioRun) pickNodes() (suffers, gains *fleet.Node) {
 	return all[0], all[1]
 }
 
-// unaware is a period in which a node received no control state changes.
+// The unaware type is a period in which a partition kept a node from receiving Raft updates, so
+// that its slot table may be outdated.
 type unaware struct {
 	node       string
 	revision   uint64 // highest revision that any member had applied when the period started
 	begin, end time.Time
 }
 
-// markUnaware records that a node receives no control state changes from now until the returned function
+// markUnaware records that a node is cut off from Raft updates from now until the returned function
 // is called.
 func (a *scenarioRun) markUnaware(ctx context.Context, n *fleet.Node) (mended func(), err error) {
 	st, err := a.leader.LocalStatus(ctx)
@@ -339,8 +342,8 @@ func (a *scenarioRun) markUnaware(ctx context.Context, n *fleet.Node) (mended fu
 	return func() { u.end = time.Now() }, nil
 }
 
-// unawareAt returns the period without control state changes that a node was in at the given time,
-// or the zero value if there is none.
+// unawareAt returns the recorded period in which a node was cut off from Raft updates and that
+// includes the given time, or the zero value if there is none.
 func (a *scenarioRun) unawareAt(node string, at time.Time) unaware {
 	for _, u := range a.unaware {
 		if u.node == node && !at.Before(u.begin) && at.Before(u.end) {

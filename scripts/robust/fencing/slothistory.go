@@ -10,8 +10,8 @@ import (
 
 const lookPace = 150 * time.Millisecond
 
-// look reads the slot table from the observer node and adds it to the history, together with the
-// applied revision of each node without faults.
+// The look method reads the current slot table from one node and records it for the final checks.
+// It also records which revision of the cluster state each healthy node has applied.
 func (a *scenarioRun) look(ctx context.Context) (testbed.Table, error) {
 	a.mu.Lock()
 	n := a.observer
@@ -62,20 +62,23 @@ func revisionOf(ctx context.Context, n *fleet.Node) (uint64, error) {
 type slotPeriod struct {
 	changed  uint64
 	replicas []string
-	// settled is when all earlier epochs were first seen closed, or zero if that was never
-	// observed.
+	// The settled field is the time at which the test first saw all of the slot's earlier epochs
+	// closed, or zero if it never did.
 	settled time.Time
-	// last is when the period was last observed.
+	// The last field is the latest time at which the test saw the slot with these replicas.
 	last time.Time
-	// heard maps a node name to the time at which the node was first seen to know of the period.
-	// Some nodes learn of a change slightly later than the nodes that close the previous epoch.
+	// The heard map holds, by node name, when the test first saw that the node knew the slot's new
+	// replicas. Some nodes learn of a change slightly later than the nodes that close the previous
+	// epoch.
 	heard map[string]time.Time
 }
 
-// slotHistory holds the periods of each watched slot.
+// slotHistory holds, for each slot under test, its successive replica sets and when they were
+// observed.
 type slotHistory map[int][]slotPeriod
 
-// note records a slot table that was read between began and ended.
+// The note method records the replicas in a slot table that was read during the given time
+// interval.
 func (c slotHistory) note(watched []int, t testbed.Table, began, ended time.Time) {
 	for _, n := range watched {
 		s := t.Slots[n]
@@ -95,7 +98,8 @@ func (c slotHistory) note(watched []int, t testbed.Table, began, ended time.Time
 	}
 }
 
-// heard records that a node has applied a revision.
+// The heard method records that a node has applied a revision of the cluster state, and thus knows
+// of all slot moves up to that revision.
 func (c slotHistory) heard(node string, revision uint64, now time.Time) {
 	for _, all := range c {
 		if t := all[len(all)-1]; revision >= t.changed && t.heard[node].IsZero() {
@@ -104,7 +108,8 @@ func (c slotHistory) heard(node string, revision uint64, now time.Time) {
 	}
 }
 
-// during returns the slot's period that is known to include the interval from begin to end, or nil.
+// The during method returns the slot's replica set if it is known to have been stable throughout
+// the given interval, with all earlier epochs closed. Otherwise it returns nil.
 func (c slotHistory) during(slot int, begin, end time.Time) *slotPeriod {
 	for i := range c[slot] {
 		t := &c[slot][i]

@@ -35,10 +35,12 @@ type Config struct {
 	// PerRequest is the number of samples per request. Each belongs to a different series of the
 	// same tenant.
 	PerRequest int
-	// InFlight is the number of concurrent requests in the closed loop. The default is 8.
+	// InFlight is the number of concurrent requests when sending as fast as possible with
+	// Load.Closed. The default is 8.
 	InFlight int
-	// Late lists up to seven delays. In the open loop, one in LateEvery requests carries samples
-	// that are backdated by each of these delays in turn.
+	// Late lists up to seven delays for generating out-of-order samples. When sending at a fixed
+	// rate, one in LateEvery requests carries samples that are backdated by one of these delays,
+	// taken in turn.
 	Late      []time.Duration
 	LateEvery int
 }
@@ -78,22 +80,23 @@ type Load struct {
 	newest  int64 // last timestamp returned by Now
 	answers Answers
 	taken   int // number of responses that Take has returned
-	// abandoned counts, by tenant, the samples whose requests had no final response when the load
-	// stopped. They may or may not have been stored.
+	// The abandoned map counts, by tenant, the samples whose requests had no final response when
+	// the load stopped. They may or may not have been stored.
 	abandoned map[string]int64
 }
 
 // Answer is the result of one attempt to send a request.
 type Answer struct {
 	Tenant, Target string
-	// Due is when the request was scheduled or, in the closed loop, first attempted. Began is when
-	// this attempt was sent, and Ended is when its response arrived.
+	// Due is when the request was scheduled or, without a fixed rate, first attempted. Began is
+	// when this attempt was sent, and Ended is when its response arrived.
 	Due, Began, Ended time.Time
 	Attempt           int    // number of earlier attempts
 	Status            int    // HTTP status, or 0 if there was no response
 	Says              string // response body or transport error
 	Samples           int    // number of samples in the request
-	// At is the timestamp of the samples in Unix milliseconds. Round determines their values.
+	// At is the timestamp of the samples in Unix milliseconds. Round is the sequence number of the
+	// simulated scrape, from which the sample values are derived.
 	At       int64
 	Round    int
 	Template *Template
@@ -197,8 +200,8 @@ func (l *Load) Take() Answers {
 	return slices.Clone(l.answers[first:])
 }
 
-// Now returns a timestamp for a round's samples in Unix milliseconds. It is close to the current
-// time and strictly increasing.
+// Now returns a timestamp for the next samples to send, in Unix milliseconds. It is close to the
+// current time and strictly increasing.
 func (l *Load) Now(int) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -206,7 +209,7 @@ func (l *Load) Now(int) int64 {
 	return l.newest
 }
 
-// Once sends one sample for each series of a template to a receiver, without retrying.
+// Once sends a prebuilt write request with the current timestamp to a receiver, without retrying.
 func (l *Load) Once(ctx context.Context, to Target, t *Template) Answer {
 	at := l.Now(0)
 	a := Answer{Tenant: t.Tenant, Due: time.Now(), Samples: t.Samples(), At: at, Round: int(at % 1_000_000), Template: t}
@@ -214,7 +217,7 @@ func (l *Load) Once(ctx context.Context, to Target, t *Template) Answer {
 	return a
 }
 
-// try sends a request and records the response. Canceled requests are not recorded.
+// The try method sends a request once and records the response. Canceled requests are not recorded.
 func (l *Load) try(ctx context.Context, to Target, a *Answer, body []byte) {
 	a.Target, a.Began = to.Name, time.Now()
 	a.Status, a.Says = fleet.Post(ctx, l.client, to.URL, a.Tenant, body, a.Attempt)
@@ -231,7 +234,7 @@ func (l *Load) try(ctx context.Context, to Target, a *Answer, body []byte) {
 // scratch holds the buffers that a sender reuses for each request.
 type scratch struct{ raw, body []byte }
 
-// send retries a request on successive targets until the status is 2xx or 4xx, like Prometheus
+// send retries a request on each receiver in turn until the status is 2xx or 4xx, like Prometheus
 // behind a load balancer.
 func (l *Load) send(ctx context.Context, r Request, due time.Time, s *scratch) {
 	s.raw = r.Template.fill(s.raw, r.Round, r.At)

@@ -12,13 +12,14 @@ import (
 // Request describes a write request to build from a template.
 type Request struct {
 	Template *Template
-	// Round determines the sample values. At is their timestamp in Unix milliseconds.
+	// Round is the sequence number of the simulated scrape, from which the sample values are
+	// derived. At is the samples' timestamp in Unix milliseconds.
 	Round int
 	At    int64
 }
 
-// Rounds yields the requests of the rounds in [from, to). A round has one sample per series, with
-// the timestamp returned by at.
+// Rounds yields the requests for the rounds numbered [from, to). A round is a simulated scrape with
+// one sample per series, and the callback returns its timestamp.
 func (l *Load) Rounds(from, to int, at func(round int) int64) iter.Seq[Request] {
 	return func(yield func(Request) bool) {
 		for r := from; r < to; r++ {
@@ -32,8 +33,8 @@ func (l *Load) Rounds(from, to int, at func(round int) int64) iter.Seq[Request] 
 	}
 }
 
-// Mixed yields one sample of each series, in random order. A receiver that creates series
-// in this order has them scattered in memory, as after months of changing targets.
+// Mixed yields one sample of each series, in random order. A receiver that creates series in this
+// order has them scattered in memory, as after months of series churn.
 func (l *Load) Mixed(at int64) (iter.Seq[Request], error) {
 	c := l.config
 	random := rand.New(rand.NewPCG(1, uint64(c.Series)))
@@ -50,8 +51,8 @@ func (l *Load) Mixed(at int64) (iter.Seq[Request], error) {
 	return slices.Values(all), nil
 }
 
-// Staggered is like Rounds, but the templates start in different rounds, so that the receiver does
-// not cut the chunks of all series at once.
+// Staggered is like Rounds, but each group of series gets its first sample in a different round, so
+// that the receiver does not cut the chunks of all series at once.
 func (l *Load) Staggered(from, to int, at func(round int) int64) iter.Seq[Request] {
 	return func(yield func(Request) bool) {
 		for r := from; r < to; r++ {
@@ -99,7 +100,7 @@ func (l *Load) Closed(ctx context.Context, requests iter.Seq[Request]) {
 // stop waits for all requests that are already due, and returns the next unused round. It may be
 // called more than once.
 func (l *Load) Open(ctx context.Context, rate float64, round int) (stop func() (next int)) {
-	var every time.Duration // duration of a round, which sends every template once
+	var every time.Duration // time in which every series gets one sample
 	if rate > 0 {
 		samples := 0
 		for _, t := range l.Templates {
@@ -135,8 +136,8 @@ func (l *Load) Open(ctx context.Context, rate float64, round int) (stop func() (
 					}
 				default:
 				}
-				// Spread late requests evenly over time, and use different templates for them in
-				// each round.
+				// Spread the requests with backdated samples evenly over time, and backdate
+				// different series in each round.
 				at := l.config.timeOf(due, n*(len(l.Templates)+1)+i)
 				if every == 0 {
 					at = l.Now(0)
@@ -154,8 +155,9 @@ func (l *Load) Open(ctx context.Context, rate float64, round int) (stop func() (
 	})
 }
 
-// LateBits masks the timestamp bits that encode which delay of Config.Late was applied, so that no
-// series gets two samples with the same timestamp. The bits are 0 for samples that are not late.
+// LateBits masks the low bits of a generated timestamp. They encode which delay from Config.Late
+// the sample was backdated by, so that no series gets two samples with the same timestamp. The bits
+// are 0 for samples that are not backdated.
 const LateBits = 7
 
 // timeOf returns the sample timestamp for the n-th request, given its due time.

@@ -18,15 +18,15 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// Sent records an acknowledged request: every series of the request's template has a sample with
-// this round's value at this timestamp.
+// Sent records an acknowledged write request by its timestamp and its round number. Together they
+// determine the sample that each series of the request must have.
 type Sent struct {
 	At    int64 // Unix milliseconds
 	Round int
 }
 
-// Ledger holds the acknowledged requests by template, sorted by timestamp. It uses 16 bytes per
-// request, regardless of the number of samples.
+// Ledger records the acknowledged write requests for each request template, sorted by timestamp. It
+// uses 16 bytes per request, regardless of the number of samples.
 type Ledger map[*Template][]Sent
 
 // Ledger returns the requests acknowledged so far.
@@ -58,8 +58,8 @@ func (l *Load) Acknowledged() map[string]int64 {
 	return out
 }
 
-// Check counts the load's samples on every node. It returns one finding for each count that differs
-// from the acknowledged count, and one if any write was refused permanently.
+// Check counts the generated samples on every node. It returns a failure message for each count
+// that differs from the acknowledged count, and another if any write was refused permanently.
 func (l *Load) Check(ctx context.Context, nodes []*fleet.Node) (findings []string, err error) {
 	if all := l.Answers().Refused().Which((*Answer).Final); len(all) > 0 {
 		findings = append(findings, fmt.Sprintf("%d requests were refused permanently, for example: %s", len(all), all[0].Says))
@@ -95,8 +95,8 @@ func CountOn(ctx context.Context, n *fleet.Node, tenant string, since time.Time)
 	return all, nil
 }
 
-// Number returns the number of the series with the given `__name__` and `pod` label values. Only
-// series with at least nine labels have a pod label.
+// Number returns the numeric ID of the generated series with the given `__name__` and `pod` label
+// values. Only series with at least nine labels have a pod label.
 func Number(name, pod string) (int, error) {
 	i, err1 := strconv.Atoi(name[strings.LastIndexByte(name, '_')+1:])
 	p, err2 := strconv.Atoi(pod[strings.LastIndexByte(pod, '-')+1:])
@@ -138,9 +138,9 @@ type Sample struct {
 	Value float64
 }
 
-// Chunks reads a tenant's series from a node's local store over the StoreAPI, and calls each for
-// every chunk. If name is not empty, only series with that metric name are read. The chunks of a
-// series are passed consecutively.
+// Chunks reads a tenant's series from a node's local store over the StoreAPI, and passes every
+// chunk to the callback. If name is not empty, only series with that metric name are read. The
+// chunks of a series are passed consecutively.
 func Chunks(ctx context.Context, n *fleet.Node, tenant, name string, each func(series int, chunk []Sample) error) error {
 	metric := &storepb.LabelMatcher{Type: storepb.LabelMatcher_EQ, Name: "__name__", Value: name}
 	if name == "" {

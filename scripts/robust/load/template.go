@@ -88,8 +88,8 @@ func SeriesLabels(i, count int) []prompb.Label {
 // Samples returns the number of samples in each request built from the template.
 func (t *Template) Samples() int { return len(t.values) }
 
-// Value returns the sample value of a template's i-th series in a round. A third of the series are
-// constant, and the rest increase.
+// Value returns the sample value of a request's i-th series in the given round (simulated scrape).
+// A third of the series are constant, and the rest increase.
 func Value(i, round int) float64 {
 	if i%3 == 2 {
 		return float64(i)
@@ -97,7 +97,8 @@ func Value(i, round int) float64 {
 	return float64(i + round*7)
 }
 
-// fill writes the encoded request for a round to dst and returns it.
+// fill copies the encoded request to dst, inserts the timestamp and the given round's sample
+// values, and returns the result.
 func (t *Template) fill(dst []byte, round int, at int64) []byte {
 	dst = append(dst[:0], t.body...)
 	for i := range t.values {

@@ -26,8 +26,8 @@ func isRemoved(a fleet.Answer) bool {
 	return a.Status == http.StatusForbidden && bytes.Contains(a.Body, []byte("was removed from cluster"))
 }
 
-// tenantBody is the JSON body of the tenant API calls. The test stores its register value in the
-// burst limit.
+// tenantBody is the JSON body of the tenant API calls. The linearizability test treats each tenant
+// as a register, whose value is the tenant's burst limit.
 type tenantBody struct {
 	Limits struct {
 		Burst int64 `json:"burst_samples"`
@@ -37,7 +37,8 @@ type tenantBody struct {
 
 func tenantPath(id string) string { return "/api/v1/tenants/" + id }
 
-// readTenant reads a tenant through a node. consistency is "" or "local".
+// readTenant reads a tenant's configuration through a node. The consistency argument is "" for a
+// linearizable read, or "local".
 func readTenant(ctx context.Context, n *fleet.Node, h *history, id, consistency string) Op {
 	op := Op{Node: n.Name, Tenant: id, Kind: Read, Outcome: Unknown, Call: h.now()}
 	path := tenantPath(id)

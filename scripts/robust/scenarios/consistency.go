@@ -13,12 +13,13 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// minCalls is the minimum number of calls for a history to be meaningful.
+// minCalls is the minimum number of API calls that a run must record for its linearizability check
+// to be meaningful.
 const minCalls = 100
 
 // Consistency makes clients change and read tenants while nodes fail for the given duration. It
-// then checks the responses and the nodes' states and logs. reads is the read consistency: "", or
-// "local", which is not linearizable and must fail the check.
+// then checks the responses and the nodes' states and logs. The last argument is the read
+// consistency: "", or "local", which is not linearizable and must fail the check.
 func Consistency(ctx context.Context, r *testbed.Run, last time.Duration, reads string) error {
 	if err := r.Start(ctx, proxied); err != nil {
 		return err
@@ -75,7 +76,8 @@ func readAll(ctx context.Context, r *testbed.Run, h *history) error {
 	return nil
 }
 
-// judge stops the nodes and runs all checks.
+// judge stops the nodes, and checks the recorded API calls for linearizability and the nodes' data
+// directories and logs for inconsistencies.
 func judge(ctx context.Context, r *testbed.Run, h *history) (elections int, err error) {
 	if err := equalRevisions(ctx, r.Fleet); err != nil {
 		return 0, err

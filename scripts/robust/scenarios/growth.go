@@ -20,8 +20,8 @@ const (
 	// maxChangeP99 limits the 99th percentile of write latency, on nodes with a third of a core
 	// each at 70% utilization.
 	maxChangeP99 = 150 * time.Millisecond
-	// maxHeadGrowth limits the ratio of in-memory series after the change to in-memory series
-	// before it.
+	// maxHeadGrowth limits the ratio of in-memory series after one node has joined and another has
+	// left to in-memory series before.
 	maxHeadGrowth = 1.15
 )
 
@@ -32,17 +32,19 @@ type Growth struct {
 	// PerRequest series of one tenant.
 	Series, Tenants, PerRequest int
 	// Rate is the number of samples written per second. If it is 0, the rate is calibrated so that
-	// CPU utilization equals Share.
+	// CPU utilization equals the fraction in the Share field.
 	Rate, Share float64
 	// Pace is the cluster's move_series_per_second setting. 0 means the default.
 	Pace int
-	// Baseline is how long the cluster is measured before the first change, and Pause is how long
-	// after each change.
+	// Baseline is how long the cluster is measured before a node joins. Pause is how long it is
+	// measured after the join, and again after the removal.
 	Baseline, Pause time.Duration
-	// Watch is how long the number of head series may take to drop to maxHeadGrowth times the
-	// baseline. The load is reduced to a tenth meanwhile.
+	// Watch is how long to wait, after the node removal, for the number of head series to drop back
+	// to at most maxHeadGrowth times its initial value. The write load is reduced to a tenth
+	// meanwhile.
 	Watch time.Duration
-	// Until, if not zero, is a deadline that ends the Watch phase early.
+	// Until, if not zero, is a deadline that cuts short the final wait for the number of head
+	// series to drop.
 	Until time.Time
 	// Cores is the CPU quota of each node. If it is 0, the nodes share the machine's cores.
 	Cores float64
@@ -96,7 +98,7 @@ func RunGrowth(ctx context.Context, r *testbed.Run, c Growth) error {
 	if err := g.change(ctx, rate); err != nil {
 		return err
 	}
-	if err := r.Fleet.LiftCPULimit(); err != nil { // The final count is not timed, so it may use all CPUs.
+	if err := r.Fleet.LiftCPULimit(); err != nil { // Counting the stored samples is not part of the measurement, so it may use all CPUs.
 		return err
 	}
 	return r.CountBack(ctx, g.load)
@@ -150,7 +152,7 @@ func (g *growthRun) busyAt(ctx context.Context, rate float64) (float64, error) {
 	return float64(nowBusy-busy) / float64(nowAll-all), errors.Join(err1, rested, err2)
 }
 
-// busy returns the cumulative CPU time used and CPU time available.
+// The busy method returns the cumulative CPU time used and CPU time available.
 func (g *growthRun) busy(ctx context.Context) (busy, all time.Duration, err error) {
 	if g.Cores == 0 {
 		return fleet.Machine()
@@ -161,20 +163,21 @@ func (g *growthRun) busy(ctx context.Context) (busy, all time.Duration, err erro
 	return busy, time.Duration(float64(time.Since(g.began)) * g.Cores * float64(g.Nodes)), nil
 }
 
-// change runs all phases: the baseline, a node joining, another node leaving, and the recovery.
+// The change method runs and measures all phases of the scenario: the baseline, a node joining,
+// another node leaving, and the recovery.
 func (g *growthRun) change(ctx context.Context, rate float64) error {
 	pause := func(ctx context.Context) error { return fleet.Rest(ctx, g.Pause) }
 	stop := g.load.Open(ctx, rate, g.round)
 	defer func() { stop() }()
-	if err := pause(ctx); err != nil { // Let the backlog from the calibration drain.
+	if err := pause(ctx); err != nil { // Let requests that queued up while calibrating the write rate finish.
 		return err
 	}
 	if err := g.phase(ctx, "before", func(ctx context.Context) error { return fleet.Rest(ctx, g.Baseline) }); err != nil {
 		return err
 	}
 	before := g.meter.Phases[0]
-	// minAcknowledged is the fraction of the baseline's samples that must be acknowledged during
-	// the baseline.
+	// minAcknowledged is the fraction of the scheduled samples that must be acknowledged during the
+	// baseline phase. Below that, the machine is too slow for the test.
 	const minAcknowledged = 0.98
 	if due := rate * before.Took().Seconds(); !g.Untimed && float64(before.Acked) < minAcknowledged*due-float64(2*g.PerRequest) {
 		return fmt.Errorf("the machine is too slow for this load: %.0f samples per second were due, but %.0f were acknowledged; stop other processes or lower the rate", rate, float64(before.Acked)/before.Took().Seconds())
@@ -269,7 +272,7 @@ func (g *growthRun) join(ctx context.Context) error {
 	return settled(ctx, n)
 }
 
-// settled waits until no slots are moving.
+// The settled function waits until no slots are moving.
 func settled(ctx context.Context, n *fleet.Node) error {
 	return fleet.Await(ctx, time.Second, func() error { // Poll slowly, because status requests use the node's CPU too.
 		st, err := n.Status(ctx)

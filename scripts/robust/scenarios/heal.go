@@ -25,7 +25,8 @@ type Healing struct {
 	PerRequest int
 	// Budget is each node's --memory-budget, in bytes.
 	Budget int64
-	// Before is how long the cluster is measured without faults. Away is how long a fault lasts.
+	// Before is how long the cluster is measured without faults. The Away field is how long a fault
+	// lasts.
 	Before, Away time.Duration
 }
 
@@ -40,20 +41,20 @@ type healRun struct {
 	meter *testbed.Meter
 	check *storeCheck
 	block time.Duration // block duration; 0 means the default
-	// excused lists the outages during which a node may refuse writes.
+	// The excused slice lists the outages during which the failed node is allowed to refuse writes.
 	excused []*testbed.Outage
-	// looks lists the intervals during which the test was reading the stores.
+	// The looks slice lists the time intervals during which the test was reading the stores.
 	looks [][2]time.Time
-	// missed estimates how many samples each store was missing when the faults ended.
+	// The missed map estimates how many samples each store was missing when the faults ended.
 	missed map[string]int64
-	// within is the time from the end of the faults until all stores were complete. It is negative
-	// if repair stalled.
+	// The within field is the time from the end of the faults until all stores had all their
+	// samples. It is negative if repair stalled.
 	within time.Duration
 }
 
-// minSlotAge is the minimum time between the last slot move and a fault. The first three nodes
-// initially hold all slots, and repair also fetches slots that a store held shortly before it
-// missed samples.
+// minSlotAge is the minimum time between the last slot move and a fault. While a cluster forms, its
+// first three nodes hold all slots. If the fault came sooner, repair would also fetch samples of
+// the slots that such a node has just given away.
 const minSlotAge = 2 * time.Minute
 
 // RunHealing runs a scenario on a new cluster.
@@ -147,18 +148,20 @@ func (h *healRun) watch(ctx context.Context) error {
 }
 
 const (
-	// The wait for repair fails after stalledTime plus stalledBlocks block durations without
-	// progress. A store batches its gaps for half a minute before it fetches the samples.
+	// The test gives up on repair after no progress for stalledTime plus stalledBlocks block
+	// durations. The timeout is long because a store collects time ranges with missing samples for
+	// half a minute before it fetches them.
 	stalledTime   = 90 * time.Second
 	stalledBlocks = 3
 	lookEvery     = 5 * time.Second
 )
 
-// moves reports whether slots move in this run. In a three-node cluster they cannot, because every
-// node holds every slot.
+// The moves method reports whether slots move between nodes in this run. In a three-node cluster
+// they cannot, because every node holds every slot.
 func (h *healRun) moves() bool { return h.Scenario.moves && h.Nodes > 3 }
 
-// count compares the stores with the ledger. See storeCheck.count for the arguments.
+// count compares the samples in all stores with the acknowledged samples. If a metric name is
+// given, only its series are checked, and the last argument must be the name's index.
 func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part int) (all []StoreCount, err error) {
 	if h.moves() {
 		r, err := h.check.copies(ctx, h.Fleet.Nodes, want, name, part)
@@ -174,9 +177,9 @@ func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part
 	return all, nil
 }
 
-// look checks one in fifty series of every store, to keep the load on the nodes low. i selects the
-// series. It returns the estimated number of missing samples for each incomplete store, and the
-// total number found missing in the checked series.
+// The look method spot-checks every store for missing samples. To keep the load low, it reads only
+// the series of the i-th of the fifty metric names. It returns the estimated number of missing
+// samples for each incomplete store, and the total number found missing in the checked series.
 func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing map[string]int64, sum int64, err error) {
 	missing = map[string]int64{}
 	began := time.Now()
@@ -194,11 +197,11 @@ func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing ma
 	return missing, sum, fleet.Rest(ctx, lookEvery)
 }
 
-// rest measures the cluster without faults. It reads the stores like awaitWhole, so that the reads
-// cost the same in every phase.
+// The rest method runs a phase without faults. It keeps spot-checking the stores as during repair,
+// so that the test's reads cost the same in every phase.
 func (h *healRun) rest(ctx context.Context) error {
 	want := h.load.Ledger()
-	d := max(h.Before, 2*h.block) // Wait two blocks, because the block in which a node received its slots is not compared.
+	d := max(h.Before, 2*h.block) // Wait two block durations, because replicas do not compare the block during which a node received its slots.
 	for i, end := 0, time.Now().Add(d); time.Now().Before(end); i++ {
 		if _, _, err := h.look(ctx, want, i); err != nil {
 			return err
@@ -207,7 +210,7 @@ func (h *healRun) rest(ctx context.Context) error {
 	return nil
 }
 
-// awaitWhole waits until every store has all samples in the ledger, and returns when that was first
+// awaitWhole waits until every store has all acknowledged samples, and returns when that was first
 // observed. It returns the zero time if repair stalls.
 func (h *healRun) awaitWhole(ctx context.Context, want load.Ledger) (whole time.Time, err error) {
 	const looks = 3 // consecutive checks that must find no missing sample
@@ -247,8 +250,9 @@ const (
 	maxHealP99 = 1.5
 	// maxHealCPU limits the CPU time that a recovered node spends per missing sample.
 	maxHealCPU = time.Microsecond
-	// minHealed is the number of missing samples from which maxHealCPU is enforced. With fewer
-	// samples, per-series costs and noise from the node's other work dominate.
+	// minHealed is the minimum number of missing samples for which the test enforces the CPU limit
+	// per repaired sample (maxHealCPU). With fewer samples, per-series costs and noise from the
+	// node's other work dominate.
 	minHealed = 5_000_000
 )
 
@@ -303,7 +307,8 @@ func (h *healRun) judge() error {
 		if h.moves() {
 			continue
 		}
-		// Subtract the node's CPU usage after the repair, when the test's reads cost the same.
+		// To isolate the cost of repair, subtract the CPU usage measured in the phase after it,
+		// which has the same writes and test reads.
 		calm := after.Used[node][testbed.CPU] / after.Took().Seconds() * healing.Took().Seconds()
 		cpu := time.Duration((healing.Used[node][testbed.CPU] - calm) / float64(samples) * float64(time.Second))
 		h.Require(cpu <= maxHealCPU || samples < minHealed,

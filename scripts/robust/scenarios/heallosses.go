@@ -49,7 +49,8 @@ func powerCut(ctx context.Context, h *healRun) error {
 	return errors.Join(append(errs, h.Return(ctx, outage))...)
 }
 
-// toleratesAFailure waits until no store has a gap.
+// toleratesAFailure waits until the cluster status reports that a node failure can be tolerated
+// again, which requires that no store is missing samples.
 func toleratesAFailure(ctx context.Context, h *healRun, _ load.Ledger) error {
 	return h.await(ctx, func(ctx context.Context) error {
 		st, err := h.Fleet.Nodes[0].Status(ctx)
@@ -60,7 +61,8 @@ func toleratesAFailure(ctx context.Context, h *healRun, _ load.Ledger) error {
 	})
 }
 
-// await polls f for up to five minutes, until a condition that depends on repair holds.
+// await retries f for up to five minutes until it returns nil. It is used for conditions that hold
+// only after repair.
 func (h *healRun) await(ctx context.Context, f func(context.Context) error) error {
 	return fleet.AwaitWithin(ctx, 5*time.Minute, time.Second, f)
 }
@@ -87,8 +89,8 @@ func emptyDisk(ctx context.Context, h *healRun) error {
 	return h.Await(ctx, outage)
 }
 
-// loseAnother forcibly removes one of the nodes that kept their disk. All remaining nodes must
-// still return complete query results.
+// loseAnother runs after one node's disk was replaced and repaired, and forcibly removes a
+// different node. All remaining nodes must still return complete query results.
 func loseAnother(ctx context.Context, h *healRun, want load.Ledger) error {
 	if err := toleratesAFailure(ctx, h, want); err != nil {
 		return err
@@ -108,8 +110,8 @@ func loseAnother(ctx context.Context, h *healRun, want load.Ledger) error {
 	return errors.Join(errs...)
 }
 
-// standIns kills a node for longer than dead_after, and kills a second node once the first node's
-// slots have moved to stand-ins. The first node must get slots again when both are back.
+// standIns kills a node for longer than the dead_after setting, so that its slots move to other
+// nodes, and then kills a second node. The first node must get slots again when both are back.
 func standIns(ctx context.Context, h *healRun) error {
 	first := h.SomeNode()
 	second := h.SomeNode(first)

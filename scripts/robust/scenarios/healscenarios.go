@@ -14,17 +14,18 @@ import (
 // HealScenario is a fault that makes stores miss samples.
 type HealScenario struct {
 	Name string
-	// nodes is the only cluster size that the scenario runs on, or 0 for any size.
+	// The nodes field is the only cluster size that the scenario runs on, or 0 for any size.
 	nodes int
 	cuts  bool // whether the scenario partitions the network
 	moves bool // whether slots move, in which case a sample's replicas are counted across all nodes
-	// blocks is the number of blocks that the nodes write during the fault, each at least a minute
-	// long. 0 keeps the default block duration.
+	// The blocks field is the number of TSDB blocks that the nodes write during the fault, each at
+	// least a minute long. 0 keeps the default block duration.
 	blocks int
-	// noLateSamples disables late samples.
+	// noLateSamples makes the load generator send only in-order samples.
 	noLateSamples bool
 	do            func(context.Context, *healRun) error
-	// after, if not nil, runs after the load has stopped and the stores have been checked.
+	// The after callback, if not nil, runs extra checks once the load has stopped and the stores
+	// have been checked.
 	after func(context.Context, *healRun, load.Ledger) error
 }
 
@@ -64,7 +65,7 @@ var RandomFaults = HealScenario{Name: "random", cuts: true, do: func(ctx context
 	return nil
 }}
 
-// one returns a scenario function that applies the fault to one random node.
+// The one function returns a scenario that applies the given fault to a single random node.
 func one(fault testbed.Fault) func(context.Context, *healRun) error {
 	return func(ctx context.Context, h *healRun) error { return h.fail(ctx, fault, h.SomeNode(), h.Away) }
 }
@@ -104,10 +105,10 @@ func killedWhileFilling(ctx context.Context, h *healRun) error {
 	return nil
 }
 
-// forgotten kills a node and then restarts all other nodes in turn, before the first node can fetch
-// the samples it missed. The other nodes tracked the missed samples only in memory, so block
-// comparison must find them. Each block is compared once, so late samples for older blocks are not
-// found.
+// The forgotten scenario kills a node and then restarts all other nodes in turn, before the first
+// node can fetch the samples it missed. The other nodes tracked the missed samples only in memory,
+// so the replicas must find them by comparing their blocks. Each block is compared once, so late
+// samples for older blocks are not found.
 func forgotten(ctx context.Context, h *healRun) error {
 	first := h.SomeNode()
 	if err := h.fail(ctx, testbed.Kill, first, h.Away); err != nil {
@@ -152,7 +153,7 @@ func rollingRestart(ctx context.Context, h *healRun) error {
 	for _, n := range h.Fleet.Nodes {
 		began, outage := time.Now(), h.Outage(n)
 		h.excused = append(h.excused, outage)
-		err := h.await(ctx, func(ctx context.Context) error { // The previous node may not count as healthy yet.
+		err := h.await(ctx, func(ctx context.Context) error { // Retry the drain, because the previously restarted node may not count as healthy yet.
 			_, err := h.SomeNode(n).CLI(ctx, "cluster", "drain", n.Name)
 			return err
 		})

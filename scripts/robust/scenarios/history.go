@@ -91,7 +91,8 @@ func (h *history) add(op Op) {
 	h.ops = append(h.ops, op)
 }
 
-// skip counts a call that certainly changed nothing.
+// skip counts an API call that is left out of the linearizability check because it certainly
+// changed nothing.
 func (h *history) skip() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -123,8 +124,9 @@ func (h *history) save(file string) error {
 // maxFindings limits the number of failures that a check reports.
 const maxFindings = 20
 
-// checkRevisions finds calls that returned an older revision than a call that finished before they
-// started. The per-tenant model cannot detect this.
+// checkRevisions finds API calls that returned an older cluster state revision than a call that
+// finished before they started. The linearizability check cannot detect this, because it looks at
+// each tenant separately.
 func checkRevisions(ops []Op) []string {
 	var named []Op
 	for _, op := range ops {

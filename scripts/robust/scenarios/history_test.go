@@ -66,8 +66,9 @@ func TestBadHistoriesAreFound(t *testing.T) {
 	}
 }
 
-// TestOrderIsKeptBetweenTenants covers a revision order violation that the per-tenant model cannot
-// detect.
+// TestOrderIsKeptBetweenTenants checks that a read is reported if it returns an older revision than
+// a finished write to another tenant. The linearizability check misses that, because it looks at
+// each tenant separately.
 func TestOrderIsKeptBetweenTenants(t *testing.T) {
 	ops := []Op{
 		{Tenant: "a", Kind: Put, Expect: Expectation{Any: true}, Value: 1, Version: 10, Revision: 10, Call: sec(0), Return: sec(1)},

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// proxied configures a cluster whose nodes can be disconnected from each other.
+// The proxied configuration routes the traffic between nodes through proxies, so that the test can
+// disconnect nodes from each other.
 var proxied = fleet.Config{Proxied: true}
 
 const writtenTenant = "load"
@@ -35,12 +36,12 @@ func refusedByRunning(l *load.Load) load.Answers {
 	return l.Take().Refused().Which(func(a *load.Answer) bool { return a.Status != 0 })
 }
 
-// reconnected is how long the other nodes need to reconnect to a restarted node. Killing another
-// node sooner would leave two of three nodes unreachable.
+// The reconnected constant is how long the other nodes need to reconnect to a restarted node.
+// Killing another node sooner would leave two of three nodes unreachable.
 const reconnected = time.Second
 
-// KillLeaders kills the leader repeatedly while all nodes receive writes, and measures how long
-// changes wait for a new leader. Running nodes must not refuse any write.
+// KillLeaders kills the Raft leader repeatedly while all nodes receive writes, and measures how
+// long tenant updates wait for a new leader. Running nodes must not refuse any write.
 func KillLeaders(ctx context.Context, r *testbed.Run, times int) error {
 	if err := r.Start(ctx, proxied); err != nil {
 		return err
@@ -74,7 +75,8 @@ func KillLeaders(ctx context.Context, r *testbed.Run, times int) error {
 	return r.CountBack(ctx, l)
 }
 
-// killLeader kills the leader, waits until a change is accepted, and restarts the killed node.
+// killLeader kills the Raft leader, waits until a tenant update succeeds, and restarts the killed
+// node.
 func killLeader(ctx context.Context, r *testbed.Run, l *load.Load, round int) (time.Duration, error) {
 	leader := r.Fleet.Leader(ctx)
 	if leader == nil {
@@ -94,8 +96,8 @@ func killLeader(ctx context.Context, r *testbed.Run, l *load.Load, round int) (t
 	return wait, nil
 }
 
-// firstChange retries a change through all surviving nodes until one succeeds, and returns the
-// elapsed time.
+// firstChange retries a tenant update through all surviving nodes until one succeeds, and returns
+// the elapsed time.
 func firstChange(ctx context.Context, f *fleet.Fleet, dead *fleet.Node, id string, since time.Time) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

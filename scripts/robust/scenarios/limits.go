@@ -111,7 +111,8 @@ func (c *OverLimit) senders(ctx context.Context, r *testbed.Run) ([]*overLimitSe
 	return all, nil
 }
 
-// sendRounds makes all senders send their rounds to the given nodes.
+// sendRounds makes every tenant send the configured number of samples per series to the given
+// nodes.
 func (c *OverLimit) sendRounds(ctx context.Context, senders []*overLimitSender, nodes []*fleet.Node) error {
 	var wg sync.WaitGroup
 	for _, s := range senders {
@@ -129,7 +130,8 @@ func (c *OverLimit) sendRounds(ctx context.Context, senders []*overLimitSender, 
 	return ctx.Err()
 }
 
-// count counts the series of a round that the responses report as stored.
+// count works out from the write responses how many series were accepted, after one sample was sent
+// for each series.
 func (s *overLimitSender) count(answers load.Answers) {
 	s.accepted = int(answers.Samples())
 	answered := s.accepted

@@ -31,7 +31,7 @@ func (t tenant) step(op Op) (bool, tenant) {
 		isVersion := t.version == op.Version || t.version == 0 && op.Version > t.seen
 		return t.value == op.Value && isVersion, tenant{op.Value, op.Version, max(t.seen, op.Revision)}
 	}
-	changed, next := op.Revision, tenant{} // These initial values describe a Delete.
+	changed, next := op.Revision, tenant{} // A Delete leaves an empty tenant state, and takes effect at the revision in its response.
 	if op.Kind == Put {
 		changed, next = op.Version, tenant{value: op.Value, version: op.Version}
 	}
@@ -44,7 +44,7 @@ func (t tenant) step(op Op) (bool, tenant) {
 		return !t.meets(op.Expect), t
 	case Missing:
 		return t.value == 0, t
-	default: // An unknown outcome is linearized where it took effect, or after all other operations.
+	default: // An operation with an unknown outcome is linearized where it took effect, or after all other operations.
 		if t.meets(op.Expect) {
 			return true, next
 		}
@@ -65,8 +65,8 @@ var model = porcupine.Model{
 	},
 }
 
-// checkLinearizable returns a finding for each tenant whose calls are not linearizable. If dir is
-// not empty, it writes a visualization of each such history there.
+// checkLinearizable returns a failure message for each tenant whose API calls are not linearizable.
+// If dir is not empty, it writes a visualization of each such history there.
 func checkLinearizable(ops []Op, limit time.Duration, dir string) []string {
 	byTenant := map[string][]porcupine.Operation{}
 	for i, op := range ops {

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn"))
 }
 
-// short runs a short version of a part of `make robust` on three nodes. The directory with the
+// The short helper runs a scaled-down `make robust` scenario on three nodes. The directory with the
 // logs is kept if the test fails.
 func short(t *testing.T, seed uint64, scenario func(context.Context, *testbed.Run) error) {
 	t.Helper()
@@ -85,8 +85,9 @@ func TestAClusterGrowsAndShrinksUnderLoad(t *testing.T) {
 	})
 }
 
-// TestAStormHarmsNoOtherTenant runs a small storm and checks that no other tenant is refused and
-// that all acknowledged samples are stored. `make robust ONLY=storm` also measures write latency.
+// TestAStormHarmsNoOtherTenant makes one tenant send as fast as it can, and checks that no other
+// tenant's writes are refused and that all acknowledged samples are stored. `make robust
+// ONLY=storm` also measures write latency.
 func TestAStormHarmsNoOtherTenant(t *testing.T) {
 	short(t, 1, func(ctx context.Context, r *testbed.Run) error {
 		return RunStorm(ctx, r, Storm{

@@ -42,9 +42,9 @@ func newStoreCheck(ctx context.Context, n *fleet.Node, l *load.Load, tenants []s
 // hold.
 type StoreCount struct {
 	Store string
-	// Wanted counts the samples in the store's slots. Missing counts how many of them are absent.
-	// The missing samples have timestamps from First to Last, and Tenants is the number of tenants
-	// affected.
+	// Wanted counts the acknowledged samples that belong to the store's slots. Missing counts how
+	// many of them are absent. First and Last are the oldest and newest timestamps of the missing
+	// samples, and Tenants is the number of tenants affected.
 	Wanted, Missing int64
 	First, Last     int64
 	Tenants         int
@@ -77,11 +77,12 @@ func (r StoreCount) String() string {
 	return s
 }
 
-// whole reports whether the store has every expected sample and no invalid samples.
+// The whole method reports whether the store has every expected sample and no invalid samples.
 func (r StoreCount) whole() bool { return r.Missing+r.Twice+r.Wrong+r.Unknown+r.Foreign == 0 }
 
-// count compares a node's store with the ledger, assuming that no slot has moved. If name is not
-// empty, it must equal load.Name(part), and only series with that metric name are checked.
+// count compares a node's store with the acknowledged samples, assuming that no slot has moved. If
+// a metric name is given, only its series are checked, and the part argument must be the name's
+// index for load.Name.
 func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
 	r := StoreCount{Store: n.Name}
 	for _, tenant := range c.tenants {
@@ -99,12 +100,13 @@ func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger,
 	return r, nil
 }
 
-// copies checks that each sample in the ledger has three replicas across all stores, regardless of
-// slot assignment. See count for name and part.
+// The copies method checks that each acknowledged sample has three replicas across all stores,
+// regardless of slot assignment. If a metric name is given, only its series are checked, and the
+// part argument must be the name's index for load.Name.
 func (c *storeCheck) copies(ctx context.Context, nodes []*fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
 	r := StoreCount{Store: "the cluster"}
 	for _, tenant := range c.tenants {
-		holders := map[*load.Template][]uint8{} // bitmask of nodes for each series and sample
+		holders := map[*load.Template][]uint8{} // for each sample, a bitmask of the nodes that store it
 		for t, sent := range want {
 			if t.Tenant == tenant {
 				holders[t] = make([]uint8, t.Samples()*len(sent))
@@ -157,8 +159,8 @@ type tenantCheck struct {
 	report *StoreCount
 	seen   map[*load.Template][]bool
 
-	// of and at identify the current series by template and index. marks counts how often each of
-	// its samples has been seen.
+	// The first two fields identify the series being checked, by its request template and its index
+	// there. The marks slice counts how often each of the series' expected samples has been seen.
 	of    *load.Template
 	at    int
 	marks []uint8
@@ -168,7 +170,7 @@ func (c *tenantCheck) holds(t *load.Template, i int) bool {
 	return slices.Contains(c.table.Slots[c.slots[t][i]].Replicas, c.report.Store)
 }
 
-// add checks one chunk of a series against the ledger.
+// add checks one chunk of a series against the acknowledged samples.
 func (c *tenantCheck) add(series int, chunk []load.Sample) error {
 	t, i, err := c.load.Find(c.tenant, series)
 	if err != nil {
@@ -224,7 +226,7 @@ func (c *tenantCheck) finish() {
 	}
 }
 
-// absent counts the samples of series that are entirely missing from the store.
+// The absent method counts the samples of series that are entirely missing from the store.
 func (c *tenantCheck) absent(asked func(i int) bool) {
 	for t, sent := range c.want {
 		for i := range t.Samples() {

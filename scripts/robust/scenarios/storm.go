@@ -14,8 +14,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// maxSteadyP99 limits the p99 write latency of the steady tenants in boundPhases, when nodes and
-// senders share two CPUs.
+// maxSteadyP99 limits the p99 write latency of the well-behaved tenants while another tenant
+// overloads the cluster or a node is frozen. It assumes that nodes and senders share two CPUs.
 const maxSteadyP99 = 150 * time.Millisecond
 
 var boundPhases = []string{"storm", "node frozen", "storm, node frozen"}
@@ -25,17 +25,19 @@ var boundPhases = []string{"storm", "node frozen", "storm, node frozen"}
 type Storm struct {
 	// Budget is each node's --memory-budget, in bytes.
 	Budget int64
-	// Steady is the number of steady tenants. They divide Series evenly and together write Rate
-	// samples per second, in requests of SteadyPerRequest samples.
+	// Steady is the number of tenants that write at a steady rate. Series is their total number of
+	// series, Rate is their total number of samples per second, and SteadyPerRequest is the number
+	// of samples in each of their requests.
 	Steady, Series, SteadyPerRequest int
 	Rate                             float64
-	// Senders is the number of storm senders. Each sends its own PerRequest series without pausing.
+	// Senders is the number of concurrent senders of the overloading tenant. Each sends requests
+	// with its own PerRequest series, without pausing.
 	Senders, PerRequest int
-	// Each is the duration of each phase.
+	// Each sets how long every phase of the scenario lasts.
 	Each time.Duration
-	// Flood makes the storm send new series until every node has refused some for lack of memory.
-	// Afterwards, the nodes must accept writes again. It needs a short Block, because memory is
-	// freed when blocks are written.
+	// Flood makes the overloading tenant send new series until every node has refused some for lack
+	// of memory. Afterwards, the nodes must accept writes again. It needs a short block duration,
+	// because memory is freed when blocks are written.
 	Flood bool
 	// Block is the nodes' --tsdb.block-duration. 0 means the default.
 	Block time.Duration
@@ -43,11 +45,11 @@ type Storm struct {
 	Cores float64
 }
 
-// stormRun is a storm scenario in progress.
+// stormRun holds the state of a running scenario in which one tenant overloads the cluster.
 type stormRun struct {
 	Storm
 	*testbed.Run
-	meter  *testbed.Meter // measures the steady tenants
+	meter  *testbed.Meter // measures the writes of the tenants that send at a steady rate
 	steady *load.Load
 	storm  *load.Load
 	round  int
@@ -55,7 +57,8 @@ type stormRun struct {
 
 const stormTenant = "storm"
 
-// RunStorm runs the storm scenario. Writes of the steady tenants must not be refused or slow.
+// RunStorm runs the scenario in which one tenant sends as fast as it can. The writes of the other
+// tenants, which send at a steady rate, must not be refused or slow.
 func RunStorm(ctx context.Context, r *testbed.Run, c Storm) error {
 	args := []string{"--memory-budget", fmt.Sprintf("%dB", c.Budget)}
 	if c.Block > 0 {
@@ -115,7 +118,8 @@ func (s *stormRun) phases() []stormPhase {
 	}
 }
 
-// runPhases runs all phases while the steady tenants write.
+// runPhases runs all phases of the overload scenario while the well-behaved tenants write at a
+// steady rate.
 func (s *stormRun) runPhases(ctx context.Context) error {
 	stop := s.steady.Open(ctx, s.Rate, s.round)
 	defer stop()
@@ -166,8 +170,8 @@ func (s *stormRun) judge() error {
 	return nil
 }
 
-// warmUp sends an initial, unmeasured storm. It creates all series and allocates memory, so that
-// phases with and without a storm are comparable.
+// warmUp runs the overloading tenant once without measuring. That creates all series and allocates
+// memory, so that phases with and without overload are comparable.
 func (s *stormRun) warmUp(ctx context.Context) error {
 	if s.Flood {
 		s.storm.Closed(ctx, s.storm.Rounds(0, 1, s.storm.Now))
@@ -180,8 +184,8 @@ func (s *stormRun) warmUp(ctx context.Context) error {
 	return fleet.Rest(ctx, s.Each/4)
 }
 
-// sendStorm sends the storm tenant's load for one phase, and returns when all requests are
-// acknowledged.
+// sendStorm makes the overloading tenant send as fast as it can for one phase, and returns when all
+// requests are acknowledged.
 func (s *stormRun) sendStorm(ctx context.Context) error {
 	stop := s.storm.Open(ctx, 0, s.round)
 	_ = fleet.Rest(ctx, s.Each)
@@ -210,7 +214,7 @@ func (s *stormRun) whileFrozen(f func(context.Context) error) func(context.Conte
 	}
 }
 
-// stormWithKill kills the last node in the middle of a storm and restarts it.
+// stormWithKill kills and restarts the last node while one tenant overloads the cluster.
 func (s *stormRun) stormWithKill(ctx context.Context) error {
 	restarted := make(chan error, 1)
 	go func() {
@@ -223,8 +227,8 @@ func (s *stormRun) stormWithKill(ctx context.Context) error {
 	return errors.Join(s.sendStorm(ctx), <-restarted)
 }
 
-// maxFloodRounds stops a flood that no node refuses, which means that the memory budget has no
-// effect.
+// maxFloodRounds limits how many batches of new series the test sends to exhaust the nodes' memory.
+// Reaching it means that the memory budget has no effect.
 const maxFloodRounds = 200
 
 // flood sends new series until each node has refused some for lack of memory.

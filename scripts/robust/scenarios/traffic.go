@@ -54,13 +54,14 @@ func (t *traffic) run(ctx context.Context, seed uint64) {
 	wg.Wait()
 }
 
-// client makes random calls. Its preconditions use the last state it saw of each tenant, however
-// stale.
+// client makes random admin API calls on tenants. Its conditional updates expect the last version
+// that it saw of each tenant, however stale.
 func (t *traffic) client(ctx context.Context, rng *rand.Rand) {
 	seen := map[string]Expectation{}
 	for ctx.Err() == nil {
 		id := fmt.Sprintf("t%d-%d", int(t.history.now()/tenantLife), rng.IntN(tenantsAtATime))
-		// Short timeouts produce unknown outcomes, and long timeouts outlast elections.
+		// Vary the timeout: short timeouts produce calls with an unknown outcome, and long timeouts
+		// let calls outlast an election.
 		limit := time.Duration(1+rng.IntN(8)) * time.Second
 		callCtx, cancel := context.WithTimeout(ctx, limit)
 		if op, ok := t.call(callCtx, rng, id, seen[id]); ok {

@@ -64,7 +64,8 @@ func Writes(ctx context.Context, r *testbed.Run, rounds int) error {
 const removalTime = 3 * time.Minute
 
 // replace adds a node, starts removing another in the background, and returns the leaving node. The
-// result of the removal is sent to done. The command is retried if the node that runs it is killed.
+// result of the removal is sent to the done channel. The removal is retried if the node that runs
+// the command is killed.
 func replace(ctx context.Context, r *testbed.Run, l *load.Load, done chan<- error) (leaver *fleet.Node, err error) {
 	if err := r.Fleet.Settle(ctx); err != nil {
 		return nil, err
@@ -85,7 +86,8 @@ func replace(ctx context.Context, r *testbed.Run, l *load.Load, done chan<- erro
 	return leaver, nil
 }
 
-// removeMember removes leaver through another node. It succeeds if leaver has already been removed.
+// removeMember removes a node from the cluster by running the command on another node. It succeeds
+// if the node has already been removed.
 func removeMember(ctx context.Context, asked, leaver *fleet.Node, args ...string) error {
 	_, err := asked.CLI(ctx, append([]string{"cluster", "remove", leaver.Name}, args...)...)
 	if err != nil && (strings.Contains(err.Error(), "no node") || strings.Contains(err.Error(), "no member") || strings.Contains(err.Error(), "is not a member")) {
@@ -94,7 +96,7 @@ func removeMember(ctx context.Context, asked, leaver *fleet.Node, args ...string
 	return err
 }
 
-// pause sleeps for a random duration of up to most.
+// pause sleeps for a random duration up to the given maximum.
 func pause(ctx context.Context, r *testbed.Run, most time.Duration) {
 	_ = fleet.Rest(ctx, time.Duration(r.Rng.Int64N(int64(most))))
 }
@@ -119,7 +121,8 @@ func killWhileAnotherFails(ctx context.Context, r *testbed.Run, count int) error
 	})
 }
 
-// killSome kills count nodes in quick succession, calls meanwhile, and restarts the nodes.
+// killSome kills the given number of nodes in quick succession, runs the callback while they are
+// down, and restarts them.
 func killSome(ctx context.Context, r *testbed.Run, count int, meanwhile func() error) error {
 	var killed []*testbed.Outage
 	for _, i := range r.Rng.Perm(len(r.Fleet.Nodes))[:count] {

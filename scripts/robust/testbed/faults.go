@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// Fault is a kind of node failure. It lasts until Mend is called for its Outage.
+// Fault is a kind of node failure. Do injects it and returns an Outage, which lasts until it is
+// passed to Run.Mend.
 type Fault struct {
 	Name string
 	Do   func(*Run, *fleet.Node) *Outage
@@ -34,12 +35,12 @@ var (
 // Outage is a period in which nodes are down or frozen or, if it has peers, in which messages
 // between the nodes and the peers are dropped.
 type Outage struct {
-	// Broken makes healing close the affected connections, like a firewall that has dropped their
-	// state. It is chosen at random.
+	// Broken makes the end of a network partition close the affected connections, like a firewall
+	// that has dropped their state. It is chosen at random.
 	Broken bool
 
 	nodes, peers []*fleet.Node
-	begin, end   time.Time // end is zero while the outage lasts
+	begin, end   time.Time // start and end of the outage; the end is zero while it lasts
 	frozen       time.Time // when the nodes were frozen, or zero if they were not
 	mend         func(context.Context) error
 }
@@ -70,8 +71,8 @@ func (r *Run) Freeze(n *fleet.Node) *Outage {
 	return o
 }
 
-// Cut disconnects the first set of nodes from the second. out and in select the directions to cut,
-// as seen from the first set. Ending the outage heals all links.
+// Cut disconnects the first set of nodes from the second. The two flags select whether to drop the
+// first set's outgoing and incoming messages. Ending the outage restores all links.
 func (r *Run) Cut(these, those []*fleet.Node, out, in bool) *Outage {
 	o := &Outage{nodes: these, Broken: r.Rng.IntN(2) == 0}
 	o.peers = slices.DeleteFunc(slices.Clone(those), func(n *fleet.Node) bool { return slices.Contains(these, n) })
@@ -154,7 +155,7 @@ func has(nodes []*fleet.Node, name string) bool {
 }
 
 // reachedAgain is how long after an outage a node may still consider a peer unreachable. A
-// connection attempt from during the outage must fail first, and the next attempt needs a
+// connection attempt that started during the outage must fail first, and the next attempt needs a
 // handshake.
 const reachedAgain = 5 * time.Second
 

@@ -42,7 +42,8 @@ func (p *Phase) P99() time.Duration { return p.Writes.Quantile(0.99).Round(100 *
 // CPU is the key in Phase.Used for CPU time in seconds.
 const CPU = "CPU"
 
-// counted maps the metrics that show the cost of a change to their keys in Phase.Used.
+// The counted table lists the metrics that show the cost of moving slots and of repair, and maps
+// each to its key in Phase.Used.
 var counted = map[string]string{
 	`muster_ingest_shares_refused_total{reason="stale"}`:         "stale shares",
 	`muster_ingest_shares_refused_total{reason="behind"}`:        "behind shares",
@@ -59,18 +60,19 @@ var counted = map[string]string{
 	`muster_repair_samples_total`:                                "fetched from replicas",
 }
 
-// Meter measures a load and the cluster's nodes in phases.
+// Meter measures write latency, throughput and the nodes' resource usage, separately for each phase
+// of a scenario.
 type Meter struct {
 	Phases []Phase
 	run    *Run
 	load   *load.Load
 
-	looks  sync.Mutex // serializes Look, so that older counter values never replace newer ones
+	looks  sync.Mutex // serializes scrapes of the nodes, so that older counter values never replace newer ones
 	mu     sync.Mutex
 	nodes  []*fleet.Node
 	series map[string]int64 // in-memory series by node
-	// now holds the counters of each node's current process. before holds the totals of the node's
-	// earlier processes.
+	// The now map holds the metric counters of each node's current process. The before map holds
+	// their totals from the node's earlier processes, so that counts survive restarts.
 	now, before  map[string]map[string]float64
 	most, memory int64
 }
@@ -97,8 +99,8 @@ func (m *Meter) all() []*fleet.Node {
 	return slices.Clone(m.nodes)
 }
 
-// Watch polls the nodes until stop is called. If balance is set, it also directs the load to the
-// ready nodes, like a load balancer.
+// Watch polls the nodes' memory usage and metrics until the returned function is called. If balance
+// is set, it also directs the writes to the ready nodes, like a load balancer.
 func (m *Meter) Watch(ctx context.Context, balance bool) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -243,8 +245,9 @@ func (m *Meter) Phase(ctx context.Context, name string, do func(context.Context)
 	return nil
 }
 
-// Assign distributes responses to the phases. Writes are assigned by due time; refusals and
-// acknowledged samples are assigned by response time.
+// Assign attributes write responses to the measured phases. For latency, a write belongs to the
+// phase in which it was scheduled. Refusals and acknowledged samples belong to the phase in which
+// the response arrived.
 func (m *Meter) Assign(answers load.Answers) {
 	for i := range m.Phases {
 		p := &m.Phases[i]
@@ -255,7 +258,8 @@ func (m *Meter) Assign(answers load.Answers) {
 	}
 }
 
-// Sum merges phases into one. Its duration is the sum of their durations, excluding any gaps.
+// Sum merges the measurements of several phases into one. Its duration is the sum of their
+// durations, excluding any time between them.
 func Sum(name string, phases ...Phase) Phase {
 	all := Phase{Name: name, Began: phases[0].Began, Ended: phases[0].Began, Used: map[string]map[string]float64{}}
 	for i, p := range phases {

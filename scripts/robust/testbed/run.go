@@ -30,7 +30,7 @@ type Run struct {
 	Seed   uint64
 	// Untimed skips the checks that depend on the speed of the machine.
 	Untimed bool
-	// Say logs progress. Results are written to Out.
+	// Say logs a progress message. Results are written to the Out writer instead.
 	Say func(format string, args ...any)
 	Out io.Writer
 
@@ -56,7 +56,7 @@ func (r *Run) Start(ctx context.Context, c fleet.Config) (err error) {
 	return nil
 }
 
-// Again returns a new run on the same cluster, with no recorded outages or findings.
+// Again returns a new run on the same cluster, with no recorded outages or failed checks.
 func (r *Run) Again() *Run {
 	return &Run{Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, Seed: r.Seed, Untimed: r.Untimed, Say: r.Say, Out: r.Out, Fleet: r.Fleet, Rng: r.Rng}
 }
@@ -76,7 +76,7 @@ func (r *Run) SomeNode(but ...*fleet.Node) *fleet.Node {
 	return all[r.Rng.IntN(len(all))]
 }
 
-// maxFindings limits the number of findings recorded per run.
+// maxFindings limits the number of failed checks recorded per run.
 const maxFindings = 50
 
 // Found records a failed check.
@@ -88,7 +88,7 @@ func (r *Run) Found(format string, args ...any) {
 	}
 }
 
-// Require prints a check and its result, and records a finding if it failed.
+// Require prints a check and its result, and records the check if it failed.
 func (r *Run) Require(kept bool, format string, args ...any) {
 	word := "ok"
 	if !kept {
@@ -113,7 +113,7 @@ func (r *Run) Findings() []string {
 	return slices.Clone(r.findings)
 }
 
-// Report prints the summary and the first ten findings, and returns those findings as an error.
+// Report prints the summary and the first ten failed checks, and returns those checks as an error.
 func (r *Run) Report(name string) error {
 	const maxPrinted = 10
 	found, verdict := r.Findings(), "ok"
@@ -132,7 +132,8 @@ func (r *Run) Report(name string) error {
 // CountBack waits until the cluster has settled, and checks that every node returns exactly the
 // acknowledged samples of the given loads. The loads must have stopped.
 func (r *Run) CountBack(ctx context.Context, loads ...*load.Load) error {
-	// Without settling, a node might be queried before it has reconnected to its peers.
+	// Wait for the cluster to stabilize, or a node might be queried before it has reconnected to
+	// its peers.
 	if err := r.Fleet.Settle(ctx); err != nil {
 		return err
 	}

@@ -13,8 +13,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// WriteAdopted writes a sealed store into the adopted/ directory, as older releases did for the
-// blocks of a removed node. The blocks are copied and added to the seal's first tenant.
+// WriteAdopted creates a fixture of the adopted/ directory, in which older releases kept the blocks
+// that they took over from a removed node. It copies the given blocks there, and lists them under
+// the first tenant of the manifest (seal.json).
 func WriteAdopted(t testing.TB, dir string, id adopted.StoreID, seal adopted.Seal, blocks ...blockdir.Block) {
 	t.Helper()
 	dir = filepath.Join(dir, id.String())

@@ -20,7 +20,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// Cluster is a control state and the members that have been started.
+// Cluster is a test cluster: the replicated cluster state, applied without Raft, and the members
+// that have been started.
 type Cluster struct {
 	*statetest.Cluster
 	t testing.TB
@@ -30,8 +31,8 @@ type Cluster struct {
 	tenants []tsdb.Settings
 }
 
-// New returns a cluster with the members n1 to n<members>, none of which has been started.
-// Commands are applied at the time that now returns.
+// New returns a cluster with the members n1 to n<members>, none of which has been started. The now
+// callback is the clock with which commands are applied to the cluster state.
 func New(t testing.TB, now func() time.Time, members int) *Cluster {
 	t.Helper()
 	c := From(t, statetest.New(t, now, nil))

@@ -44,7 +44,8 @@ func (n *Node) Write(key tsdb.Key, series ...Series) {
 	}
 }
 
-// share implements tsdb.Share.
+// The share type presents test series to the TSDB as a share of a write request. It implements
+// tsdb.Share.
 type share struct {
 	series []Series
 	at     int

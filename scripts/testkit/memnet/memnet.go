@@ -1,6 +1,6 @@
 // Package memnet is an in-memory network for tests in a testing/synctest bubble. It blocks only on
-// channels and timers, so the virtual clock can advance. Importing the package makes package
-// network route the addresses of each Net to that Net.
+// channels and timers, so the virtual clock can advance. Importing it hooks into muster's "network"
+// package, so that dialing or listening on a simulated address uses the in-memory network.
 package memnet
 
 import (
@@ -33,8 +33,8 @@ type Net struct {
 }
 
 // New returns a network with its own subnet, which also serves the Unix sockets under the given
-// directory. The subnet is within 127.240.0.0/12, so that code that bypasses package network cannot
-// reach other machines.
+// directory. The subnet is within 127.240.0.0/12, so that code that accidentally dials through the
+// operating system cannot reach other machines.
 func New(sockets string) *Net {
 	routes.mu.Lock()
 	defer routes.mu.Unlock()
@@ -125,7 +125,8 @@ func (n *Net) Dial(ctx context.Context, from net.Addr, kind, address string) (ne
 	return client, nil
 }
 
-// refused returns the error that the operating system returns when nothing listens on an address.
+// The refused function returns the error that the operating system returns when nothing listens on
+// an address.
 func refused(kind, address string) error {
 	var addr net.Addr = &net.UnixAddr{Net: kind, Name: address}
 	errno := syscall.ECONNREFUSED

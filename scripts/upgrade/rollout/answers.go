@@ -73,8 +73,8 @@ func (c CLI) record(ctx context.Context, questions [][]string) ([]Answer, error)
 	return all, nil
 }
 
-// retryTimeout is how long a command is retried while its result differs. A node that has just started
-// needs a leader to return complete results.
+// retryTimeout is how long a command is retried while its result differs from the result before the
+// upgrade. A node that has just started needs a leader to return complete results.
 const retryTimeout = time.Minute
 
 // Changed reruns the recorded commands and lists the output fields that are missing or different.
@@ -103,7 +103,8 @@ func (c CLI) changed(ctx context.Context, was Answer) []string {
 	return found
 }
 
-// changes lists the differences between a command's earlier and current result.
+// The changes function lists the differences between a command's results before and after the
+// upgrade.
 func changes(was, is Answer) ([]string, error) {
 	typed := "muster " + strings.Join(was.Args, " ")
 	if is.Code != was.Code {

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// inventoryFile is the file that holds the Inventory in an archive, next to the data directory n1.
+// inventoryFile is the name of the file in a fixture archive that holds the expected command output
+// (an Inventory). It is next to the data directory n1.
 const inventoryFile = "estate.json"
 
 // temporaryFiles lists the files in a data directory that are recreated at each start.
@@ -51,15 +52,15 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	if _, err := n.CLI(ctx, "tenant", "create", "since", "--retention", "0"); err != nil { // This tenant is in the Raft log but in no snapshot.
 		return err
 	}
-	// A block is written between 0.5 and 0.6 block durations after its time window ends. Samples
-	// written just after that stay in the head the longest.
+	// A block is written between 0.5 and 0.6 block durations after its time range ends. Wait until
+	// just after that, so that the next samples are still in the head when the node stops.
 	cut := BlockDuration * 2 / 3
 	if err := fleet.Rest(ctx, time.Until(time.Now().Add(-cut).Truncate(BlockDuration).Add(BlockDuration+cut))); err != nil {
 		return err
 	}
 	end := time.Now()
-	// The first sample after a pause makes the node compact the windows of the pause, which would
-	// also flush any late samples. So write the late samples afterwards.
+	// The first sample after an idle period triggers a head compaction, which would also flush any
+	// out-of-order samples. The fixture needs some in the head, so write them afterwards.
 	if err := errors.Join(write(ctx, n, uncut, end), fleet.Rest(ctx, time.Second)); err != nil {
 		return err
 	}
@@ -88,8 +89,8 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 // changesPerSnapshot is enough Raft log entries to make a node take a snapshot.
 const changesPerSnapshot = 1100
 
-// snapshots makes changes until Raft has taken a snapshot. It also waits for the first daily
-// snapshot, which is taken a minute after startup.
+// The snapshots function updates a tenant repeatedly until Raft has taken a snapshot. It also waits
+// for the first daily snapshot of the cluster state, which is taken a minute after startup.
 func snapshots(ctx context.Context, n *fleet.Node) error {
 	for i := range changesPerSnapshot {
 		body := map[string]string{"retention": fmt.Sprintf("%dd", 1+i%2)}

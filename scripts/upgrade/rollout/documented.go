@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// documented lists commands from the documentation of every release, including invalid uses.
-// Together they leave the cluster unchanged. DIR stands for a temporary directory, and MADE for the
-// ID of the last created token.
+// The documented table lists CLI commands from the documentation of every release, including
+// invalid uses. Together they leave the cluster unchanged. DIR stands for a temporary directory,
+// and MADE for the ID of the last created token.
 var documented = []string{
 	"version",
 	"cluster status", "cluster members", "cluster verify", "cluster events",
@@ -36,8 +36,8 @@ var documented = []string{
 	"cluster bogus", "completion ksh",
 }
 
-// documentedSince lists commands by the release that introduced them. They run for that release and
-// all later ones, before the commands in documented.
+// documentedSince lists CLI commands by the release that introduced them. They are tested for that
+// release and all later ones, before the commands that all releases have.
 var documentedSince = map[string][]string{
 	"eb409d8": {
 		"health", "health --ready", "cluster blocks", "cluster queries", "cluster forget-founder --dry-run",

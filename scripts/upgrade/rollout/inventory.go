@@ -17,8 +17,8 @@ import (
 // Inventory holds the recorded output of commands that show all of a cluster's objects and samples.
 type Inventory struct {
 	Answers []Answer `json:"answers"`
-	// Writer is a token of the tenant "fresh", and Operator is an operator token. Both are valid
-	// only for this test cluster.
+	// Writer is a write token for the test tenant named "fresh", and Operator is an operator token.
+	// Both are valid only for this test cluster.
 	Writer   string `json:"writer"`
 	Operator string `json:"operator"`
 }
@@ -39,8 +39,8 @@ const tenantsFile = `- id: team-b
   state: suspended
 `
 
-// createObjects creates objects of every kind with documented commands. soloOn lists the nodes for
-// the ring of the tenant solo.
+// createObjects creates tenants, rings, tokens and settings with documented CLI commands. soloOn
+// lists the nodes of the ring for the unreplicated tenant named "solo".
 func createObjects(ctx context.Context, n *fleet.Node, dir, soloOn string) (*Inventory, error) {
 	file := filepath.Join(dir, "tenants.yaml")
 	if err := os.WriteFile(file, []byte(tenantsFile), 0o600); err != nil {
@@ -68,8 +68,9 @@ func createObjects(ctx context.Context, n *fleet.Node, dir, soloOn string) (*Inv
 // seriesPerTenant is the number of series per tenant. Each write has one sample for each series.
 const seriesPerTenant = 50
 
-// Each kind of sample has a value of a different magnitude, so that the sum of all values shows how
-// many samples of each kind are stored.
+// Values for the three kinds of test samples: samples in finished blocks, late samples, and samples
+// still in the head. Their magnitudes differ, so that the sum of all values shows how many samples
+// of each kind are stored.
 const (
 	finished = 1
 	late     = 1000
@@ -103,7 +104,7 @@ func write(ctx context.Context, n *fleet.Node, value float64, at time.Time) erro
 // that is stored on all nodes.
 func awaitBlocks(ctx context.Context, nodes []*fleet.Node) error {
 	for _, n := range nodes {
-		for _, tenant := range []string{"team-a", "team-b"} { // The tenant solo is stored on only some nodes.
+		for _, tenant := range []string{"team-a", "team-b"} { // Skip the tenant named "solo", which is stored on only some nodes.
 			if err := fleet.Await(ctx, 200*time.Millisecond, func() error { return hasBlocks(n, tenant) }); err != nil {
 				return err
 			}
@@ -131,7 +132,8 @@ func hasBlocks(n *fleet.Node, tenant string) error {
 	return nil
 }
 
-// recordAnswers records the cluster's objects, and its samples up to the given time.
+// recordAnswers runs commands that show the cluster's tenants, tokens, rings and settings, and its
+// samples up to the given time. It saves their output for comparison after an upgrade.
 func (e *Inventory) recordAnswers(ctx context.Context, cli CLI, until time.Time) (err error) {
 	questions := [][]string{
 		{"tenant", "list"},

@@ -19,10 +19,11 @@ type removalUpgrade struct {
 	written time.Time
 }
 
-// UpgradeDuringRemoval uses an old release to remove n5, which leaves an adopted/ directory, and to
-// start removing n4. Only these two nodes have the samples of the tenant solo. It then upgrades all
-// nodes, n4 last. The removal must finish, adopted/ must become empty, and all samples must be
-// readable whenever all members are running.
+// UpgradeDuringRemoval tests an upgrade in the middle of a node removal. With an old release, it
+// removes n5, whose blocks another node keeps in its adopted/ directory, and starts removing n4.
+// Only these two nodes have the samples of the tenant named "solo". It then upgrades all nodes, n4
+// last. The removal must finish, adopted/ must become empty, and all samples must be readable
+// whenever all members are running.
 func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
@@ -42,8 +43,8 @@ func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) 
 	return nil
 }
 
-// cli runs a command on n1 and retries on failure, because there may be no leader or a node may not
-// have reported yet.
+// cli runs a command on n1 and retries on failure, because there may be no leader yet, or a node
+// may not have sent its first heartbeat.
 func (u *removalUpgrade) cli(ctx context.Context, args ...string) error {
 	return fleet.AwaitWithin(ctx, 4*retryTimeout, time.Second, func(ctx context.Context) error {
 		_, err := u.Fleet.Nodes[0].CLI(ctx, args...)
@@ -71,7 +72,8 @@ func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
 	return errors.Join(u.Fleet.Remove(u.Fleet.Node("n5")), u.Fleet.Settle(ctx))
 }
 
-// adoptedBlocks returns the adopted blocks of all nodes under dir.
+// adoptedBlocks returns the blocks that the nodes under dir took over from removed nodes and still
+// keep in their adopted/ directories.
 func adoptedBlocks(dir string) []string {
 	found, _ := filepath.Glob(filepath.Join(dir, "n*", "adopted", "*", "*", "*", "meta.json")) // Glob fails only for an invalid pattern.
 	return found
@@ -87,7 +89,7 @@ func (u *removalUpgrade) beginRemoval(ctx context.Context) error {
 	})
 }
 
-// awaitStatus calls do repeatedly until the cluster status contains text.
+// awaitStatus runs the callback repeatedly until the cluster status contains the given text.
 func (u *removalUpgrade) awaitStatus(ctx context.Context, text string, do func(context.Context)) error {
 	return fleet.AwaitWithin(ctx, 2*retryTimeout, 500*time.Millisecond, func(ctx context.Context) error {
 		do(ctx)

@@ -77,8 +77,8 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	return err
 }
 
-// form starts a cluster with one extra node, and removes that node once it holds the only replica
-// of some samples.
+// The form method starts a cluster of the old release with one extra node, and removes that node
+// once it holds the only replica of some samples.
 func (u *upgrade) form(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
@@ -104,7 +104,7 @@ func serverArgs(bucket string) []string {
 func (u *upgrade) fill(ctx context.Context) error {
 	nodes := u.Fleet.Nodes
 	first, leaver := nodes[0], nodes[u.Nodes]
-	for _, tenant := range loaded { // Otherwise the first write would create these tenants and change the recorded tenant list.
+	for _, tenant := range loaded { // Create the load generator's tenants now, or its first write would change the tenant list that is compared after the upgrade.
 		if _, err := first.CLI(ctx, "tenant", "create", tenant); err != nil {
 			return err
 		}
@@ -143,7 +143,7 @@ func (u *upgrade) fill(ctx context.Context) error {
 	return u.inventory.recordAnswers(ctx, cliOf(u.Release.Binary, first), end)
 }
 
-// loaded lists the tenants that write during the upgrade.
+// The loaded slice lists the tenants that write during the upgrade.
 var loaded = []string{"load-a", "load-b"}
 
 // replaceAll upgrades the nodes one at a time, starting with the leader, while the other nodes
@@ -197,7 +197,8 @@ func (u *upgrade) replace(ctx context.Context, n *fleet.Node) error {
 // docs/limits.md).
 const reconnectTime = 2 * time.Second
 
-// drain drains a node as documented. It retries, because other nodes may not have reported yet.
+// drain drains a node as documented. It retries, because other nodes may not have sent a heartbeat
+// yet.
 func drain(ctx context.Context, n *fleet.Node) error {
 	return fleet.AwaitWithin(ctx, retryTimeout, time.Second, func(ctx context.Context) error {
 		_, err := n.CLI(ctx, "cluster", "drain", n.Name, "--reason", "upgrade")
@@ -205,7 +206,8 @@ func drain(ctx context.Context, n *fleet.Node) error {
 	})
 }
 
-// note records a finding for each write refused by a node other than the one being upgraded.
+// The note method records a test failure for each write refused by a node other than the one being
+// upgraded.
 func (u *upgrade) note(away string) {
 	for _, r := range u.load.Take().Refused() {
 		if r.Target != away {
@@ -214,7 +216,8 @@ func (u *upgrade) note(away string) {
 	}
 }
 
-// agree runs `cluster verify` on every node.
+// The agree method checks that the nodes agree on the cluster state, by running `cluster verify` on
+// every node.
 func (u *upgrade) agree(ctx context.Context) {
 	for _, n := range u.Fleet.Nodes {
 		if err := fleet.AwaitWithin(ctx, retryTimeout, 200*time.Millisecond, n.Verify); err != nil {
@@ -229,7 +232,8 @@ func (u *upgrade) agree(ctx context.Context) {
 	}
 }
 
-// unchanged checks that every node still returns the recorded inventory.
+// The unchanged method checks that every node still returns the tenants, settings and samples that
+// were recorded before the upgrade.
 func (u *upgrade) unchanged(ctx context.Context, when string) {
 	for _, n := range u.Fleet.Nodes {
 		for _, finding := range cliOf(u.Binary, n).Changed(ctx, u.inventory.Answers) {
@@ -238,8 +242,9 @@ func (u *upgrade) unchanged(ctx context.Context, when string) {
 	}
 }
 
-// compare checks that the inventory is unchanged, and that the documented commands behave as before
-// when both the new and the old CLI run against an upgraded node.
+// compare checks that the tenants, settings and samples are the same as before the upgrade. It also
+// checks that the documented commands behave as before when both the new and the old CLI run
+// against an upgraded node.
 func (u *upgrade) compare(ctx context.Context, before []Answer, version int) error {
 	u.unchanged(ctx, "upgraded")
 	for name, binary := range map[string]string{"the new binary": u.Binary, u.Release.Name + "'s binary": u.Release.Binary} {
@@ -270,8 +275,9 @@ func versionOf(ctx context.Context, f *fleet.Fleet) (version int, err error) {
 	return version, err
 }
 
-// awaitNewVersion waits until the cluster reaches the version that a new cluster starts with and
-// has backfilled the adopted blocks. It then repeats all checks.
+// awaitNewVersion waits until the upgraded cluster has reached the newest cluster version, and has
+// backfilled the blocks that the old release took over from a removed node. It then repeats all
+// checks.
 func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	f, err := fleet.Start(ctx, fleet.Config{Binary: u.Binary, Dir: filepath.Join(u.Dir, "newest"), Nodes: 1, Factor: 1})
 	if err != nil {
