@@ -8,16 +8,16 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Absence returns why a member counts as unavailable, as a phrase that follows the member's name,
-// or "" if the member is available.
+// Absence is a function that returns why a member counts as unavailable, as a phrase such as "is
+// draining", or "" if the member is available.
 type Absence func(*clusterpb.Member) string
 
-// OrElse returns an Absence that matches the members that either a or b matches.
+// OrElse returns an Absence that treats a member as unavailable if either a or b does.
 func (a Absence) OrElse(b Absence) Absence {
 	return func(m *clusterpb.Member) string { return cmp.Or(a(m), b(m)) }
 }
 
-// Draining is the Absence that matches draining members. It needs no health reports.
+// Draining is an Absence that treats draining members as unavailable. It needs no health reports.
 func Draining(m *clusterpb.Member) string {
 	if m.GetState() == clusterpb.MemberState_DRAINING {
 		return "is draining"
@@ -28,15 +28,15 @@ func Draining(m *clusterpb.Member) string {
 // shortfall describes the slots of a ring that have too few available replicas for a write quorum.
 type shortfall struct {
 	ring *Ring
-	// slots is the number of slots without a quorum. The worst slot has `have` available replicas
-	// and a write quorum of `need`.
+	// The slots field counts the slots without a write quorum. For the worst of them, the have
+	// field is the number of available replicas and the need field is the write quorum.
 	slots, have, need int
-	// missing lists the replicas that are not available, with the reason.
+	// The missing field lists the unavailable replicas, each with the reason.
 	missing []string
 }
 
-// shortfallWithout returns the slots that would lose their write quorum without the member gone,
-// for the first ring that has any. It returns nil if there are none.
+// shortfallWithout returns the slots that would lose their write quorum if the given member were
+// unavailable too, for the first ring that has such slots. It returns nil if there are none.
 func (s *State) shortfallWithout(gone *clusterpb.Member, absent Absence) *shortfall {
 	st, present := StoreOf(gone.GetStore()), s.PresentStores(absent)
 	for _, r := range s.Rings() {
@@ -80,7 +80,8 @@ func (s *State) PresentStores(absent Absence) PresentStores {
 	return p
 }
 
-// Count returns the number of available replicas, excluding the store without.
+// Count returns the number of available replicas, not counting the store given as the second
+// argument.
 func (p PresentStores) Count(replicas ring.Set, without ring.Store) int {
 	have := 0
 	for i := range replicas.Len() {

@@ -78,7 +78,7 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 	case *clusterpb.Command_RefoundCluster:
 		return initFromSnapshot(e, c.RefoundCluster)
 	case *clusterpb.Command_CheckState:
-		return 0, nil // the FSM records the state's hash
+		return 0, nil // changes nothing; the Raft FSM records the state's hash for comparison between members
 	case *clusterpb.Command_AcceptLate:
 		return acceptLate(e, c.AcceptLate)
 	case *clusterpb.Command_AcceptLoss:
@@ -168,8 +168,8 @@ func (e *edit) dispatchObject() (uint64, *clusterpb.Refusal) {
 	}
 }
 
-// expect refuses the command if the object's version differs from the command's expected version.
-// version is 0 if the object does not exist.
+// expect refuses the command if the object's version differs from the version that the command
+// expects. An object that does not exist has version 0.
 func (e *edit) expect(what, name string, version uint64) *clusterpb.Refusal {
 	want := e.cmd.GetExpectedVersion()
 	if e.cmd.ExpectedVersion == nil || want == -1 || want >= 0 && uint64(want) == version {
@@ -227,8 +227,8 @@ func dropUnknownFields(m protoreflect.Message) {
 // firstRefusal returns the first non-nil refusal, or nil if all checks passed.
 func firstRefusal(checks ...*clusterpb.Refusal) *clusterpb.Refusal { return cmp.Or(checks...) }
 
-// withObjectAt returns a copy of list with v at index i. v replaces the existing element if found
-// is set, and is inserted before it otherwise.
+// withObjectAt returns a copy of the list with v at index i. If the found argument is true, v
+// replaces the existing element; otherwise v is inserted before it.
 func withObjectAt[T any](list []T, i int, found bool, v T) []T {
 	rest := list[i:]
 	if found {

@@ -42,8 +42,9 @@ func rotateCA(e *edit, c *clusterpb.RotateCA) (uint64, *clusterpb.Refusal) {
 	return e.rev, nil
 }
 
-// retireCA marks the old CAs as retiring. A later call with drop set removes them, along with the
-// reader and writer certificates that they signed.
+// retireCA ends a CA rotation in two commands. The first marks the old CAs as retiring. The second,
+// with the Drop field set, removes them along with the reader and writer certificates that they
+// signed.
 func retireCA(e *edit, c *clusterpb.RetireCA) (uint64, *clusterpb.Refusal) {
 	under := e.next.cluster.GetCaRotation()
 	if r := e.expect("CA rotation", e.next.cluster.GetName(), under.GetRevision()); r != nil {
@@ -85,7 +86,8 @@ func checkCAs(text []byte) *clusterpb.Refusal {
 	return nil
 }
 
-// issueCertificate records a certificate. It is signed afterwards.
+// issueCertificate records a new reader or writer certificate in the state. The certificate is
+// signed only after the command is committed.
 func issueCertificate(e *edit, c *clusterpb.IssueCertificate) (uint64, *clusterpb.Refusal) {
 	i := c.GetCertificate()
 	if r := firstRefusal(e.expect("certificate", i.GetSerial(), 0), checkIssued(e, i)); r != nil {

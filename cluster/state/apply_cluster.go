@@ -83,7 +83,8 @@ func (e *edit) setCluster(f func(*clusterpb.Cluster)) {
 	e.next.cluster = next
 }
 
-// widenWindow records a tenant's sample time window if it is the widest so far.
+// widenWindow updates the cluster's record of the widest range of sample timestamps (out-of-order
+// window plus future window) that any tenant has ever accepted.
 func (e *edit) widenWindow(window int64) {
 	if window > e.next.cluster.GetWidestWindowMs() {
 		e.setCluster(func(c *clusterpb.Cluster) { c.WidestWindowMs = window })

@@ -8,13 +8,14 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxCustodians is the maximum number of custodians per store, including custodians that are still
-// taking over.
+// maxCustodians is the maximum number of custodians (members that keep a copy of a departing
+// store's data) per store, including custodians that are still copying.
 const maxCustodians = 4
 
 // setCustodians sets the custodians of a store that is being removed, has been removed, or was
-// lost. A new custodian counts from this revision, once it has received all data from the store's
-// node or, for a lost store, from the other replicas.
+// lost. Custodians are members that keep a copy of the store's data. A new custodian is recorded
+// with this revision, and can serve the data once it has received all of it from the store's node
+// or, for a lost store, from the other replicas.
 func setCustodians(e *edit, c *clusterpb.SetCustodians) (uint64, *clusterpb.Refusal) {
 	old, r := e.next.leavingStore(c.GetStore())
 	if r != nil {
@@ -57,9 +58,9 @@ func setCustodians(e *edit, c *clusterpb.SetCustodians) (uint64, *clusterpb.Refu
 	return 0, nil
 }
 
-// recheckEmptied clears a departing member's emptied mark, so that the member checks again that all
-// its data exists elsewhere. After a custodian is gone, only that member can verify that another
-// custodian has everything.
+// recheckEmptied clears a departing store's Emptied field, so that its member checks again that all
+// its data exists elsewhere. When a member that kept a copy (a custodian) is gone, only the
+// departing member can verify that another copy is complete.
 func recheckEmptied(e *edit, st *clusterpb.Store) {
 	if e.next.Holder(StoreOf(st.GetNumber())) != nil {
 		st.Emptied = 0
@@ -70,7 +71,7 @@ func containsAll(list, of []uint32) bool {
 	return !slices.ContainsFunc(of, func(n uint32) bool { return !slices.Contains(list, n) })
 }
 
-// custodianText formats a store's custodians for an event.
+// custodianText formats the names of the nodes that keep a copy of a store's data, for an event.
 func (s *memberSet) custodianText(st *clusterpb.Store) string {
 	if len(st.GetCustodians()) == 0 {
 		return "given to nobody"
@@ -82,8 +83,9 @@ func (s *memberSet) custodianText(st *clusterpb.Store) string {
 	return "given to " + strings.Join(names, ", ")
 }
 
-// leavingStore returns a store that may have custodians: its node is being removed or was removed
-// after being emptied. With the Healing feature, lost stores qualify too.
+// leavingStore looks up a store whose data may be handed to other members: its node is being
+// removed, or was removed after handing over its data. If the cluster version enables Healing, lost
+// stores qualify too. Any other store is refused.
 func (s *State) leavingStore(number uint32) (*clusterpb.Store, *clusterpb.Refusal) {
 	st := s.Store(StoreOf(number))
 	m := s.Holder(StoreOf(number))
@@ -98,7 +100,8 @@ func (s *State) leavingStore(number uint32) (*clusterpb.Store, *clusterpb.Refusa
 	return st, nil
 }
 
-// checkCustodian checks that a custodian is an active member and is not the store's own node.
+// checkCustodian checks that the member chosen to keep a copy of a store's data is active and is
+// not the store's own node.
 func checkCustodian(e *edit, number uint32, of *clusterpb.Store) *clusterpb.Refusal {
 	m := e.next.Holder(StoreOf(number))
 	if m == nil || m.GetState() != clusterpb.MemberState_ACTIVE || number == of.GetNumber() {
@@ -108,8 +111,9 @@ func checkCustodian(e *edit, number uint32, of *clusterpb.Store) *clusterpb.Refu
 }
 
 // emptyStore records that a departing node has compacted its heads into blocks, has uploaded them,
-// and can receive no more samples. Before cluster version 5, a custodian or the bucket must have
-// the blocks. From version 5, the leader waits for the backfill before it removes the node.
+// and can receive no more samples. Before cluster version 5, another member (a custodian) or the
+// bucket must have the blocks. From version 5, the leader waits for the backfill before it removes
+// the node.
 func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	old, r := e.next.leavingStore(c.GetStore())
 	if r != nil {
@@ -145,8 +149,8 @@ func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// endCustody clears a store's custodians and emptied mark when its removal is cancelled, because
-// the store may now receive samples that no custodian has.
+// endCustody undoes the handover of a store's data to other members (custodians) when its removal
+// is cancelled, because the store may now receive samples that their copies do not have.
 func (e *edit) endCustody(number uint32) {
 	old := e.next.Store(StoreOf(number))
 	if old == nil || len(old.GetCustodians()) == 0 && old.GetEmptied() == 0 {
@@ -163,8 +167,8 @@ func clearCustody(st *clusterpb.Store) {
 	st.Custodians, st.Custody, st.Emptied, st.InBucket = nil, nil, 0, false
 }
 
-// removeCustodian removes a lost store from the custodian lists of other stores. A store that had
-// no other custodian becomes lost too, unless the bucket or its own node still has its data.
+// removeCustodian records that a lost store no longer keeps copies of other stores' data. A store
+// whose only copy it kept becomes lost too, unless the bucket or its own node still has its data.
 func removeCustodian(e *edit, number uint32) {
 	for _, old := range e.next.StoresKeptBy(StoreOf(number)) {
 		next := copyOf(old)

@@ -57,14 +57,15 @@ func TestAnEmptiedStoreLeavesWithoutBeingLost(t *testing.T) {
 	}
 	h.refused(clusterpb.Refusal_UNSAFE, "custodians", &clusterpb.SetCustodians{Store: st, Were: []uint32{2}})
 
-	// A second custodian counts from the revision that added it, and the first keeps its revision.
+	// Adding a second member that keeps a copy of the store records the current revision for it,
+	// and leaves the first member's revision unchanged.
 	first, _ := h.state.Custody(4, 2)
 	h.do(&clusterpb.SetCustodians{Store: st, Custodians: []uint32{2, 3}, Were: []uint32{2}})
 	second, _ := h.state.Custody(4, 3)
 	if again, _ := h.state.Custody(4, 2); again != first || second != h.rev {
 		t.Fatalf("custody since %d and %d, want %d and %d", again, second, first, h.rev)
 	}
-	// The store is lost when its last custodian is lost.
+	// The removed store counts as lost once the last member that keeps a copy of it is lost.
 	h.do(&clusterpb.PutRing{Name: DefaultRing, ReplicationFactor: 1})
 	h.do(&clusterpb.RemoveMember{Name: "n2", Force: true})
 	if h.state.Lost(4) || h.state.StoreLocation(4) != "kept by n3" {
@@ -88,8 +89,8 @@ func TestWhatTheBucketHasIsNotLostWithItsCustodian(t *testing.T) {
 	}
 }
 
-// TestLeavingCustodianHandsOverFirst: the store of a custodian does not count as emptied
-// while it keeps blocks for another.
+// TestLeavingCustodianHandsOverFirst checks that a departing member's store cannot be marked as
+// emptied while it keeps the blocks of another, removed store.
 func TestLeavingCustodianHandsOverFirst(t *testing.T) {
 	h := newCluster(t, 1, 4)
 	h.leave("n4")
@@ -120,8 +121,9 @@ func TestLosingTheCustodianUndoesEmptied(t *testing.T) {
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RemoveMember{Name: "n4"})
 }
 
-// TestLosingOneCustodianRequiresAnotherCheck covers a remaining custodian that was only just added
-// and may have no data yet.
+// TestLosingOneCustodianRequiresAnotherCheck checks that a departing store must be verified again
+// when one of its copies on other members goes away, because a remaining copy may have just been
+// assigned and have no data yet.
 func TestLosingOneCustodianRequiresAnotherCheck(t *testing.T) {
 	for name, gone := range map[string]func(h *history){
 		"gave it back": func(h *history) { h.do(&clusterpb.SetCustodians{Store: 4, Were: []uint32{3}}) },
@@ -144,8 +146,8 @@ func TestLosingOneCustodianRequiresAnotherCheck(t *testing.T) {
 	}
 }
 
-// TestReturningStoreHasNoCustodians restores a snapshot in which the store's node was
-// leaving. The store receives samples again that no custodian has.
+// TestReturningStoreHasNoCustodians restores a snapshot in which a node was being removed. When its
+// store rejoins, it receives new samples, so its copies on other members must no longer count.
 func TestReturningStoreHasNoCustodians(t *testing.T) {
 	h := newCluster(t, 1, 4)
 	h.leave("n4")
@@ -179,5 +181,5 @@ func TestOnlyReplicasThatHealKeepALostStore(t *testing.T) {
 	if st := h.state.Store(4); len(st.GetCustodians()) > 0 || st.GetLost() == 0 {
 		t.Errorf("%v", st)
 	}
-	h.do(&clusterpb.SetCustodians{Store: 4, Custodians: []uint32{1}}) // another node takes over as custodian
+	h.do(&clusterpb.SetCustodians{Store: 4, Custodians: []uint32{1}}) // another node takes over keeping the lost store's data
 }

@@ -19,7 +19,7 @@ import (
 // deletion. Cluster versions 1 and 2 have neither the delay nor the purge.
 
 // deleteWithDelay deletes a tenant but keeps its data for the configured deletion delay, unless the
-// command has now set.
+// command's Now field is set.
 func deleteWithDelay(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Refusal) {
 	if r := checkReplicas(c.GetReplicas()); r != nil {
 		return 0, r
@@ -61,7 +61,8 @@ func (e *edit) removeTenant(t *clusterpb.Tenant) *clusterpb.Tombstone {
 	return ts
 }
 
-// finishDeletion ends a deleted tenant's delay early, or extends its purge to more replica labels.
+// finishDeletion stops keeping a deleted tenant's data before the deletion delay has passed, or
+// extends the deletion of its blocks in the bucket to more replica labels.
 func finishDeletion(e *edit, ts *clusterpb.Tombstone, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Refusal) {
 	if r := e.expect("tenant", ts.GetTenant(), 0); r != nil {
 		return 0, r
@@ -97,8 +98,8 @@ func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// undeleteTenant restores a deleted tenant with the same incarnation, samples, tokens and limits.
-// The tenant is routed to the ring that currently claims it.
+// undeleteTenant restores a deleted tenant with the same incarnation number, samples, tokens and
+// limits. The tenant is assigned to the ring whose tenant patterns now match it.
 func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Refusal) {
 	if r := checkTenantID("id", c.GetId()); r != nil {
 		return 0, r
@@ -130,16 +131,17 @@ func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Re
 	return e.rev, nil
 }
 
-// Limits for purges.
+// Limits for purges, which mark a deleted tenant's blocks in the bucket for deletion.
 const (
-	// maxReplicas limits both the replica labels that an operator can list and the groups of
-	// foreign blocks that a purge reports.
+	// maxReplicas limits both the replica labels that an operator can list when deleting a tenant,
+	// and the reported groups of blocks that are left in the bucket because this cluster may not
+	// have uploaded them.
 	maxReplicas    = 20
 	maxReplicaName = 256
 )
 
-// beginPurge schedules the bucket blocks of a tenant's ended incarnations to be marked for
-// deletion. It takes over any unfinished purge of an earlier incarnation.
+// beginPurge schedules a deleted tenant's blocks in the bucket to be marked for deletion. It also
+// takes over unfinished work for earlier tenants with the same ID.
 func (e *edit) beginPurge(tenant string, through uint64, replicas []string) {
 	p := &clusterpb.Purge{Tenant: tenant, Through: through, SinceMs: e.timeMs, Replicas: slices.Clone(replicas)}
 	if old := e.next.Purge(tenant); old != nil && old.GetMarkedMs() == 0 {
@@ -156,7 +158,7 @@ func (e *edit) setPurge(p *clusterpb.Purge) {
 	e.next.purges = insert(e, e.next.purges, []byte(p.GetTenant()), kindPurge, p)
 }
 
-// reportPurge records the progress of a purge.
+// reportPurge records the progress of marking a deleted tenant's blocks in the bucket for deletion.
 func reportPurge(e *edit, c *clusterpb.ReportPurge) (uint64, *clusterpb.Refusal) {
 	p := e.next.Purge(c.GetTenant())
 	if p.GetThrough() != c.GetThrough() || p == nil {
@@ -184,7 +186,8 @@ func reportPurge(e *edit, c *clusterpb.ReportPurge) (uint64, *clusterpb.Refusal)
 	return 0, nil
 }
 
-// markedText returns the event detail for a finished purge.
+// markedText returns the event detail that reports how many of a deleted tenant's blocks were
+// marked for deletion.
 func markedText(c *clusterpb.ReportPurge) string {
 	out := fmt.Sprintf("%d in the bucket", c.GetMarked())
 	if len(c.GetOthers()) == 0 {

@@ -53,8 +53,9 @@ func TestUndeleteBringsTheWholeTenantBack(t *testing.T) {
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", &clusterpb.UndeleteTenant{Id: "nobody"})
 }
 
-// TestUndeletedTenantBelongsToTheClaimingRing changes the rings while the tenant is
-// deleted. Its former ring is remembered.
+// TestUndeletedTenantBelongsToTheClaimingRing deletes a tenant's ring while the tenant is deleted.
+// The undeleted tenant must be assigned to the ring that now matches it, and keep a record of its
+// former ring.
 func TestUndeletedTenantBelongsToTheClaimingRing(t *testing.T) {
 	h := newDeletionCluster(t)
 	h.do(&clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 1, Slots: 8})
@@ -74,9 +75,9 @@ func TestUndeletedTenantBelongsToTheClaimingRing(t *testing.T) {
 	checkSound(t, h.state)
 }
 
-// TestADeletionEnds ends a deletion by its delay, by a command, and by a new tenant of
-// that name. Each time the old blocks have to be marked, and the deletion cannot be
-// undone.
+// TestADeletionEnds makes a tenant's deletion final in three ways: the deletion delay passes, a
+// command ends the delay, or a new tenant takes the name. Each time the old blocks must be
+// scheduled for deletion, and undeleting must fail.
 func TestADeletionEnds(t *testing.T) {
 	for name, end := range map[string]func(h *history){
 		"by its delay": func(h *history) {

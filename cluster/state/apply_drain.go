@@ -49,8 +49,8 @@ func drainMember(e *edit, c *clusterpb.DrainMember) (uint64, *clusterpb.Refusal)
 	return e.replaceMember(old, next, "member draining", next.GetDeparture().GetReason())
 }
 
-// undrain ends a drain if it was started for the given process of the node. Process 0 matches any
-// drain.
+// undrain returns a draining member to service, provided that the drain was requested for the given
+// process ID, which identifies one run of the node. ID 0 matches any drain.
 func undrain(e *edit, old *clusterpb.Member, process uint64) (uint64, *clusterpb.Refusal) {
 	switch {
 	case old.GetState() == clusterpb.MemberState_REMOVING:

@@ -39,7 +39,7 @@ func checkPast(e *edit, field string, t int64) *clusterpb.Refusal {
 }
 
 // Limits on the history kept for tenants with unlimited retention: ended epochs per ring, and
-// former routes per tenant.
+// former ring assignments per tenant.
 const (
 	maxEpochsForEver = 1 << 18
 	maxRoutesForEver = 1000
@@ -83,8 +83,8 @@ func ringsForEver(e *edit) map[uint64]bool {
 	return rings
 }
 
-// expireRoutes drops tenants' former routes that were closed before the given time. Open routes are
-// kept, because writes may still use them.
+// expireRoutes drops tenants' former ring assignments that were closed to writes before the given
+// time. Assignments that writes may still use are kept.
 func expireRoutes(e *edit, before int64) int {
 	n := 0
 	e.replaceTenants(func(t *clusterpb.Tenant) *clusterpb.Tenant {
@@ -112,11 +112,12 @@ func expireRoutes(e *edit, before int64) int {
 	return n
 }
 
-// expireRings drops deleted rings that have no epochs left and that no tenant's routes refer to.
+// expireRings drops deleted rings that have no epochs left and that no tenant's current or former
+// ring assignment refers to.
 func expireRings(e *edit, before int64) int {
 	remembered := map[uint64]bool{}
 	e.next.WalkTenantsWithData(func(t *clusterpb.Tenant) {
-		if e.next.Tenant(t.GetId()) == nil { // a deleted tenant: its ring may have been deleted since
+		if e.next.Tenant(t.GetId()) == nil { // the tenant is deleted, so even its last ring may be a deleted ring
 			remembered[t.GetRoute().GetRing()] = true
 		}
 		for _, r := range t.GetPastRoutes() {

@@ -39,7 +39,8 @@ func acceptLate(e *edit, c *clusterpb.AcceptLate) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// extendPeriods adds a period, or extends one of the same lateness that has not ended.
+// extendPeriods adds a period in which late samples are accepted, or extends a running period that
+// allows the same maximum sample age.
 func extendPeriods(all []*clusterpb.LatePeriod, p *clusterpb.LatePeriod) []*clusterpb.LatePeriod {
 	all = slices.Clone(all)
 	for i, old := range all {
@@ -51,7 +52,8 @@ func extendPeriods(all []*clusterpb.LatePeriod, p *clusterpb.LatePeriod) []*clus
 	return append(all, p)
 }
 
-// joinPeriods merges the two oldest periods while there are too many.
+// joinPeriods merges the two oldest periods of accepting late samples until at most maxLatePeriods
+// remain.
 func joinPeriods(all []*clusterpb.LatePeriod) []*clusterpb.LatePeriod {
 	for len(all) > maxLatePeriods {
 		a, b := all[0], all[1]
@@ -68,8 +70,8 @@ func joinPeriods(all []*clusterpb.LatePeriod) []*clusterpb.LatePeriod {
 const OutageBacklog = Day
 
 const (
-	// MinLateness is the smallest lateness that a node requests, in milliseconds. Each further step
-	// doubles it.
+	// MinLateness is the smallest maximum sample age that a node requests when it asks the cluster
+	// to accept late samples, in milliseconds. Larger requests double it repeatedly.
 	MinLateness = 4 * hour
 	// LatePeriodLength is how long late samples are accepted before a node must renew the request,
 	// in milliseconds. It is longer than any expected period without a leader.

@@ -8,12 +8,12 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// maxAcceptedLosses bounds the accepted losses in the control state.
+// maxAcceptedLosses is the maximum number of operator-accepted data losses in the control state.
 const maxAcceptedLosses = 4096
 
 // AcceptedLosses returns the data losses that an operator has accepted for a store, ring and
-// tenant. A loss accepted while the store was a member's no longer applies once the entire store is
-// lost.
+// tenant. A loss that was accepted while the store still belonged to a member no longer applies
+// once the entire store is lost.
 func (s *State) AcceptedLosses(ringID uint64, tenant string, store ring.Store) (losses []*clusterpb.AcceptedLoss) {
 	for _, l := range s.cluster.GetAcceptedLosses() {
 		if l.GetStore() == uint32(store) && l.GetRing() == ringID && (l.GetTenant() == "" || l.GetTenant() == tenant) &&
@@ -29,7 +29,8 @@ func (s *State) IsGivenUp(store ring.Store) bool {
 	return s.Holder(store) == nil && (s.Lost(store) || s.Store(store).GetBucketIsEnough())
 }
 
-// acceptLoss records losses, so that they no longer make queries fail.
+// acceptLoss records that an operator has accepted the loss of samples in some time ranges, so that
+// queries for them no longer fail.
 func acceptLoss(e *edit, c *clusterpb.AcceptLoss) (uint64, *clusterpb.Refusal) {
 	if len(c.GetLosses()) == 0 {
 		return 0, nil
@@ -65,8 +66,8 @@ func acceptLoss(e *edit, c *clusterpb.AcceptLoss) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// AddLoss adds a loss to a list, merging it with overlapping or adjacent losses. It modifies the
-// list, but none of its elements.
+// AddLoss adds an accepted data loss to a list, merging it with losses whose time ranges overlap or
+// adjoin it. It modifies the list, but none of its elements.
 func AddLoss(all []*clusterpb.AcceptedLoss, loss *clusterpb.AcceptedLoss) []*clusterpb.AcceptedLoss {
 	merged := copyOf(loss)
 	all = slices.DeleteFunc(all, func(l *clusterpb.AcceptedLoss) bool {
@@ -81,7 +82,8 @@ func AddLoss(all []*clusterpb.AcceptedLoss, loss *clusterpb.AcceptedLoss) []*clu
 	return append(all, merged)
 }
 
-// expireLosses drops the accepted losses that can no longer affect any query.
+// expireLosses drops the records of operator-accepted data losses that can no longer affect any
+// query.
 func expireLosses(e *edit, before int64) {
 	all := e.next.cluster.GetAcceptedLosses()
 	if len(all) == 0 {

@@ -50,7 +50,8 @@ func checkWeight(w uint32, absent bool) *clusterpb.Refusal {
 	return Invalid("weight", "weight %d: want 1 to %d, 100 is the usual one; a node that shall hold nothing is removed", w, maxWeight)
 }
 
-// newMember returns a joining member with a new store. Its incarnation is the current revision.
+// newMember returns a joining member with a new store. The member's incarnation number, which
+// distinguishes it from earlier members of the same name, is the current revision.
 func (e *edit) newMember(m *clusterpb.Member, storeID []byte) *clusterpb.Member {
 	out := &clusterpb.Member{
 		Name: m.GetName(), Incarnation: e.rev, Zone: m.GetZone(), Weight: m.GetWeight(),
@@ -66,8 +67,9 @@ func (e *edit) newMember(m *clusterpb.Member, storeID []byte) *clusterpb.Member 
 	return out
 }
 
-// newStore assigns a store number to a data directory. An awaited former member's directory gets
-// its old number back. The caller must have checked the limit on stores.
+// newStore assigns a store number to a data directory. After the cluster was recreated from a
+// snapshot, a former member's directory gets its old number back. The caller must have checked the
+// limit on stores.
 func (e *edit) newStore(id []byte, node string, incarnation uint64) uint32 {
 	if st := e.next.StoreByID(id); isAwaited(st, node) {
 		next := copyOf(st)
@@ -153,9 +155,9 @@ func refuseStore(e *edit, old *clusterpb.Member, st *clusterpb.Store) *clusterpb
 	}
 }
 
-// replaceStore turns next into the member old with a new store, and marks the old store as lost.
-// The member keeps its weight and zone, and is joining until it is activated again. Its slots move
-// to the new store later.
+// replaceStore prepares the joining member to take the place of an existing member with a new
+// store, and marks the old store as lost. The member keeps its weight and zone, and is joining
+// until it is activated again. Its slots move to the new store later.
 func replaceStore(e *edit, old, next *clusterpb.Member) {
 	next.Incarnation = old.GetIncarnation()
 	next.Weight = old.GetWeight()
@@ -188,7 +190,8 @@ func activateMember(e *edit, c *clusterpb.ActivateMember) (uint64, *clusterpb.Re
 	return e.replaceMember(old, next, "member active", "")
 }
 
-// updateMember changes a member's weight, zone, addresses or away flag.
+// updateMember changes a member's weight, zone or addresses, or whether it is marked as away (down
+// for a long time).
 func updateMember(e *edit, c *clusterpb.UpdateMember) (uint64, *clusterpb.Refusal) {
 	old, r := e.member(c.GetName())
 	if r != nil {
@@ -229,8 +232,8 @@ func updateMember(e *edit, c *clusterpb.UpdateMember) (uint64, *clusterpb.Refusa
 	return e.replaceMember(old, next, "member changed", "")
 }
 
-// updateAbsence marks a member as away or as back. An away member's slots move to other nodes; on
-// its return it receives slots like a newly joined node.
+// updateAbsence marks a member as away (down for a long time) or as back. An away member's slots
+// move to other nodes; on its return it receives slots like a newly joined node.
 func updateAbsence(e *edit, old *clusterpb.Member, away bool) (uint64, *clusterpb.Refusal) {
 	next := copyOf(old)
 	switch {
@@ -263,7 +266,7 @@ func (e *edit) member(name string) (*clusterpb.Member, *clusterpb.Refusal) {
 	return m, nil
 }
 
-// replaceMember replaces the member old with next and records an event, unless they are equal.
+// replaceMember stores an updated member and records an event, unless the update changes nothing.
 func (e *edit) replaceMember(old, next *clusterpb.Member, action, detail string) (uint64, *clusterpb.Refusal) {
 	if objectHash(kindMember, old) == objectHash(kindMember, next) {
 		return old.GetVersion(), nil
@@ -300,7 +303,7 @@ func (e *edit) setStore(st *clusterpb.Store) {
 	e.next.stores = withObjectAt(e.next.stores, i, found, st)
 }
 
-// markStoreLost marks a store as lost and removes it as a custodian of other stores.
+// markStoreLost marks a store as lost, along with the copies that it kept of other stores' data.
 func (e *edit) markStoreLost(number uint32) {
 	st := e.next.Store(StoreOf(number))
 	if st == nil || st.GetLost() != 0 {
@@ -313,8 +316,8 @@ func (e *edit) markStoreLost(number uint32) {
 }
 
 // resetMember lets a member rejoin after it discarded its control state. The member gets a new
-// incarnation, so that its old credentials are refused, and a new Raft server ID, because its Raft
-// log and vote are gone. It keeps its store, samples and slots.
+// incarnation number, so that its old certificate is refused, and a new Raft server ID, because its
+// Raft log and vote are gone. It keeps its store, samples and slots.
 func resetMember(e *edit, old *clusterpb.Member, c *clusterpb.AddMember) (uint64, *clusterpb.Refusal) {
 	m := c.GetMember()
 	if r := e.useToken(c.GetTokenId(), m.GetName(), m.GetKeyHash()); r != nil {

@@ -12,7 +12,7 @@ import "github.com/muster-metrics/muster/proto/clusterpb"
 // The planned replicas are not stored: the planner recomputes them from the current table. A new
 // leader can therefore continue a running move, and a cancelled move leaves a valid table.
 
-// rebalanceRing starts or cancels a move at an operator's request.
+// rebalanceRing starts or cancels a redistribution of a ring's slots at an operator's request.
 func rebalanceRing(e *edit, c *clusterpb.RebalanceRing) (uint64, *clusterpb.Refusal) {
 	if r := checkName("name", "ring name", c.GetName()); r != nil {
 		return 0, r
@@ -39,8 +39,8 @@ func rebalanceRing(e *edit, c *clusterpb.RebalanceRing) (uint64, *clusterpb.Refu
 	return old.Spec.GetVersion(), nil
 }
 
-// cancelMove stops a move and leaves the slots where they are. It refuses if slots must still leave
-// a member that is being removed, or if slots are missing replicas.
+// cancelMove stops the redistribution of a ring's slots and leaves them where they are. It refuses
+// if slots must still leave a member that is being removed, or if slots are missing replicas.
 func cancelMove(e *edit, old *Ring) (uint64, *clusterpb.Refusal) {
 	name := old.Spec.GetName()
 	if leaving := e.next.LeavingMembers(old); len(leaving) > 0 {
@@ -53,10 +53,10 @@ func cancelMove(e *edit, old *Ring) (uint64, *clusterpb.Refusal) {
 	members, operator := PlanRevisions(&e.next, old)
 	switch {
 	case move.GetCancelled() != 0 && members <= old.Spec.GetFollowed():
-		return old.Spec.GetVersion(), nil // already cancelled
+		return old.Spec.GetVersion(), nil // the slot move is already cancelled
 	case move == nil && (members <= operator || members <= old.Spec.GetFollowed()):
 		return 0, Unsafe("", "ring %s: no move is under way: `muster ring show %s`", name, name)
-	case move == nil: // a node has just joined, and the leader has not begun the move
+	case move == nil: // a node has just joined, and the leader has not started moving slots to it
 		move = &clusterpb.Move{Since: e.rev, SinceMs: e.timeMs, Cause: clusterpb.MoveCause_MOVE_JOIN, Nodes: e.next.joinedMembers(old), Asked: e.rev}
 	}
 	move.Cancelled, move.CancelledMs, move.CancelledBy = e.rev, e.timeMs, e.requester()
@@ -73,7 +73,8 @@ func countWithVerb(n int, thing string) string {
 	return Plural(n, thing) + " have"
 }
 
-// beginMove begins a move that the leader found necessary.
+// beginMove records that the leader has started to redistribute a ring's slots on its own
+// initiative.
 func beginMove(e *edit, c *clusterpb.BeginMove) (uint64, *clusterpb.Refusal) {
 	old, r := e.existingRing(c.GetRing())
 	if r != nil {
@@ -101,7 +102,8 @@ func beginMove(e *edit, c *clusterpb.BeginMove) (uint64, *clusterpb.Refusal) {
 	return old.Spec.GetVersion(), nil
 }
 
-// endMove ends a move once the leader has found all slots on their planned replicas.
+// endMove ends the redistribution of a ring's slots once the leader has found all slots on their
+// planned replicas.
 func endMove(e *edit, c *clusterpb.EndMove) (uint64, *clusterpb.Refusal) {
 	old, r := e.existingRing(c.GetRing())
 	if r != nil {
@@ -131,8 +133,8 @@ func (e *edit) existingRing(id uint64) (*Ring, *clusterpb.Refusal) {
 	return old, r
 }
 
-// setMove stores a ring's move. Cancelling a move marks the ring as up to date, so members that
-// have already joined do not receive slots automatically.
+// setMove stores the status of a ring's slot move. Cancelling a move marks the ring as up to date,
+// so members that have already joined do not receive slots automatically.
 func (e *edit) setMove(old *Ring, move *clusterpb.Move) {
 	next := copyOf(old.Spec)
 	next.Move = move
@@ -144,7 +146,8 @@ func (e *edit) setMove(old *Ring, move *clusterpb.Move) {
 	e.changed.Rings = true
 }
 
-// withMovedSteps returns the ring's spec with steps added to the progress of its running move.
+// withMovedSteps returns the ring's spec with the given number of slot changes added to the
+// progress counter of its running slot move, if it has one.
 func withMovedSteps(spec *clusterpb.Ring, steps int) *clusterpb.Ring {
 	if !IsMoveRunning(spec.GetMove()) {
 		return spec

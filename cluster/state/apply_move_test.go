@@ -33,7 +33,8 @@ func (h *history) leaderStep(most int) string {
 	return "move"
 }
 
-// leadToRest repeats leaderStep until nothing is left, and counts the steps.
+// leadToRest runs the leader's actions until the default ring's slots have stopped moving, and
+// returns the number of slot changes.
 func (h *history) leadToRest() (moved int) {
 	h.t.Helper()
 	for range 100 {
@@ -52,7 +53,7 @@ func (h *history) move() *clusterpb.Move { return h.state.Ring(DefaultRing).Spec
 
 func TestJoinMovesSlotsByItself(t *testing.T) {
 	h := newCluster(t, 2, 3)
-	h.leadToRest() // finish the moves caused by earlier joins
+	h.leadToRest() // finish the slot moves caused by earlier joins
 	h.join("n4")
 	if got := h.leaderStep(2); got != "begin" || h.move().GetCause() != clusterpb.MoveCause_MOVE_JOIN || MoveCauseText(h.move()) != "n4 joined" {
 		t.Fatalf("%s: %v", got, h.move())
@@ -123,7 +124,7 @@ func TestCancelledMoveStaysCancelled(t *testing.T) {
 	if h.leaderStep(1) != "" || h.state.CountMoving(r) != 0 {
 		t.Error("it goes on")
 	}
-	h.do(&clusterpb.RebalanceRing{Name: DefaultRing, Cancel: true}) // cancelling twice is harmless
+	h.do(&clusterpb.RebalanceRing{Name: DefaultRing, Cancel: true}) // cancelling the slot move twice is harmless
 	// A cancelled move resumes after a new rebalance request or another join.
 	again := *h
 	again.do(&clusterpb.RebalanceRing{Name: DefaultRing})
@@ -162,8 +163,8 @@ func TestRepairsAndRemovalsCannotBeCancelled(t *testing.T) {
 	}
 }
 
-// TestRemovalDuringAJoinIsOneMove begins a removal while slots move to a new member. One
-// move does both, and its cause is the removal.
+// TestRemovalDuringAJoinIsOneMove starts removing a member while slots are moving to a new member.
+// A single slot move must handle both changes and report the removal as its cause.
 func TestRemovalDuringAJoinIsOneMove(t *testing.T) {
 	h := newCluster(t, 2, 3)
 	h.leadToRest()

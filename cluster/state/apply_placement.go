@@ -7,7 +7,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// placementField is the name, used in refusals, of the field that the leader adds to a PutRing.
+// placementField is the name, used in refusals, of the PutRing field in which the leader assigns a
+// new ring's slots to stores.
 const placementField = "placement"
 
 // PlanPlacement plans the slots of each ring that the command creates and writes the placement into
@@ -51,8 +52,9 @@ func (s *State) planRing(put *clusterpb.PutRing) {
 	}
 }
 
-// LeaveOut removes away members from the placements in a command. The leader later fills the
-// missing replicas, moving slots to other nodes immediately and to these members when they return.
+// LeaveOut removes the members that the callback reports as down from a command's slot assignments
+// for new rings. The leader later adds the missing replicas: on other nodes immediately, and on
+// these members when they return.
 func (s *State) LeaveOut(cmd *clusterpb.Command, away func(*clusterpb.Member) bool) {
 	gone := map[uint32]bool{}
 	for _, m := range s.Members() {
@@ -135,14 +137,14 @@ func checkPlaced(r *Ring, p *clusterpb.SlotStep, may map[ring.Store]bool) (ring.
 	return set, nil
 }
 
-// refuseStalePlacement returns the refusal for a placement that became outdated after it was
-// planned.
+// refuseStalePlacement returns the refusal for a new ring's slot assignment that became outdated
+// between planning and commit.
 func refuseStalePlacement(format string, args ...any) *clusterpb.Refusal {
 	return Refuse(clusterpb.Refusal_CONFLICT_VERSION, placementField, format, args...)
 }
 
-// isStalePlacement reports whether a refusal can be fixed by planning again. Such a refusal is not
-// recorded as the request's result.
+// isStalePlacement reports whether a refusal can be fixed by planning a new ring's slots again.
+// Such a refusal is not recorded as the request's result.
 func isStalePlacement(r *clusterpb.Refusal) bool {
 	return r.GetKind() == clusterpb.Refusal_CONFLICT_VERSION && r.GetField() == placementField
 }
@@ -151,8 +153,9 @@ func isStalePlacement(r *clusterpb.Refusal) bool {
 // changes between planning and commit.
 const maxPlacementTries = 3
 
-// CommitWithPlacement commits a command. If the command creates a ring, it first plans the
-// placement from the newest state, and retries if the membership changed before the commit.
+// CommitWithPlacement commits a command. If the command creates a ring, it first assigns the ring's
+// slots to stores based on the newest state, and retries if the membership changed before the
+// commit.
 func CommitWithPlacement(cmd *clusterpb.Command, newest func() (*State, error), commit func() (Result, error)) (Result, error) {
 	if len(ringsIn(cmd)) == 0 {
 		return commit()

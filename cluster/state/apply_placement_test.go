@@ -14,8 +14,8 @@ func newRing() *clusterpb.Command {
 	return command(&clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 2, Slots: 8})
 }
 
-// TestANewRingHasTheTableOfItsCommand places slots as no planner would. The committed
-// placement counts, whatever this release would have planned.
+// TestANewRingHasTheTableOfItsCommand assigns slots in a way that no planner would. The ring must
+// use the assignment in the committed command, whatever this release would have planned.
 func TestANewRingHasTheTableOfItsCommand(t *testing.T) {
 	h := newCluster(t, 1, 3)
 	cmd := newRing()
@@ -96,15 +96,15 @@ func TestOnlyANewRingIsPlaced(t *testing.T) {
 	EmptyState().PlanPlacement(newRing())
 	h.state.PlanPlacement(command(&clusterpb.PutTenant{Id: "a"}))
 
-	// A placement in the command is ignored for an existing ring.
+	// If the ring already exists, a slot assignment in the command is ignored.
 	table := h.state.Ring(DefaultRing).Table
 	if res := h.send(command(&clusterpb.PutRing{Name: DefaultRing, ReplicationFactor: 2, Placement: forged})); res.Refusal != nil || h.state.Ring(DefaultRing).Table != table {
 		t.Fatalf("answered %v", res.Refusal)
 	}
 }
 
-// TestANewRingIsPlannedAgain changes the members between the plan and the commit. The
-// same request then gets a plan that fits.
+// TestANewRingIsPlannedAgain changes the membership after a new ring's slots were planned and
+// before the commit. The same request must then be retried with a plan for the new members.
 func TestANewRingIsPlannedAgain(t *testing.T) {
 	for name, meanwhile := range map[string]func(*history){
 		"a node has joined":      func(h *history) { h.join("n4") },

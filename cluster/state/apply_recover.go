@@ -15,12 +15,12 @@ import (
 // second, the gap covers about three hours.
 const RevisionGap = 1 << 20
 
-// maxLost limits how many recoveries the state remembers.
+// maxLost is the maximum number of cluster recoveries that the state keeps a record of.
 const maxLost = 1000
 
 // recoverCluster makes one surviving member's control state the cluster's state. All other members
-// get a new incarnation, so they are refused until they discard their control state and rejoin.
-// They keep their stores and slots.
+// get a new incarnation number, so they are refused until they discard their control state and
+// rejoin. They keep their stores and slots.
 func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Refusal) {
 	m := e.next.Member(c.GetNode())
 	if m == nil {
@@ -50,8 +50,8 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 	return e.rev, nil
 }
 
-// startNextIncarnation increments the cluster's incarnation and records that all changes after
-// revision known, committed at knownMs, are lost.
+// startNextIncarnation increments the cluster's incarnation number after a recovery, and records
+// that all changes after the last known revision, committed at knownMs, are lost.
 func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte) {
 	e.setCluster(func(c *clusterpb.Cluster) {
 		c.Incarnation++
@@ -65,7 +65,7 @@ func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte) {
 	})
 }
 
-// updateStoreOwner copies a member's new incarnation to its store.
+// updateStoreOwner copies a member's name and new incarnation number to the record of its store.
 func (e *edit) updateStoreOwner(m *clusterpb.Member) {
 	old := e.next.Store(StoreOf(m.GetStore()))
 	if old == nil {
@@ -76,10 +76,10 @@ func (e *edit) updateStoreOwner(m *clusterpb.Member) {
 	e.setStore(st)
 }
 
-// initFromSnapshot starts a new incarnation of the cluster from a snapshot, with a single member.
-// The other members are removed, but a node that rejoins with its old data directory gets its store
-// back. All slots are on the first member until others join. All epochs are closed, because no node
-// of the old cluster is running.
+// initFromSnapshot recreates the cluster from a snapshot, with a single member. The other members
+// are removed, but a node that rejoins with its old data directory gets its store back. All slots
+// are on the first member until others join. All epochs are closed to writes, because no node of
+// the old cluster is running.
 func initFromSnapshot(e *edit, c *clusterpb.RefoundCluster) (uint64, *clusterpb.Refusal) {
 	if r := checkMember(c.GetMember(), c.GetStoreId()); r != nil {
 		return 0, r
@@ -123,7 +123,8 @@ func initFromSnapshot(e *edit, c *clusterpb.RefoundCluster) (uint64, *clusterpb.
 	return e.rev, nil
 }
 
-// awaitStore marks a former member's store as awaited, so that the member can rejoin with it.
+// awaitStore reserves a former member's store, so that the member can rejoin with its old data
+// directory.
 func (e *edit) awaitStore(m *clusterpb.Member) {
 	old := e.next.Store(StoreOf(m.GetStore()))
 	if old == nil || old.GetLost() != 0 {
@@ -137,7 +138,7 @@ func (e *edit) awaitStore(m *clusterpb.Member) {
 // moveRingToStore puts all slots of a ring on one store and closes all ended epochs.
 func moveRingToStore(e *edit, old *Ring, st ring.Store) *clusterpb.Refusal {
 	next := &Ring{Spec: copyOf(old.Spec), Table: old.Table}
-	next.Spec.Nodes = nil // the listed nodes are no longer members
+	next.Spec.Nodes = nil // the nodes that the ring was restricted to are no longer members
 	next.Spec.Move = nil
 	if !old.Deleted() {
 		steps := make([]ring.Step, old.Table.Slots())

@@ -84,8 +84,8 @@ func checkLeave(e *edit, m *clusterpb.Member, force bool) *clusterpb.Refusal {
 	return nil
 }
 
-// checkEmpty refuses to remove a member whose store still holds slots, or appears in past epochs
-// and has not been emptied.
+// checkEmpty refuses to remove a member whose store still holds slots, or held slots in past epochs
+// and has not handed over that data yet.
 func checkEmpty(e *edit, m *clusterpb.Member) *clusterpb.Refusal {
 	st := StoreOf(m.GetStore())
 	for _, r := range e.next.AllRings() {
@@ -182,7 +182,8 @@ func beginRemoval(e *edit, c *clusterpb.BeginRemoval) (uint64, *clusterpb.Refusa
 	}
 	next := copyOf(old)
 	if old.GetState() == clusterpb.MemberState_REMOVING {
-		// Repeating the command can only turn on BucketIsEnough.
+		// For a removal in progress, repeating the command can only enable the BucketIsEnough
+		// option.
 		next.Departure.BucketIsEnough = old.GetDeparture().GetBucketIsEnough() || c.GetBucketIsEnough()
 		return e.replaceMember(old, next, "member removal", "the bucket is enough")
 	}
@@ -198,8 +199,8 @@ func beginRemoval(e *edit, c *clusterpb.BeginRemoval) (uint64, *clusterpb.Refusa
 	return e.replaceMember(old, next, "member removal begun", detail)
 }
 
-// cancelRemoval returns a departing member to service. Its store's custodians are cleared, and it
-// receives slots like a newly joined node.
+// cancelRemoval returns a departing member to service. Other members no longer keep copies of its
+// store's data, and it receives slots like a newly joined node.
 func cancelRemoval(e *edit, old *clusterpb.Member) (uint64, *clusterpb.Refusal) {
 	if old.GetState() != clusterpb.MemberState_REMOVING {
 		return old.GetVersion(), nil

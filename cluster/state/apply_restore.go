@@ -8,8 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// restoreState atomically restores objects from a snapshot. Each object must still have the version
-// that it had when the difference was computed.
+// restoreState atomically restores objects from a snapshot. Each live object must still have the
+// version that it had when it was compared with the snapshot.
 func restoreState(e *edit, c *clusterpb.RestoreState) (uint64, *clusterpb.Refusal) {
 	if c.GetSettings() != nil {
 		if v := e.next.settings.GetVersion(); v != c.GetSettingsVersion() {
@@ -44,8 +44,8 @@ func restoreState(e *edit, c *clusterpb.RestoreState) (uint64, *clusterpb.Refusa
 	return e.rev, nil
 }
 
-// checkAllTenantsClaimed refuses a restore that would leave a previously routed tenant without a
-// ring.
+// checkAllTenantsClaimed refuses a change of several rings that would leave a tenant without a
+// ring, if the tenant had one before.
 func checkAllTenantsClaimed(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 	if len(list) == 0 {
 		return nil
@@ -53,8 +53,8 @@ func checkAllTenantsClaimed(e *edit, list []*clusterpb.RestoredRing) *clusterpb.
 	return checkTenantsClaimed(e, e.next.AllRings()...)
 }
 
-// refuseStaleVersion returns the refusal for an object that changed after the difference was
-// computed. The caller must recompute the difference.
+// refuseStaleVersion returns the refusal for an object that changed after the caller compared it
+// with the desired state. The caller must compare again.
 func refuseStaleVersion(what, name string, version uint64) *clusterpb.Refusal {
 	return Refuse(clusterpb.Refusal_CONFLICT_VERSION, "version", "%s %s was changed meanwhile, it has version %d: compare again", what, Quote(name), version)
 }
@@ -101,8 +101,8 @@ func restoreRings(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 	return nil
 }
 
-// restoreTenant restores the state, the spec and the tokens of a tenant. A deleted tenant
-// comes back as a new incarnation.
+// restoreTenant restores a tenant's status, settings and tokens from a snapshot. A deleted tenant
+// comes back as a new tenant with the same ID, without its samples.
 func restoreTenant(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusal {
 	if r := checkTenantID("id", t.GetId()); r != nil {
 		return r

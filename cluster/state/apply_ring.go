@@ -11,12 +11,12 @@ import (
 
 // Limits for rings.
 const (
-	maxRings    = 256 // includes deleted rings
+	maxRings    = 256 // deleted rings count towards this limit
 	maxPatterns = 10_000
 )
 
-// putRing creates a ring with its placement, or replaces an existing ring's settings. Changing the
-// settings moves no slots; the leader moves them later.
+// putRing creates a ring with its initial slot assignment, or replaces an existing ring's settings.
+// Changing the settings moves no slots; the leader moves them later.
 func putRing(e *edit, c *clusterpb.PutRing) (uint64, *clusterpb.Refusal) {
 	old := e.next.Ring(c.GetName())
 	if r := firstRefusal(checkName("name", "ring name", c.GetName()), e.expect("ring", c.GetName(), ringVersion(old)), e.next.checkRing(c)); r != nil {
@@ -118,8 +118,8 @@ func checkPatterns(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
 	return nil
 }
 
-// takeOverHint returns a hint with the CLI command that moves a tenant that another ring claims by
-// name.
+// takeOverHint returns a hint with the CLI command that moves a tenant out of another ring that
+// lists it by name.
 func takeOverHint(pattern string, to *Ring) string {
 	if to == nil || literalPrefixLen(pattern) < len(pattern) {
 		return ""
@@ -127,7 +127,7 @@ func takeOverHint(pattern string, to *Ring) string {
 	return fmt.Sprintf(": `muster tenant set %s --ring %s` moves it in one step", pattern, to.Spec.GetName())
 }
 
-// newRing creates a ring with the placement in the command.
+// newRing creates a ring and assigns its slots to the stores given in the command.
 func (e *edit) newRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	if len(e.next.rings) >= maxRings {
 		return LimitReached("name", "there are %d rings, deleted ones with history included: that is the most", maxRings)
@@ -217,8 +217,8 @@ func (e *edit) endRing(old *Ring) *clusterpb.Refusal {
 	return nil
 }
 
-// checkTenantsClaimed refuses to delete the last ring, or a ring whose tenants no other ring
-// claims. It checks the rings in the given order.
+// checkTenantsClaimed refuses to delete the last ring, or a ring whose tenants match no other
+// ring's tenant patterns. It checks the rings in the given order.
 func checkTenantsClaimed(e *edit, gone ...*Ring) *clusterpb.Refusal {
 	if len(e.next.Rings()) == 0 && len(gone) > 0 {
 		return Unsafe("", "%s is the last ring: a tenant that comes would have none", gone[0].Spec.GetName())
@@ -258,7 +258,7 @@ func (e *edit) setRing(r *Ring) {
 	r.hash = ringHash(r)
 	e.next.objectsHash += r.hash
 	e.next.rings = withObjectAt(e.next.rings, i, found, r)
-	if !sameClaims(old, r.Spec) { // most commands change slots only
+	if !sameClaims(old, r.Spec) { // rebuild the tenant pattern index only if needed; most commands change only slots
 		e.next.claims = claimsOf(e.next.rings)
 	}
 }

@@ -90,9 +90,9 @@ func TestWhoClaimsATenant(t *testing.T) {
 	put("order-b", "x[b]")
 	put("order-a", "x[a]", "x[^b]")
 	for tenant, want := range map[string]string{
-		"team-a": "exact", "solo": "exact", // an exact name wins
-		"team-b":  "long",   // has a longer literal prefix than ?eam-b and t*
-		"team-bz": "longer", // same literal prefix, but a longer pattern
+		"team-a": "exact", "solo": "exact", // an exact tenant name takes precedence over patterns
+		"team-b":  "long",   // this ring's pattern has a longer literal prefix than ?eam-b and t*
+		"team-bz": "longer", // with equal literal prefixes, the longer pattern takes precedence
 		"tea":     "short",
 		"beam-a":  "any-a",
 		"xa":      "order-a",
@@ -157,7 +157,7 @@ func TestRoutesFollowTheRings(t *testing.T) {
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.DeleteRing{Name: DefaultRing})
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", &clusterpb.DeleteRing{Name: "hard"})
 
-	// A tenant that no ring claims has no route until a ring claims it.
+	// A tenant that matches no ring's patterns stays unassigned until a ring matches it.
 	h.do(&clusterpb.PutRing{Name: DefaultRing, Tenants: []string{"b"}, ReplicationFactor: 1})
 	if r := h.state.Tenant("a").GetRoute(); r.GetRing() != 0 || h.state.RouteOf("a") != nil {
 		t.Fatalf("route %v", r)

@@ -60,7 +60,7 @@ func releaseClaim(e *edit, id, to string, deleteEmptied bool) *clusterpb.Refusal
 	return e.endRing(own)
 }
 
-// claim adds a tenant's name to a ring's tenant list, unless the tenant is already routed to that
+// claim adds a tenant's name to a ring's tenant list, unless the tenant is already assigned to that
 // ring.
 func (e *edit) claim(id string, to *Ring) *clusterpb.Refusal {
 	by, pattern := e.next.ClaimOf(id)
@@ -83,9 +83,9 @@ func (e *edit) setClaims(r *Ring, tenants []string) {
 	e.setRing(next)
 }
 
-// closeRoutes closes the former routes to a ring that ended at or before a revision, meaning that
-// no new write can use them. The leader determines this from the revisions that members have
-// announced.
+// closeRoutes records that no new write can use the tenants' former assignments to a ring, for
+// assignments that ended at or before a revision. The leader determines this from the revisions
+// that members report in their heartbeats.
 func closeRoutes(e *edit, c *clusterpb.CloseRoutes) (uint64, *clusterpb.Refusal) {
 	old, r := e.ringByID(c.GetRing())
 	if r != nil {
@@ -111,11 +111,11 @@ func closeRoutes(e *edit, c *clusterpb.CloseRoutes) (uint64, *clusterpb.Refusal)
 	return old.Spec.GetVersion(), nil
 }
 
-// maxPastRoutes limits the former routes of a tenant.
+// maxPastRoutes is the maximum number of former ring assignments per tenant.
 const maxPastRoutes = 256
 
-// reroute routes every tenant to the ring that now claims it. Tenants keep their former routes,
-// because reads must also query the former rings.
+// reroute assigns every tenant to the ring whose tenant patterns now match it. Tenants keep a
+// record of their former assignments, because reads must also query the former rings.
 func (e *edit) reroute() *clusterpb.Refusal {
 	var refusal *clusterpb.Refusal
 	claims := e.next.claims()
@@ -133,7 +133,7 @@ func (e *edit) reroute() *clusterpb.Refusal {
 	return refusal
 }
 
-// withRoute returns a copy of the tenant that is routed to another ring from this revision on.
+// withRoute returns a copy of the tenant that is assigned to another ring from this revision on.
 func (e *edit) withRoute(t *clusterpb.Tenant, to uint64) *clusterpb.Tenant {
 	next := copyOf(t)
 	if old := next.GetRoute(); old.GetRing() != 0 && old.GetFrom() != e.rev {

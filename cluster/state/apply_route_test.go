@@ -11,8 +11,8 @@ import (
 
 func claimsOfRing(h *history, name string) []string { return h.state.Ring(name).Spec.GetTenants() }
 
-// TestATenantMovesInOneStep expects one revision, one event and one new route. Both rings
-// have new claims, and no other tenant changes.
+// TestATenantMovesInOneStep checks that moving a tenant to another ring takes one revision, one
+// event and one new ring assignment. Both rings' tenant lists change, and no other tenant does.
 func TestATenantMovesInOneStep(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	h.do(&clusterpb.PutRing{Name: "a", Tenants: []string{"x", "y"}, ReplicationFactor: 1, Slots: 8})
@@ -51,8 +51,8 @@ func (h *history) checked(t *testing.T) {
 	checkSound(t, h.state)
 }
 
-// TestMovingTheLastClaimDeletesTheRing: a ring without claims would take all tenants that
-// no other ring claims.
+// TestMovingTheLastClaimDeletesTheRing moves a ring's only tenant away. The ring must be deleted,
+// because a ring with an empty tenant list would become the catch-all ring.
 func TestMovingTheLastClaimDeletesTheRing(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	h.do(&clusterpb.PutRing{Name: "a", Tenants: []string{"x"}, ReplicationFactor: 1, Slots: 8})
@@ -88,7 +88,7 @@ func TestMoveTenantRefuses(t *testing.T) {
 	}
 }
 
-// TestRingsChangeTogether swaps the claims of two rings at one revision, which two
+// TestRingsChangeTogether swaps the tenant lists of two rings at one revision, which two separate
 // commands could not do.
 func TestRingsChangeTogether(t *testing.T) {
 	h := newCluster(t, 1, 1)
@@ -139,8 +139,8 @@ func TestRingsChangeTogether(t *testing.T) {
 	h.checked(t)
 }
 
-// TestARouteIsClosedWhenNoQuorumCanMissItsEnd: two of three replicas have to know that
-// the tenant has moved.
+// TestARouteIsClosedWhenNoQuorumCanMissItsEnd checks that a tenant's former ring assignment is
+// closed to writes only when two of three replicas know that the tenant has moved.
 func TestARouteIsClosedWhenNoQuorumCanMissItsEnd(t *testing.T) {
 	h := newCluster(t, 3, 3)
 	h.do(&clusterpb.PutTenant{Id: "a"})
@@ -157,7 +157,7 @@ func TestARouteIsClosedWhenNoQuorumCanMissItsEnd(t *testing.T) {
 	if through[soft] != moved || len(through) != 1 || waiting {
 		t.Fatalf("closable with two of three: %v", through)
 	}
-	h.do(&clusterpb.CloseRoutes{Ring: soft, Through: moved - 1}) // the route ended after this revision
+	h.do(&clusterpb.CloseRoutes{Ring: soft, Through: moved - 1}) // closes nothing: the tenant left the ring after this revision
 	if p := h.state.Tenant("a").GetPastRoutes()[0]; p.GetClosed() != 0 {
 		t.Fatalf("closed: %v", p)
 	}
@@ -169,7 +169,7 @@ func TestARouteIsClosedWhenNoQuorumCanMissItsEnd(t *testing.T) {
 		t.Errorf("changed %+v, open %v", res.Changed, h.state.openRoutes())
 	}
 	closed := h.state.Tenant("a").GetPastRoutes()[0].GetClosed()
-	h.do(&clusterpb.CloseRoutes{Ring: soft, Through: h.rev}) // closing a route twice changes nothing
+	h.do(&clusterpb.CloseRoutes{Ring: soft, Through: h.rev}) // closing the tenant's former ring assignment again changes nothing
 	if p := h.state.Tenant("a").GetPastRoutes()[0]; p.GetClosed() != closed {
 		t.Errorf("closed again: %v", p)
 	}

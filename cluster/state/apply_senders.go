@@ -23,8 +23,8 @@ func (s *settingsValue) HA(t *clusterpb.Tenant) *sendergroup.Options {
 	return sendergroup.Resolve(t.GetSpec().GetHa(), s.settings.GetTenantDefaults().GetHa())
 }
 
-// WalkSenderGroups calls f for each unexpired sender group of the tenants that use HA
-// deduplication.
+// WalkSenderGroups calls f for each unexpired group of redundant senders (an HA pair, for example)
+// of the tenants that use HA deduplication.
 func (s *State) WalkSenderGroups(now int64, f func(*clusterpb.Tenant, *clusterpb.SenderGroup)) {
 	s.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		if len(t.GetSenderGroups()) == 0 || s.HA(t) == nil {
@@ -39,9 +39,9 @@ func (s *State) WalkSenderGroups(now int64, f func(*clusterpb.Tenant, *clusterpb
 	})
 }
 
-// chooseSenders records a node's choices of preferred senders. These are automatic changes, so
-// tenants keep their versions and no event is recorded; such events could push all others out of
-// the event history.
+// chooseSenders records, for HA deduplication, which sender of each redundant group a node has
+// chosen to accept samples from. These are automatic changes, so tenants keep their versions and no
+// event is recorded; such events could push all others out of the event history.
 func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refusal) {
 	var order []string
 	byTenant := map[string][]*clusterpb.SenderChoice{}
@@ -60,7 +60,7 @@ func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refu
 		byTenant[choice.GetTenant()] = append(byTenant[choice.GetTenant()], choice)
 	}
 	for _, id := range order {
-		t := &clusterpb.Tenant{} // shallow copy: a deep copy of 10,000 groups takes 10ms
+		t := &clusterpb.Tenant{} // copy the tenant shallowly: a deep copy of 10,000 sender groups takes 10ms
 		e.next.Tenant(id).ProtoReflect().Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 			t.ProtoReflect().Set(field, v)
 			return true
@@ -76,9 +76,9 @@ func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refu
 	return 0, nil
 }
 
-// withChoice applies a choice of preferred sender to a list of groups. It may modify the list, but
-// copies a group before changing it. If two nodes choose based on the same state, the first choice
-// wins.
+// withChoice applies a node's choice of the preferred HA sender to a tenant's sender groups. It may
+// modify the list, but copies a group before changing it. If two nodes choose based on the same
+// state, the first choice wins.
 func withChoice(groups sendergroup.List, most int, c *clusterpb.SenderChoice, now int64) sendergroup.List {
 	at, found := groups.Search(c.GetGroup())
 	if !found {
@@ -126,7 +126,7 @@ func checkHA(prefix string, o *clusterpb.HAOptions) *clusterpb.Refusal {
 }
 
 // checkHALabels refuses HA options in which, after applying defaults, the replica label is also a
-// cluster label. whose is the tenant's ID, or "" when checking the defaults.
+// cluster label. The whose argument is the tenant's ID, or "" when checking the defaults.
 func checkHALabels(field, whose string, own, all *clusterpb.HAOptions) *clusterpb.Refusal {
 	o := sendergroup.Merge(own, all)
 	if !o.MergesGroups() {

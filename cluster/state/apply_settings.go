@@ -54,8 +54,9 @@ func checkUnchanged(field, was, is string) *clusterpb.Refusal {
 	return Invalid(field, "%s is %q for as long as the cluster lives: blocks in the bucket carry it", field, was)
 }
 
-// recomputeWidestWindow checks every tenant, because new defaults can widen the sample time window
-// of a tenant that overrides only one of its two bounds.
+// recomputeWidestWindow updates the cluster's record of the widest range of accepted sample
+// timestamps. It checks every tenant, because new defaults can widen the range of a tenant that
+// overrides only one of the out-of-order and future windows.
 func recomputeWidestWindow(e *edit) {
 	widest := resolveConfig(nil, e.next.settings.GetTenantDefaults()).window()
 	e.next.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -135,7 +136,7 @@ const (
 	maxQueryConcurrency = 10_000
 )
 
-// checkQuerySettings checks the values of the fields that are set.
+// checkQuerySettings validates the query timeout, sample limit and concurrency, if they are set.
 func checkQuerySettings(s *clusterpb.Settings) *clusterpb.Refusal {
 	switch ms, samples, n := s.QueryTimeoutMs, s.QuerySamples, s.QueryConcurrency; {
 	case ms != nil && (*ms < second || *ms > maxQueryTimeout):

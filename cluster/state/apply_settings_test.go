@@ -12,7 +12,7 @@ import (
 func TestSettings(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	s := DefaultSettings()
-	s.TenantLabel, s.ReplicaLabel = "", "" // omitted labels keep their values
+	s.TenantLabel, s.ReplicaLabel = "", "" // the tenant and replica label settings keep their values when omitted
 	s.Maintenance, s.TenantAuth = true, clusterpb.TenantAuth_AUTH_HEADER
 	s.Version = 99
 	res := h.do(&clusterpb.PutSettings{Settings: s})

@@ -12,13 +12,13 @@ import (
 // maxEpochs limits the ended epochs that a ring keeps.
 const maxEpochs = 1 << 20
 
-// moveSlots atomically applies slot steps that the leader has planned.
+// moveSlots atomically applies a batch of changes to slots' replicas that the leader has planned.
 func moveSlots(e *edit, c *clusterpb.MoveSlots) (uint64, *clusterpb.Refusal) {
 	old, r := e.existingRing(c.GetRing())
 	if r != nil {
 		return 0, r
 	}
-	if m := old.Spec.GetMove(); m.GetCancelled() != 0 { // the leader planned the steps before it saw the cancellation
+	if m := old.Spec.GetMove(); m.GetCancelled() != 0 { // the leader planned these slot changes before it saw that the move was cancelled
 		return 0, Refuse(clusterpb.Refusal_CONFLICT_VERSION, "steps", "ring %s: its move was cancelled at revision %d", old.Spec.GetName(), m.GetCancelled())
 	}
 	if len(c.GetSteps()) > old.Table.Slots() {
@@ -57,10 +57,11 @@ func moveSlots(e *edit, c *clusterpb.MoveSlots) (uint64, *clusterpb.Refusal) {
 	return old.Spec.GetVersion(), nil
 }
 
-// checkStep validates one slot step. At most one replica may change, and only to an eligible store,
-// but an empty slot may get all its replicas at once. The slot's ended epochs must be closed,
-// unless the step is a repair. The slot must not fall below its quorum, unless only lost stores
-// leave it. The quorum must be the slot's previous quorum or the ring's current quorum.
+// checkStep validates a change to one slot's replicas. At most one replica may change, and only to
+// an eligible store, but an empty slot may get all its replicas at once. The slot's ended epochs
+// must be closed to writes, unless the change restores a missing replica. The slot must not fall
+// below its quorum, unless only lost stores leave it. The quorum must be the slot's previous quorum
+// or the ring's current quorum.
 func checkStep(e *edit, r *Ring, s *clusterpb.SlotStep, may map[ring.Store]bool) (ring.Step, *clusterpb.Refusal) {
 	none := ring.Step{}
 	slot := int64(s.GetSlot())
@@ -117,8 +118,8 @@ func onlyLost(s *State, old, next ring.Set) bool {
 // shownReplicas truncates a replica list for use in an error message.
 func shownReplicas[T any](list []T) []T { return list[:min(len(list), ring.MaxReplicas+1)] }
 
-// closeEpochs closes epochs in which no new write can start. The leader determines this from the
-// revisions that members have announced.
+// closeEpochs marks ended epochs as closed, meaning that no new write can start in them. The leader
+// determines this from the revisions that members report in their heartbeats.
 func closeEpochs(e *edit, c *clusterpb.CloseEpochs) (uint64, *clusterpb.Refusal) {
 	old, r := e.ringByID(c.GetRing())
 	if r != nil {
@@ -138,8 +139,8 @@ func closeEpochs(e *edit, c *clusterpb.CloseEpochs) (uint64, *clusterpb.Refusal)
 	return old.Spec.GetVersion(), nil
 }
 
-// assignTargets adds backfill targets to closed epochs, and drops targets that have left the
-// cluster.
+// assignTargets records which stores must receive a backfilled copy of closed epochs' samples, and
+// drops such stores if they have left the cluster.
 func assignTargets(e *edit, c *clusterpb.AssignTargets) (uint64, *clusterpb.Refusal) {
 	old, r := e.ringByID(c.GetRing())
 	if r != nil {
@@ -179,9 +180,9 @@ func assignTargets(e *edit, c *clusterpb.AssignTargets) (uint64, *clusterpb.Refu
 	return old.Spec.GetVersion(), nil
 }
 
-// setStepEvent sets the event for a slot step, unless the step is part of a move. A move only
-// records its start and end, because thousands of step events would push more useful events out of
-// the history.
+// setStepEvent sets the event for a change to slots or epochs, unless the change is part of a
+// running slot move. A move records only its start and end, because thousands of small events would
+// push more useful events out of the history.
 func (e *edit) setStepEvent(r *Ring, action, detail string) {
 	if !IsMoveRunning(r.Spec.GetMove()) {
 		e.setEvent(action, r.Spec.GetName(), detail)

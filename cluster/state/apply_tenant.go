@@ -82,8 +82,8 @@ func checkCreation(e *edit, c *clusterpb.PutTenant) *clusterpb.Refusal {
 	return nil
 }
 
-// deleteTenant ends the tenant's incarnation and leaves a tombstone. From cluster version
-// 3 on, the deletion can be undone for a while.
+// deleteTenant deletes a tenant and leaves a tombstone. From cluster version 3 on, the deletion can
+// be undone for a while.
 func deleteTenant(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Refusal) {
 	if e.next.Supports(DelayedDeletion) {
 		return deleteWithDelay(e, c)

@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// shared is a token with which several nodes may join.
+// The shared helper returns a command that creates a token with which several nodes may join.
 func shared(id string, expires int64, uses uint32) *clusterpb.CreateToken {
 	c := nodeToken(id, expires)
 	c.Token.Uses = uses
@@ -24,7 +24,7 @@ func TestASharedTokenAdmitsThatManyNodes(t *testing.T) {
 		used              []string
 	}{
 		{"n2", "k2", "", []string{"n2"}},
-		{"n2", "k2", "", []string{"n2"}}, // a repeated join uses up nothing
+		{"n2", "k2", "", []string{"n2"}}, // a repeated join by the same node does not count as another use of the token
 		{"n3", "k3", "", []string{"n2", "n3"}},
 		{"n4", "k4", "token s was for 2 nodes, and that many have used it", []string{"n2", "n3"}},
 		{"n2", "another", "that many have used it", []string{"n2", "n3"}},

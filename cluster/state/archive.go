@@ -45,9 +45,10 @@ type ArchiveHeader struct {
 	// Version and Node are the muster release and the node that wrote the archive.
 	Version string `json:"version"`
 	Node    string `json:"node"`
-	// Local is true if no leader confirmed that the state was up to date.
+	// Local is true if the snapshot was taken from the node's own state, without a leader
+	// confirming that it was up to date.
 	Local bool `json:"local"`
-	// Bytes is the total size of the records.
+	// Bytes is the total size of the encoded state records in the archive.
 	Bytes int64 `json:"bytes"`
 }
 

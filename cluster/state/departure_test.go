@@ -81,13 +81,13 @@ func TestRemovalStepByStep(t *testing.T) {
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.DrainMember{Name: "n4", Process: 1})
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.DrainMember{Name: "n4", Undo: true})
 	h.refused(clusterpb.Refusal_INVALID, "nodes", &clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 2, Nodes: []string{"n3", "n4"}})
-	h.do(&clusterpb.BeginRemoval{Name: "n4", BucketIsEnough: true}) // repeating the removal can add BucketIsEnough
+	h.do(&clusterpb.BeginRemoval{Name: "n4", BucketIsEnough: true}) // repeating the removal command can enable the BucketIsEnough option
 	if d := h.state.Member("n4").GetDeparture(); !d.GetBucketIsEnough() || d.GetReason() != "old" {
 		t.Fatalf("departure %v", d)
 	}
 	h.spread(DefaultRing)
 	h.spread("hard")
-	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RemoveMember{Name: "n4"}) // the store has not been emptied
+	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RemoveMember{Name: "n4"}) // refused because the node has not handed over its data yet
 	h.do(&clusterpb.EmptyStore{Store: 4, InBucket: true})
 	h.do(&clusterpb.RemoveMember{Name: "n4"})
 	if h.state.Lost(4) {
@@ -116,7 +116,7 @@ func TestRemovalStepByStep(t *testing.T) {
 
 func TestRemovalIsCancelledWhileItMoves(t *testing.T) {
 	h := newCluster(t, 2, 3)
-	h.do(&clusterpb.BeginRemoval{Name: "n3", Cancel: true}) // nothing to cancel
+	h.do(&clusterpb.BeginRemoval{Name: "n3", Cancel: true}) // cancelling a removal that has not started is harmless
 	h.do(&clusterpb.BeginRemoval{Name: "n3"})
 	r := h.state.Ring(DefaultRing)
 	held := r.Table.Held()[3]
@@ -127,7 +127,7 @@ func TestRemovalIsCancelledWhileItMoves(t *testing.T) {
 		t.Fatalf("after the cancel: %v", m)
 	}
 	h.spread(DefaultRing)
-	// A removal can also be cancelled after the store was emptied.
+	// A removal can also be cancelled after the node has handed over its data.
 	h.do(&clusterpb.BeginRemoval{Name: "n3"})
 	h.spread(DefaultRing)
 	h.do(&clusterpb.EmptyStore{Store: 3, InBucket: true})
@@ -141,7 +141,8 @@ func TestRemovalIsCancelledWhileItMoves(t *testing.T) {
 	}
 }
 
-// stepAway returns the planner's next step during a member's removal.
+// stepAway returns the command for the next slot changes that the planner makes during a member's
+// removal.
 func (h *history) stepAway(name string) *clusterpb.MoveSlots {
 	h.t.Helper()
 	r := h.state.Ring(DefaultRing)

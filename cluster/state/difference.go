@@ -47,7 +47,7 @@ func Compare(live, file *State, prune bool, now int64) *Difference {
 	return d
 }
 
-// Command returns the command that applies the difference.
+// Command returns the command that restores the objects that differ from the snapshot.
 func (d *Difference) Command(h ArchiveHeader) *clusterpb.RestoreState {
 	d.change.Source = fmt.Sprintf("snapshot of %s, %s, revision %d", h.Cluster, h.Time.Format(time.RFC3339), h.Revision)
 	return &d.change
@@ -76,8 +76,8 @@ func (d *Difference) settings(live, file *State) {
 	d.add("settings", "~", "", detail)
 }
 
-// retentions adds a note about tenants that lose samples because the restore shortens their
-// retention.
+// The retentions method adds a message for the operator about tenants that lose samples because the
+// restore shortens their retention.
 func (d *Difference) retentions(live, file *State) {
 	var ids []string
 	live.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -199,7 +199,8 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 	d.noteKept("tenants", kept, ", and their samples")
 }
 
-// noteKept adds a note about objects that exist only in the live state.
+// noteKept adds a message for the operator about objects that exist in the live state but not in
+// the snapshot.
 func (d *Difference) noteKept(what string, names []string, with string) {
 	if len(names) > 0 {
 		d.notef("%d live %s are not in the snapshot and stay: %s; --prune deletes them%s", len(names), what, ShortList(names), with)
@@ -243,8 +244,8 @@ func sameToken(t *clusterpb.TenantToken) func(*clusterpb.TenantToken) bool {
 	}
 }
 
-// tokens restores user tokens that were revoked after the snapshot. It never revokes a token, so
-// that a restore cannot lock anyone out. Short-lived node tokens are skipped.
+// The tokens method restores user tokens that were revoked after the snapshot. It never revokes a
+// token, so that a restore cannot lock anyone out. Short-lived node tokens are skipped.
 func (d *Difference) tokens(live, file *State, now int64) {
 	for _, t := range file.Tokens() {
 		over := t.GetExpiresMs() != 0 && t.GetExpiresMs() <= now

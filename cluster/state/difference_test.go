@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// differenceText shows a difference as text, with a line for each object and note.
+// differenceText formats the changes that a restore would make, with a line for each object and
+// each message for the operator.
 func differenceText(d *Difference) string {
 	var out strings.Builder
 	for _, o := range d.Objects {
@@ -20,8 +21,8 @@ func differenceText(d *Difference) string {
 	return out.String()
 }
 
-// archivedAndChanged returns a state that was archived, and its cluster after many
-// changes.
+// archivedAndChanged returns the state at the time of a backup, and the same cluster after many
+// later changes.
 func archivedAndChanged(t testing.TB) (file *State, h *history) {
 	h = newCluster(t, 2, 3)
 	h.do(&clusterpb.PutRing{Name: "hard", Tenants: []string{"a", "c-*"}, ReplicationFactor: 2, Nodes: []string{"n1", "n2"}, Slots: 4})

@@ -10,7 +10,8 @@ import (
 )
 
 // Credential identifies a connecting node: the identity in its certificate, its store ID, and the
-// cluster incarnation in its control state (0 if it has none).
+// cluster's incarnation number (incremented by each recovery) in its control state, or 0 if it has
+// no control state.
 type Credential struct {
 	Name        string
 	Incarnation uint64
@@ -59,7 +60,8 @@ func withStoreLoss(d *clusterpb.Dismissal, kind clusterpb.Dismissal_Kind, st *cl
 // writes, makes no changes and contacts no other node.
 type DismissedError struct {
 	Dismissal *clusterpb.Dismissal
-	// By is the member that reported the dismissal, which may be this node itself.
+	// By is the member that reported that this node is no longer a member. It may be this node
+	// itself.
 	By string
 }
 
@@ -85,7 +87,8 @@ func (e *DismissedError) Error() string {
 	return what + DismissalDetails(d)
 }
 
-// DismissalDetails formats a dismissal's revision, time and actor, omitting unknown values.
+// DismissalDetails formats at which revision, when and by whom a node's membership was ended,
+// omitting unknown values.
 func DismissalDetails(d *clusterpb.Dismissal) string {
 	var b strings.Builder
 	if d.GetRevision() != 0 {
@@ -100,7 +103,7 @@ func DismissalDetails(d *clusterpb.Dismissal) string {
 	return b.String()
 }
 
-// Since returns the time of the dismissal, or the zero time if it is unknown.
+// Since returns when the node's membership ended, or the zero time if that is unknown.
 func (e *DismissedError) Since() time.Time {
 	if e.Dismissal.GetTimeMs() == 0 {
 		return time.Time{}

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// shown returns the Credential that the named node presents with the given store.
+// The shown method returns the Credential that the named node presents when it connects with the
+// given store.
 func (h *history) shown(name, store string) Credential {
 	add := joining(name, store, false)
 	return Credential{
@@ -16,8 +17,8 @@ func (h *history) shown(name, store string) Credential {
 	}
 }
 
-// TestDismissal checks current and former members against several states. A lagging state must not
-// dismiss a new member.
+// TestDismissal checks which current and former members are told that they are no longer members,
+// for several states. A lagging state must not reject a new member.
 func TestDismissal(t *testing.T) {
 	h := newCluster(t, 1, 4)
 	before := h.state

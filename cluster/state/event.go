@@ -12,7 +12,7 @@ import (
 const (
 	maxEvents     = 10_000
 	maxEventBytes = 8 << 20
-	// maxFieldChanges limits the changes of fields in one event.
+	// maxFieldChanges is the maximum number of changed fields that one event lists.
 	maxFieldChanges = 40
 )
 
@@ -35,8 +35,8 @@ func (s *eventSet) Event(revision uint64) *clusterpb.Event {
 
 // eventDraft collects a command's event while the command is being applied.
 type eventDraft struct {
-	// action, object and detail are the event's text. Without an action no event is
-	// recorded, as for each step of a move.
+	// The action, object and detail fields make up the event's text. If the action is empty, as for
+	// the individual steps of a slot move, no event is recorded.
 	action, object, detail string
 	changes                []objectChange
 }

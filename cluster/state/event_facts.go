@@ -125,7 +125,7 @@ func tokenEventFields(t *clusterpb.Token) []eventField {
 		{field: "expires", value: expires},
 		{field: "used_by", value: t.GetBoundName()},
 	}
-	if t.GetUses() > 0 { // a multi-use token has no bound name
+	if t.GetUses() > 0 { // a multi-use token lists the nodes that used it, instead of being bound to one name
 		fields[2].list = TokenUsers(t)
 		fields = append(fields, eventField{field: "uses", value: strconv.FormatUint(uint64(t.GetUses()), 10)})
 	}
@@ -147,8 +147,8 @@ func durationText(ms int64) string {
 	return model.Duration(time.Duration(ms) * time.Millisecond).String()
 }
 
-// addFieldChanges adds the changed fields of an object to the event. before or after is
-// empty if the object did not exist or is deleted.
+// addFieldChanges adds the changed fields of an object to the event. The list of old fields is
+// empty for a new object, and the list of new fields is empty for a deleted object.
 func (e *eventDraft) addFieldChanges(what, name string, before, after []eventField) {
 	for i := range max(len(before), len(after)) {
 		var was, is eventField
@@ -208,7 +208,7 @@ func onlyIn(sign string, a, b []string) string {
 	return out.String()
 }
 
-// moveEventFields returns the event fields for a ring's move.
+// moveEventFields returns the event fields that describe a ring's slot move.
 func moveEventFields(m *clusterpb.Move) []eventField {
 	value := ""
 	switch {

@@ -13,9 +13,9 @@ type Feature uint32
 const (
 	// NonFloatSamples lets members send each other histograms, not only floats.
 	NonFloatSamples Feature = 2
-	// Relabelling covers the relabelling rules of tenants, the label that splits requests
-	// by tenant, and the choice for start timestamps. An older node would store what it
-	// should drop, or store it under another tenant.
+	// Relabelling enables tenants' relabelling rules, the label that splits requests by tenant, and
+	// the start_timestamps setting. An older node would store samples that it should drop, or store
+	// them under another tenant.
 	Relabelling Feature = 2
 	// Exemplars lets members send and read exemplars and metadata.
 	Exemplars Feature = 2
@@ -37,10 +37,12 @@ const (
 	// PromptRepair lets an under-replicated slot get a new replica while one of its past epochs is
 	// still open. An unresponsive store can keep an epoch open for a long time.
 	PromptRepair Feature = 4
-	// SpareCopies lets a store have a second custodian, and custodians report their stores.
+	// SpareCopies lets a second member (custodian) keep a copy of a departed store's data, and
+	// makes custodians report which stores they keep.
 	SpareCopies Feature = 4
 	// Healing lets replicas compare their data and fetch missing samples from each other. The slots
-	// of a node that is down for long move to other nodes until it has returned and caught up.
+	// of a node that is down for a long time move to other nodes until it has returned and caught
+	// up.
 	Healing Feature = 4
 	// ExperimentalFunctions lets a tenant's queries use functions that are experimental.
 	ExperimentalFunctions Feature = 4
@@ -50,13 +52,14 @@ const (
 	// DelayedRetention keeps the former retention in force for the deletion delay after it
 	// was shortened.
 	DelayedRetention Feature = 5
-	// RecordedFills records, for each sender group, the time up to which samples from standby
-	// senders were stored.
+	// RecordedFills records, for each group of redundant HA senders, the time up to which samples
+	// from standby senders were stored in place of missed scrapes.
 	RecordedFills Feature = 5
 	// AcceptedLosses lets an operator accept that samples are lost, so that queries succeed again.
 	AcceptedLosses Feature = 5
-	// Backfill assigns backfill targets to under-replicated closed epochs. Targets replace
-	// custodians.
+	// Backfill copies the samples of under-replicated past epochs to additional stores (backfill
+	// targets). It replaces the older handover of a departing store's entire data to other members
+	// (custodians).
 	Backfill Feature = 5
 )
 

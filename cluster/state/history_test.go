@@ -24,7 +24,8 @@ type history struct {
 	state *State
 	rev   uint64
 	now   int64
-	// expect is the expected version for the next command, if not nil.
+	// The expect field is the object version that the next command requires, or nil for any
+	// version.
 	expect *int64
 }
 
@@ -90,7 +91,7 @@ func (h *history) fill(n int, change func(i int) proto.Message) {
 	h.do(change(n - 1))
 }
 
-// do applies a change that must be accepted.
+// The do method applies a change and fails the test if it is refused.
 func (h *history) do(change proto.Message) Result {
 	h.t.Helper()
 	res := h.apply(change)
@@ -100,8 +101,8 @@ func (h *history) do(change proto.Message) Result {
 	return res
 }
 
-// refused applies a change and asserts that it is refused with the given kind and field and has no
-// effect.
+// The refused method applies a change and asserts that it is refused with the given kind and field
+// and has no effect.
 func (h *history) refused(kind clusterpb.Refusal_Kind, field string, change proto.Message) *clusterpb.Refusal {
 	h.t.Helper()
 	before := objects(h.state)
@@ -131,8 +132,8 @@ func (h *history) join(name string) {
 	h.do(&clusterpb.ActivateMember{Name: name})
 }
 
-// spread moves the slots of the ring until all are on their target, and closes each epoch
-// as soon as it ends.
+// The spread method moves the ring's slots until all are on their planned replicas, and closes each
+// epoch as soon as it ends.
 func (h *history) spread(name string) {
 	h.t.Helper()
 	for range 100 {
@@ -178,8 +179,8 @@ func initCommand(node string, rf uint32) *clusterpb.InitCluster {
 	}
 }
 
-// joining returns the command that adds a node. The node's key hash and store ID are derived from
-// the store argument.
+// The joining helper returns the command that adds a node. The node's key hash and store ID are
+// derived from the store argument.
 func joining(name, store string, replace bool) *clusterpb.AddMember {
 	id := sha256.Sum256([]byte(store))
 	return &clusterpb.AddMember{
@@ -222,8 +223,8 @@ func encoded(t testing.TB, s *State) []byte {
 	return b.Bytes()
 }
 
-// objects shows the state as text, with a line for each object, without requests and
-// revision.
+// The objects helper formats the state with a line for each object, omitting the recorded request
+// results and the revision.
 func objects(s *State) string {
 	var out strings.Builder
 	s.records(func(r *clusterpb.Record) {

@@ -8,10 +8,10 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// PlanRevisions returns the revisions of the latest changes that affect a ring's plan. members is
-// the latest activation or removal of a member. operator is the latest change to the ring's
-// settings or to a member's weight or zone. Membership changes move slots automatically; operator
-// changes only do so on request.
+// PlanRevisions returns the revisions of the latest changes that affect where a ring's slots
+// belong. The first result is the latest activation or removal of a member. The second is the
+// latest operator change to the ring's settings or to a member's weight or zone. Membership changes
+// move slots automatically; operator changes only do so on request.
 func PlanRevisions(st *State, r *Ring) (members, operator uint64) {
 	operator = r.Spec.GetVersion()
 	for _, m := range st.Members() {
@@ -31,10 +31,10 @@ func PlanRevisions(st *State, r *Ring) (members, operator uint64) {
 	return members, operator
 }
 
-// DueMove returns the move that the leader should start automatically, or nil if none is needed. A
-// move is needed if a member with slots is being removed, if members joined, returned or were
-// removed since the last move, or if slots are missing replicas. A replica on a lost store or an
-// away node counts as missing.
+// DueMove returns the slot move that the leader should start automatically, or nil if none is
+// needed. A move is needed if a member with slots is being removed, if members joined, returned or
+// were removed since the last move, or if slots are missing replicas. A replica on a lost store or
+// on a node that has been down for a long time counts as missing.
 func (s *State) DueMove(r *Ring) *clusterpb.BeginMove {
 	move := &clusterpb.BeginMove{Ring: r.Spec.GetId()}
 	if leaving := s.LeavingMembers(r); len(leaving) > 0 {
@@ -73,8 +73,8 @@ func (s *State) countToReplace(r *Ring) int {
 }
 
 // LastingReplicas returns a function that counts the replicas in a set that need no replacement:
-// their stores are not lost and their nodes are not away. Away nodes keep their slots if the ring
-// has too few other nodes.
+// their stores are not lost and their nodes are not marked as away (down for a long time). Away
+// nodes keep their slots if the ring has too few other nodes.
 func (s *State) LastingReplicas(r *Ring) func(ring.Set) int {
 	away := map[ring.Store]bool{}
 	for _, m := range s.awayMembers(r) {
@@ -91,7 +91,8 @@ func (s *State) LastingReplicas(r *Ring) func(ring.Set) int {
 	}
 }
 
-// awayMembers returns the away members whose slots in the ring move to other nodes.
+// awayMembers returns the members that have been down for so long that their slots in the ring move
+// to other nodes.
 func (s *State) awayMembers(r *Ring) []*clusterpb.Member {
 	var out []*clusterpb.Member
 	for _, m := range s.members {
@@ -118,7 +119,7 @@ func (s *State) LeavingMembers(r *Ring) []string {
 // holdersAmong returns the names of the given members that hold slots of the ring.
 func holdersAmong(members []*clusterpb.Member, r *Ring) (names []string) {
 	if len(members) == 0 {
-		return nil // common case; avoids scanning every slot in Held
+		return nil // the common case; skip Table.Held, which scans every slot
 	}
 	held := r.Table.Held()
 	for _, m := range members {
@@ -129,8 +130,8 @@ func holdersAmong(members []*clusterpb.Member, r *Ring) (names []string) {
 	return names
 }
 
-// joinedMembers returns the names of the ring's members that joined or returned since its last
-// move.
+// joinedMembers returns the names of the ring's members that joined or returned since its slots
+// were last redistributed.
 func (s *State) joinedMembers(r *Ring) []string {
 	var out []string
 	for _, m := range s.Members() {
@@ -141,7 +142,7 @@ func (s *State) joinedMembers(r *Ring) []string {
 	return out
 }
 
-// SlotsOffTarget counts the slots that do not have their target replicas or the ring's quorum.
+// SlotsOffTarget counts the slots that do not have their planned replicas or the ring's quorum.
 func SlotsOffTarget(r *Ring, target []ring.Set) int {
 	quorum := r.Quorum()
 	return r.countSlots(func(i int, s *ring.Slot) bool { return !s.Replicas.Same(target[i]) || s.Quorum != quorum })
@@ -152,10 +153,10 @@ func (s *State) IsMoving(r *Ring) bool {
 	return !r.Deleted() && (IsMoveRunning(r.Spec.GetMove()) || s.DueMove(r) != nil)
 }
 
-// IsMoveRunning reports whether a move exists and has not been cancelled.
+// IsMoveRunning reports whether a ring's slot move exists and has not been cancelled.
 func IsMoveRunning(m *clusterpb.Move) bool { return m != nil && m.GetCancelled() == 0 }
 
-// MoveCauseText describes the cause of a move, such as "n4, n5 joined".
+// MoveCauseText describes why a ring's slots are moving, such as "n4, n5 joined".
 func MoveCauseText(m *clusterpb.Move) string {
 	nodes := missingNodesText(m.GetNodes())
 	switch m.GetCause() {

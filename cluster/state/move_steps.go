@@ -9,7 +9,7 @@ import (
 
 // UrgentSlots returns the slots of a ring that need a new replica immediately, because writes to
 // them fail with 503. Either fewer replicas remain than the quorum, or some replicas are missing
-// and too many of the remaining ones are absent.
+// and too many of the remaining replicas are unavailable.
 func (s *State) UrgentSlots(r *Ring, absent Absence) map[int]bool {
 	urgent, present := map[int]bool{}, s.PresentStores(absent)
 	want, lasting := min(r.RF(), len(s.Eligible(r))), s.LastingReplicas(r)
@@ -23,9 +23,9 @@ func (s *State) UrgentSlots(r *Ring, absent Absence) map[int]bool {
 	return urgent
 }
 
-// TargetNow adjusts a planned target to the nodes that can receive slots now. In place of an away
-// member, a slot keeps one of its current replicas or gets a store from may. Full replication takes
-// priority over balance.
+// TargetNow adjusts the planned replicas of each slot to the nodes that can receive slots now. In
+// place of a member that is down, a slot keeps one of its current replicas or gets a store from the
+// may set. Full replication takes priority over balance.
 func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, away func(*clusterpb.Member) bool, plan Planner) []ring.Set {
 	stays, gone := map[ring.Store]bool{}, map[ring.Store]bool{}
 	var present []ring.Node
@@ -47,13 +47,13 @@ func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, a
 			}
 		}
 		fill(want, func(st ring.Store) bool { return now.Has(st) || may[st] })
-		fill(want, func(st ring.Store) bool { return !gone[st] }) // the store may be able to receive slots soon
+		fill(want, func(st ring.Store) bool { return !gone[st] }) // keep a planned store that is running, since it may soon be able to receive slots
 		fill(now, func(st ring.Store) bool { return stays[st] && !gone[st] })
 		fill(now, func(st ring.Store) bool { return stays[st] })
 		if next.Len() < want.Len() && slices.ContainsFunc(present, func(n ring.Node) bool { return !next.Has(n.Store) }) {
 			fill(plan(r, present)[i], func(ring.Store) bool { return true })
 		}
-		if now.Len() > 0 { // skipped for an empty slot, which gets all its replicas in one step
+		if now.Len() > 0 { // pad with planned stores that are down, except for an empty slot, which gets all its replicas at once
 			fill(want, func(ring.Store) bool { return true })
 		}
 		out[i] = next
@@ -61,9 +61,10 @@ func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, a
 	return out
 }
 
-// NextMoveSteps returns the next steps towards the target. It omits steps that give a slot to a
-// store that is not in may. It also omits steps that remove a replica without replacing it, unless
-// its store is lost, so members keep their slots if the ring has too few nodes.
+// NextMoveSteps returns the next replica changes that bring the slots closer to their planned
+// replicas. It omits changes that give a slot to a store outside the may set. It also omits changes
+// that remove a replica without replacing it, unless its store is lost, so members keep their slots
+// if the ring has too few nodes.
 func NextMoveSteps(st *State, r *Ring, target []ring.Set, may map[ring.Store]bool) []ring.Step {
 	var lost []ring.Store
 	for held := range r.Table.Held() {
@@ -99,8 +100,10 @@ func MoveCommand(r *Ring, steps []ring.Step) *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_MoveSlots{MoveSlots: move}}
 }
 
-// Planner returns the replicas that each slot of a ring should have if these nodes hold it.
+// Planner is a function that returns the replicas that each slot should have if the ring consists
+// of the given nodes.
 type Planner func(r *Ring, nodes []ring.Node) []ring.Set
 
-// PlanSlots is the Planner that plans from the ring's present table.
+// PlanSlots computes the replicas that each slot should have, starting from the ring's current slot
+// table. It is a Planner.
 func PlanSlots(r *Ring, nodes []ring.Node) []ring.Set { return ring.Plan(r.Table, nodes, r.RF()) }

@@ -67,8 +67,8 @@ func TestWhenSlotsMoveByThemselves(t *testing.T) {
 	}
 }
 
-// TestANodeThatIsAwayGetsItsSlotsBack checks the events and move causes when a node goes away and
-// returns, and that the moves finish.
+// TestANodeThatIsAwayGetsItsSlotsBack marks a node as down for a long time and then as back. It
+// checks the events, the reported reasons for moving slots, and that the slot moves finish.
 func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 	h := newCluster(t, 2, 4)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
@@ -102,8 +102,8 @@ func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 	}
 }
 
-// TestTooFewNodesKeepTheirSlots checks that an away node keeps its slots if no other node can take
-// them.
+// TestTooFewNodesKeepTheirSlots checks that a node that is down for a long time keeps its slots if
+// no other node can take them.
 func TestTooFewNodesKeepTheirSlots(t *testing.T) {
 	h := newCluster(t, 3, 3)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
@@ -116,7 +116,7 @@ func TestTooFewNodesKeepTheirSlots(t *testing.T) {
 	if moved := h.leadToRest(); moved == 0 || h.state.Ring(DefaultRing).Table.Held()[3] > 0 {
 		t.Errorf("n4 joined and did not take the slots of n3: %v", h.state.Ring(DefaultRing).Table.Held())
 	}
-	// The away node can still be removed.
+	// A node that is marked as down for a long time can still be removed.
 	h.do(&clusterpb.BeginRemoval{Name: "n3"})
 	if c := h.state.Event(h.rev).GetChanges(); len(c) != 1 || c[0].GetBefore() != "away" || c[0].GetAfter() != "removing" {
 		t.Errorf("the removal of n3 changes %v", c)

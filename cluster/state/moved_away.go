@@ -6,8 +6,8 @@ import (
 )
 
 // MovedAway identifies the series for which a store receives no more samples, because their slots
-// or tenants have moved elsewhere. It is computed from a state and the store's announced revision,
-// reusing the previous result for unchanged tables.
+// or tenants have moved elsewhere. It is computed from a state and the revision that the store
+// reports in its heartbeat, reusing the previous result for unchanged slot tables.
 type MovedAway struct {
 	announced uint64
 	rings     map[uint64]*MovedAwaySlots // by ring ID
@@ -17,7 +17,7 @@ type MovedAway struct {
 type MovedAwaySlots struct {
 	// Ring is the ring's ID, or 0 for no ring.
 	Ring uint64
-	// Generation grows whenever further slots have moved away.
+	// Generation is a counter that increases whenever more slots have left the store.
 	Generation uint64
 
 	table     *ring.Table
@@ -25,8 +25,8 @@ type MovedAwaySlots struct {
 	announced uint64
 }
 
-// MovedAwayFrom computes the slots that have moved away from store st. last is the previous result,
-// or nil.
+// MovedAwayFrom computes the slots that have moved away from store st. The last argument is the
+// previous result, or nil.
 func (s *State) MovedAwayFrom(st ring.Store, announced uint64, last *MovedAway) *MovedAway {
 	p := &MovedAway{announced: announced, rings: make(map[uint64]*MovedAwaySlots, len(s.rings))}
 	for _, r := range s.rings {
@@ -55,9 +55,9 @@ func (r *MovedAwaySlots) update(id uint64, t *ring.Table, st ring.Store, announc
 	return now
 }
 
-// Of returns the slots of the tenant's ring that have moved away. It returns false while writes may
-// still arrive on a former route of the tenant, or if the store has not announced the current route
-// yet.
+// Of returns the slots of the tenant's ring that have moved away from the store. It returns false
+// while writes may still arrive through a ring that the tenant was assigned to before, or until the
+// store's heartbeat confirms the tenant's current ring assignment.
 func (p *MovedAway) Of(t *clusterpb.Tenant) (*MovedAwaySlots, bool) {
 	route := t.GetRoute()
 	if route.GetFrom() > p.announced {
@@ -75,8 +75,8 @@ func (p *MovedAway) Of(t *clusterpb.Tenant) (*MovedAwaySlots, bool) {
 	return r, r != nil
 }
 
-// Contains returns a function that reports whether a tenant's series has moved away, given the
-// xxhash64 of the series' canonical labels.
+// Contains returns a function that reports whether a tenant's series belongs to a slot that has
+// left the store, given the xxhash64 of the series' canonical labels.
 func (r *MovedAwaySlots) Contains(tenant string) func(hash uint64) bool {
 	if r.table == nil {
 		return func(uint64) bool { return true }

@@ -54,7 +54,8 @@ func TestMovedAwaySlotsAreClosedAndAnnounced(t *testing.T) {
 	if same.rings[r.Spec.GetId()] != p.rings[r.Spec.GetId()] {
 		t.Error("the table was looked at again, for nothing")
 	}
-	// A slot that moves back does not increase the generation.
+	// The Generation counter, which tracks slots leaving the store, does not increase when a slot
+	// moves back.
 	back := h.state.Ring(DefaultRing)
 	for slot := range 8 {
 		if s := back.Table.Slot(slot); !s.Replicas.Has(1) {

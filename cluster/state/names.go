@@ -101,7 +101,8 @@ func checkPattern(field, pattern string) *clusterpb.Refusal {
 	return nil
 }
 
-// Truncate makes s valid UTF-8 of at most `most` bytes, so that it can be stored and shown.
+// Truncate shortens s to the given number of bytes and drops invalid UTF-8, so that it can be
+// stored and shown.
 func Truncate(s string, most int) string {
 	if len(s) > most {
 		s = s[:most]

@@ -11,15 +11,15 @@ import (
 // Patterns with a common prefix share a path from the root. A path only has nodes as far as it is
 // shared; the remainder of a single pattern is matched directly.
 type patternTree struct {
-	// alone is set if this node is a leaf with a single pattern. rest is the unmatched remainder of
-	// that pattern.
+	// The alone field is set if this trie node is a leaf with a single pattern. The rest field is
+	// the unmatched remainder of that pattern.
 	alone *claim
 	rest  string
 
-	end     *claim // the pattern that ends here
+	end     *claim // the tenant pattern that ends at this trie node, if any
 	letters map[byte]*patternTree
 	classes []classBranch
-	// star is the child for the wildcard *.
+	// The star field is the child trie node for the wildcard *.
 	star *patternTree
 }
 
@@ -30,7 +30,8 @@ type classBranch struct {
 	next    *patternTree
 }
 
-// add inserts a claim at this node. rest is the remainder of the claim's pattern.
+// The add method inserts a tenant pattern at this trie node. The rest argument is the part of the
+// pattern that the path from the root does not cover.
 func (t *patternTree) add(c *claim, rest string) {
 	if t.alone == nil && t.end == nil && t.letters == nil && t.classes == nil && t.star == nil {
 		t.alone, t.rest = c, rest
@@ -43,7 +44,8 @@ func (t *patternTree) add(c *claim, rest string) {
 	t.branch(c, rest)
 }
 
-// branch adds a claim below the node.
+// The branch method inserts a tenant pattern into the child trie node for the pattern's next
+// element.
 func (t *patternTree) branch(c *claim, rest string) {
 	if rest == "" {
 		t.end = c
@@ -99,15 +101,15 @@ func PatternElement(pattern string) int {
 	}
 }
 
-// patternSearch collects the best claim for a tenant id.
+// patternSearch finds the matching pattern with the highest precedence for a tenant ID.
 type patternSearch struct {
 	best *claim
-	// stars lists the wildcard nodes already searched. A wildcard is first reached with the longest
-	// remaining ID, so searching it again cannot find more matches.
+	// The stars field lists the wildcard trie nodes already searched. A wildcard is first reached
+	// with the longest remaining ID, so searching it again cannot find more matches.
 	stars []*patternTree
 }
 
-// search finds the claims below node t that match the remainder of a tenant ID.
+// The search method finds the patterns below trie node t that match the remainder of a tenant ID.
 func (s *patternSearch) search(t *patternTree, id string) {
 	if t.alone != nil {
 		if ok, err := path.Match(t.rest, id); ok && err == nil {

@@ -71,8 +71,8 @@ func TestARestoredStateIsTheSame(t *testing.T) {
 	})
 }
 
-// placeSomehow adds a placement to a command as a leader would, but sometimes adds an invalid
-// placement or none.
+// placeSomehow adds a new ring's slot assignment to a command as a leader would, but sometimes adds
+// an invalid assignment or none.
 func placeSomehow(rt *rapid.T, s *State, cmd *clusterpb.Command) {
 	if cmd.GetPutRing() == nil {
 		return
@@ -274,8 +274,8 @@ func FuzzCommand(f *testing.F) {
 	})
 }
 
-// longQuorum is a command in two parts that are merged. The second one sets an
-// enumeration to a value of more than 32 bits, which random changes rarely produce.
+// longQuorum returns an encoded command made of two concatenated protobuf messages. The second sets
+// the write quorum enum to a value of more than 32 bits, which the fuzzer rarely produces.
 func longQuorum(f *testing.F) []byte {
 	f.Helper()
 	b, err := EncodeCommand(withTime(command(&clusterpb.PutRing{Name: "long", Slots: 8}), testTime+hour))
@@ -294,7 +294,7 @@ func onlyLater(next, s *State) bool {
 	return next.objectsHash == s.objectsHash && reflect.DeepEqual(&same, s)
 }
 
-// everyChange has a command of each kind.
+// everyChange returns one command of each kind.
 func everyChange() []proto.Message {
 	return []proto.Message{
 		initCommand("n1", 3),

@@ -11,9 +11,9 @@ import (
 // maxRefusal is the maximum length of a refusal message in bytes. Refusals are stored in the state.
 const maxRefusal = 600
 
-// Refuse returns a refusal whose message should state the problem and the next step. field is the
-// admin API name of the invalid field, or "". Refusals returned by Apply are stored in the state,
-// so their texts must never change.
+// Refuse returns a refusal whose message should state the problem and the next step. The field
+// argument is the admin API name of the invalid field, or "". Refusals returned by Apply are stored
+// in the state, so their texts must never change.
 func Refuse(kind clusterpb.Refusal_Kind, field, format string, args ...any) *clusterpb.Refusal {
 	return &clusterpb.Refusal{Kind: kind, Field: field, Message: Truncate(fmt.Sprintf(format, args...), maxRefusal)}
 }
@@ -59,7 +59,7 @@ func Quote(s string) string {
 // ErrNoCluster means that this node belongs to no cluster yet.
 var ErrNoCluster = errors.New("this node belongs to no cluster; init one or join")
 
-// RefusedError is a refusal as an error.
+// RefusedError wraps the reason why a command was refused as a Go error.
 type RefusedError struct{ Refusal *clusterpb.Refusal }
 
 func (e *RefusedError) Error() string { return e.Refusal.GetMessage() }
@@ -131,7 +131,7 @@ func timeAgoText(ms int64) string {
 	return ""
 }
 
-// Field names used in refusals of a join.
+// Names of the join request's fields that a refusal can point to.
 const (
 	FieldReplace = "replace"
 	FieldReset   = "reset_control_state"

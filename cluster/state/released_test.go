@@ -29,7 +29,7 @@ import (
 //	MUSTER_RELEASE=NAME go test ./cluster/state -run TestEachReleaseAppliesTheSame
 const releasedIn = "testdata/released"
 
-// applied is a command that a release has applied.
+// The applied type records a command that a release has applied, and the resulting state hash.
 type applied struct {
 	rev  uint64
 	cmd  []byte
@@ -76,8 +76,8 @@ func TestEachReleaseAppliesTheSame(t *testing.T) {
 	}
 }
 
-// stateSum is the hash of the whole snapshot. Unlike State.Hash it notices an object that
-// is missing in the sum.
+// stateSum returns the hash of the state's encoded snapshot. Unlike the incrementally maintained
+// State.Hash, it also covers an object whose hash was mistakenly never added.
 func stateSum(t testing.TB, s *State) uint64 { return xxhash.Sum64(encoded(t, s)) }
 
 func readApplied(t *testing.T, file string) []applied {
@@ -108,8 +108,8 @@ func readApplied(t *testing.T, file string) []applied {
 	}
 }
 
-// recordReleased writes what this release applies: histories that begin in each cluster
-// version that it supports.
+// recordReleased writes a file of random command sequences and the state hashes that this release
+// computes for them, starting from each supported cluster version.
 func recordReleased(t *testing.T, file string) {
 	t.Helper()
 	var out bytes.Buffer

@@ -13,11 +13,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// repairs is a cluster of which some nodes are away, and a leader that moves its slots.
+// The repairs type simulates a cluster in which some nodes are down, and a leader that moves its
+// slots.
 type repairs struct {
 	*history
 	away map[string]bool
-	// announced is the newest revision that each store has announced.
+	// The announced field holds the newest revision that each store has reported to the leader.
 	announced map[ring.Store]uint64
 }
 
@@ -63,9 +64,9 @@ func (r *repairs) settle() {
 	r.t.Fatal("the slots do not come to rest")
 }
 
-// lacking describes a slot that is missing a replica that a running node could take, or returns "".
-// A restarted node is not a candidate while it is still marked as away and the ring has enough
-// other nodes.
+// The lacking method describes a slot that is missing a replica that a running node could take, or
+// returns "". A restarted node is not a candidate while the state still marks it as down and the
+// ring has enough other nodes.
 func (r *repairs) lacking() string {
 	of := r.state.Ring(DefaultRing)
 	lasting := r.state.LastingReplicas(of)
@@ -136,8 +137,9 @@ func TestALostNodeIsMadeUpForWhileAnotherIsAway(t *testing.T) {
 	}
 }
 
-// TestSlotsOfANodeThatIsAwayHaveStandIns stops n5 for so long that it counts as away, and then n4
-// for a moment. All slots take writes. When both are back, the slots are spread as before.
+// TestSlotsOfANodeThatIsAwayHaveStandIns stops n5 for so long that its slots move to other nodes,
+// and then stops n4 briefly. All slots must accept writes. When both are back, the slots are spread
+// as before.
 func TestSlotsOfANodeThatIsAwayHaveStandIns(t *testing.T) {
 	r := newRepairs(t, 3, 5)
 	r.settle()
@@ -169,8 +171,9 @@ func TestSlotsOfANodeThatIsAwayHaveStandIns(t *testing.T) {
 	}
 }
 
-// TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack: n5 runs again and still counts as away.
-// Then n4 drains, and n2 is lost.
+// TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack drains n4 and loses n2 while n5 is
+// running again but still marked as down. Node n5 must receive the missing replicas once it is
+// marked as back.
 func TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack(t *testing.T) {
 	r := newRepairs(t, 3, 5)
 	r.do(&clusterpb.UpdateMember{Name: "n5", Away: ref(true)})
@@ -188,8 +191,9 @@ func TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack(t *testing.T) {
 	}
 }
 
-// TestSlotsHaveAsManyCopiesAsPresentNodesAllow lets nodes stop, drain, count as away, come back,
-// join and get lost at random, and changes the number of replicas.
+// TestSlotsHaveAsManyCopiesAsPresentNodesAllow randomly stops, drains, restarts, adds and loses
+// nodes, marks them as down for a long time, and changes the replication factor. Slots must get as
+// many replicas as the running nodes allow.
 func TestSlotsHaveAsManyCopiesAsPresentNodesAllow(t *testing.T) {
 	testkit.Long(t)
 	rapid.Check(t, func(rt *rapid.T) {

@@ -38,9 +38,9 @@ func RepeatedResult(r *clusterpb.Request, again *clusterpb.Command) Result {
 	return res
 }
 
-// rememberRequest records the command's result and drops expired results. A request without a
-// 16-byte ID is not recorded and may be applied twice. A refusal of a stale placement is not
-// recorded either, because the leader replans and retries the command.
+// rememberRequest records the command's result, so that a retry is not applied twice, and drops
+// expired results. A request without a 16-byte ID is not recorded. Neither is the refusal of a new
+// ring's outdated slot assignment, because the leader plans again and retries the command.
 func (e *edit) rememberRequest(version uint64, refusal *clusterpb.Refusal) {
 	for e.next.answered.Len() > 0 {
 		key, oldest, _ := e.next.answered.Root().Minimum()

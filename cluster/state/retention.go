@@ -9,8 +9,8 @@ import (
 // ShorterRetention reports whether retention a is shorter than b. 0 is unlimited.
 func ShorterRetention(a, b int64) bool { return a != 0 && (b == 0 || a < b) }
 
-// formerRetentions returns the tenant's own former retention and, if it uses the default
-// retention, the former default. Each may be nil.
+// formerRetentions returns the longer retentions that stay in force for a while after being
+// shortened: the tenant's own and, if it uses the default retention, the default. Each may be nil.
 func (s *State) formerRetentions(t *clusterpb.Tenant) [2]*clusterpb.FormerRetention {
 	if spec := t.GetSpec(); spec != nil && spec.RetentionMs != nil {
 		return [2]*clusterpb.FormerRetention{t.GetFormerRetention()}
@@ -27,9 +27,9 @@ func (s *State) RetentionDelayedUntil(t *clusterpb.Tenant) (until int64) {
 	return until
 }
 
-// delayRetention returns the former retention that stays in force after a change, or nil. was is
-// the configuration before the change, and held is its former retention. is is the configuration
-// after the change, without a former retention.
+// delayRetention returns the previous, longer retention that stays in force for the deletion delay
+// after a change, or nil. Its arguments are the configuration before the change, the configuration
+// after it (without any delayed retention), and the retention that was already being kept in force.
 func (e *edit) delayRetention(was, is TenantConfig, held *clusterpb.FormerRetention, now bool) *clusterpb.FormerRetention {
 	switch {
 	case !e.next.Supports(DelayedRetention) || now || !ShorterRetention(is.ConfiguredRetention, was.Retention):

@@ -32,7 +32,8 @@ func (h *history) retention(id string) int64 {
 	return h.state.TenantConfig(h.state.Tenant(id)).Retention
 }
 
-// pass advances the clock and ends expired retention delays, as the leader would.
+// The pass method advances the clock and, as the leader would, puts shortened retentions into
+// effect once their delay is over.
 func (h *history) pass(ms int64) {
 	if h.now += ms; h.state.HasExpiredRetentionDelay(h.now) {
 		h.do(&clusterpb.EndDeletionDelays{})
@@ -63,7 +64,8 @@ func TestEveryWayToShortenARetentionWaitsForTheDeletionDelay(t *testing.T) {
 			h := newRetentionCluster(t)
 			c.change(h)
 			h.pass(23 * hour)
-			// Other changes neither end the delay nor extend it.
+			// Unrelated changes neither end nor extend the delay before the shorter retention takes
+			// effect.
 			h.do(&clusterpb.PutTenant{Id: c.tenant, Spec: h.state.Tenant(c.tenant).GetSpec(), State: clusterpb.TenantState_TENANT_SUSPENDED})
 			h.do(&clusterpb.PutSettings{Settings: h.state.Settings()})
 			restored, err := ReadState(bytes.NewReader(encoded(t, h.state)))

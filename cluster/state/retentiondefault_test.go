@@ -8,8 +8,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The default retention's delay started before the tenant switched to the default, so the tenant
-// needs a full delay of its own.
+// A shortened retention takes effect only after a delay. A tenant that switches to an already
+// shortened default retention must get the full delay, not just what remains of the default's
+// delay.
 func TestATenantThatReturnsToAShortenedDefaultGetsAWholeDelay(t *testing.T) {
 	h := newRetentionCluster(t)
 	own := retain("own", 15*Day)

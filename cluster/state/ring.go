@@ -28,8 +28,8 @@ func (r *Ring) CreatedRevision() uint64 { return cmp.Or(r.Spec.GetBorn(), r.Spec
 // RF is the ring's replication factor.
 func (r *Ring) RF() int { return int(r.Spec.GetReplicationFactor()) }
 
-// Quorum returns the ring's configured write quorum. Each slot has its own quorum, which a move
-// step updates to this value.
+// Quorum returns the ring's configured write quorum. Each slot has its own quorum, which the leader
+// gradually updates to this value.
 func (r *Ring) Quorum() int { return modeOf(r.Spec.GetWriteQuorum()).Quorum(r.RF()) }
 
 // Short counts the slots with fewer replicas than the replication factor.
@@ -110,8 +110,8 @@ func modeOf(q clusterpb.WriteQuorum) ring.Mode {
 // QuorumFor returns the write quorum that the ring would have at replication factor rf.
 func (r *Ring) QuorumFor(rf int) int { return modeOf(r.Spec.GetWriteQuorum()).Quorum(rf) }
 
-// Eligible returns the nodes that may hold the ring's slots, sorted by name. Away nodes are
-// excluded if enough other nodes remain for all replicas.
+// Eligible returns the nodes that may hold the ring's slots, sorted by name. Nodes that have been
+// down for a long time are excluded if enough other nodes remain for all replicas.
 func (s *State) Eligible(r *Ring) []ring.Node {
 	var all, there []ring.Node
 	for _, m := range s.members {

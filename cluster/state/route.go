@@ -9,9 +9,10 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// claims maps tenant IDs to rings. An exact name takes precedence, then the pattern with the
-// longest literal prefix, then the longest pattern, then byte order. The ring without patterns gets
-// all remaining tenants. Rings are referenced by ID, so the mapping stays valid while slots move.
+// The claims type maps tenant IDs to rings. An exact name takes precedence, then the pattern with
+// the longest literal prefix, then the longest pattern, then byte order. The ring without patterns
+// gets all remaining tenants. Rings are referenced by ID, so the mapping stays valid while slots
+// move.
 type claims struct {
 	// byText indexes all names and patterns. A valid tenant ID never equals a wildcard pattern.
 	byText   map[string]*claim
@@ -19,14 +20,14 @@ type claims struct {
 	fallback claim
 }
 
-// claim is a tenant name or pattern and the ID of the ring that lists it, or 0 for no ring.
+// A claim pairs a tenant name or pattern with the ID of the ring that lists it, or 0 for no ring.
 type claim struct {
 	pattern string
 	ring    uint64
 }
 
-// claimsOf returns a function that builds the claims of the non-deleted rings on first use. It is
-// lazy because one command may change many rings.
+// claimsOf returns a function that builds the tenant-to-ring mapping of the non-deleted rings on
+// first use. It is lazy because one command may change many rings.
 func claimsOf(rings []*Ring) func() *claims {
 	specs := make([]*clusterpb.Ring, 0, len(rings))
 	for _, r := range rings {
@@ -52,8 +53,8 @@ func claimsOf(rings []*Ring) func() *claims {
 	})
 }
 
-// find returns the claim that matches a tenant. Its pattern is "" for the catch-all ring, and its
-// ring is 0 if no ring matches.
+// The find method returns the best-matching pattern for a tenant ID, and that pattern's ring. The
+// pattern is "" for the catch-all ring, and the ring is 0 if no ring matches.
 func (c *claims) find(tenant string) claim {
 	if own := c.byText[tenant]; own != nil {
 		return *own
@@ -90,19 +91,21 @@ func (s *ringSet) ClaimOf(tenant string) (*Ring, string) {
 	return s.RingByID(c.ring), c.pattern
 }
 
-// sameClaims reports whether two versions of a ring claim the same tenants. nil is treated like a
-// deleted ring.
+// sameClaims reports whether two versions of a ring list the same tenant names and patterns. A nil
+// ring is treated like a deleted ring.
 func sameClaims(a, b *clusterpb.Ring) bool {
 	gone := func(r *clusterpb.Ring) bool { return r == nil || r.GetDeleted() != 0 }
 	return gone(a) == gone(b) && (gone(a) || slices.Equal(a.GetTenants(), b.GetTenants()))
 }
 
-// HasOpenRoute reports whether writes may still start on one of the tenant's former routes.
+// HasOpenRoute reports whether writes may still start in a ring that the tenant was assigned to
+// before.
 func HasOpenRoute(t *clusterpb.Tenant) bool {
 	return slices.ContainsFunc(t.GetPastRoutes(), func(r *clusterpb.Route) bool { return r.GetClosed() == 0 })
 }
 
-// openRoutes returns the end revisions of all former routes that are not closed, by ring ID.
+// openRoutes finds the tenants' former ring assignments that writes may still use, and returns the
+// revisions at which they ended, by ring ID.
 func (s *tenantSet) openRoutes() map[uint64]map[uint64]bool {
 	open := map[uint64]map[uint64]bool{}
 	s.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -120,8 +123,9 @@ func (s *tenantSet) openRoutes() map[uint64]map[uint64]bool {
 	return open
 }
 
-// ClosableRoutes finds the former routes on which no new write can start. through maps each ring ID
-// to the newest end revision of such a route. waiting reports whether other routes must stay open.
+// ClosableRoutes finds the tenants' former ring assignments that no new write can use. The first
+// result maps each ring ID to the newest revision at which such an assignment ended. The second
+// reports whether other former assignments may still receive writes.
 func (s *State) ClosableRoutes(announced map[ring.Store]uint64) (through map[uint64]uint64, waiting bool) {
 	through = map[uint64]uint64{}
 	for id, ends := range s.openRoutes() {

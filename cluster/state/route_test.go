@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// claimedByRules finds the ring of a tenant in another way than claims does: it sorts all
-// patterns by the documented rules and matches them as regular expressions.
+// claimedByRules is a reference implementation that finds a tenant's ring: it sorts all patterns by
+// the documented precedence and matches them as regular expressions.
 func claimedByRules(s *State, tenant string) string {
 	type own struct{ pattern, ring string }
 	var matching []own
@@ -84,10 +84,10 @@ func nameOf(r *Ring) string {
 	return r.Spec.GetName()
 }
 
-// TestRoutesFollowTheRulesThroughRandomChanges changes rings at random. Every tenant must
-// be where the rules say, including tenants that come later. The revision of a route
-// changes exactly when its ring does, and Result.Changed lists exactly these tenants, so
-// that no other tenant's writes are stale.
+// TestRoutesFollowTheRulesThroughRandomChanges changes rings at random. Every tenant, including
+// tenants created later, must be assigned to the ring that the pattern precedence selects. The
+// revision of a tenant's assignment changes exactly when its ring does, and Result.Changed lists
+// exactly these tenants, so that no other tenant's writes are rejected as stale.
 func TestRoutesFollowTheRulesThroughRandomChanges(t *testing.T) {
 	testkit.Long(t)
 	patterns := []string{"a", "b", "ab", "ba-1", "a*", "b*", "*", "?", "a?", "?b", "[ab]*", "[^a]*", "a[a-b]", `\a`, "*-1", "b*-1", "ba*", "*b"}
@@ -161,7 +161,7 @@ func TestRoutesFollowTheRulesThroughRandomChanges(t *testing.T) {
 				rt.Fatalf("told are %v, changed %v", got, changed)
 			}
 		}
-		// A newly created tenant is routed according to the same rules.
+		// A tenant created later gets its ring by the same pattern precedence.
 		late := rapid.StringMatching(`[abc][abc1-]{0,4}`).Draw(rt, "late")
 		if h.state.Tenant(late) == nil {
 			h.do(&clusterpb.PutTenant{Id: late, Automatic: true})

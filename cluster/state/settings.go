@@ -45,9 +45,9 @@ func DefaultSettings() *clusterpb.Settings {
 	}
 }
 
-// Lateness returns how much older than their write time samples can be if they were written between
-// begin and end, in milliseconds. Reads must query the stores that received writes up to that much
-// later. A node must commit AcceptLate before it accepts older samples.
+// Lateness returns the maximum age, in milliseconds, that samples can have had on arrival if they
+// were written in the given time range. Reads must query the stores that received writes up to that
+// long after the queried time. A node must commit AcceptLate before it accepts older samples.
 func (s *clusterFacts) Lateness(begin, end int64) int64 {
 	late := s.WidestWindow()
 	for _, p := range s.cluster.GetLatePeriods() {
@@ -70,9 +70,9 @@ func (s *clusterFacts) Lateness(begin, end int64) int64 {
 // time, on top of the tenant's windows, in milliseconds.
 const clockSlack = 2 * 60 * 1000
 
-// Reach returns the function that maps write times to the timestamps that the written samples can
-// have. Samples can be older than every tenant's window only if they were written while the cluster
-// accepted late samples.
+// Reach returns a function that maps a range of write times to the range of timestamps that the
+// written samples can have. Samples can be older than every tenant's out-of-order window only if
+// they were written while the cluster accepted late samples.
 func (s *clusterFacts) Reach() ring.Reach {
 	usual := s.WidestWindow()
 	return func(written ring.Period) ring.Period {

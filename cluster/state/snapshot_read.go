@@ -129,7 +129,7 @@ func (rd *snapshotReader) add(rec *clusterpb.Record) error {
 		rd.tokenHashes.Insert(of.Token.GetHash(), of.Token.GetId())
 		return readKeyed(rd, rd.tokens, kindToken, []byte(of.Token.GetId()), of.Token)
 	case *clusterpb.Record_Event:
-		if of.Event.GetRevision() == 0 { // Events(0) would not return it
+		if of.Event.GetRevision() == 0 { // an event with revision 0 could never be listed, since Events returns only later revisions
 			return snapshotError("an event has no revision")
 		}
 		rd.next.eventBytes += of.Event.SizeVT()

@@ -40,24 +40,24 @@ type (
 	}
 	ringSet struct {
 		rings  []*Ring        // sorted by ID, including deleted rings
-		claims func() *claims // derived from rings
+		claims func() *claims // maps tenant IDs to rings; derived from the rings field
 	}
 	tenantSet struct {
 		tenants      *iradix.Tree[*clusterpb.Tenant]    // keyed by tenant ID
-		tenantHashes *iradix.Tree[string]               // token hash -> tenant id, deleted ones included; derived
+		tenantHashes *iradix.Tree[string]               // index from token hash to tenant ID, including deleted tenants
 		tombstones   *iradix.Tree[*clusterpb.Tombstone] // keyed by tenant ID
 		purges       *iradix.Tree[*clusterpb.Purge]     // keyed by tenant ID
 	}
 	tokenSet struct {
 		tokens      *iradix.Tree[*clusterpb.Token] // keyed by token ID
-		tokenHashes *iradix.Tree[string]           // hash -> token id; derived
+		tokenHashes *iradix.Tree[string]           // index from token hash to token ID
 	}
 	eventSet struct {
 		events *iradix.Tree[*clusterpb.Event] // keyed by revision
-		// eventBytes is the size of all events, roughly; derived.
+		// eventBytes is the approximate total size of the events, used to limit the history.
 		eventBytes int
 		requests   *iradix.Tree[*clusterpb.Request] // keyed by request ID
-		answered   *iradix.Tree[*clusterpb.Request] // requests keyed by revision; derived
+		answered   *iradix.Tree[*clusterpb.Request] // index of the recorded request results by revision
 	}
 )
 
@@ -149,8 +149,8 @@ func (k *ChangedKeys) touch(tenants ...string) {
 	k.Tenants = append(k.Tenants, tenants...)
 }
 
-// LostHistory reports whether a revision, such as a tenant's incarnation, falls in a range of
-// changes that were lost in a cluster recovery.
+// LostHistory reports whether a revision, such as the one at which a tenant was created, falls in a
+// range of changes that were lost in a cluster recovery.
 func (s *clusterFacts) LostHistory(rev uint64) bool {
 	return slices.ContainsFunc(s.cluster.GetLostHistory(), func(l *clusterpb.LostHistory) bool {
 		return rev > l.GetAfter() && rev < l.GetBefore()

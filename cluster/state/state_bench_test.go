@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// large is a cluster with many nodes and tenants. Each tenant has limits and a token.
+// The large helper builds the state of a cluster with many nodes and tenants. Each tenant has
+// limits and a token.
 func large(b *testing.B, nodes, tenants int) *State {
 	b.Helper()
 	init := initCommand("node-0", 3)
@@ -63,7 +64,7 @@ func BenchmarkApplyPutTenant(b *testing.B) {
 	}
 }
 
-// BenchmarkPutRing recomputes the routes of all tenants.
+// BenchmarkPutRing measures a ring change, which recomputes the ring assignment of every tenant.
 func BenchmarkPutRing(b *testing.B) {
 	s := large(b, 3, 100_000)
 	b.ReportAllocs()

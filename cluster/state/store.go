@@ -10,9 +10,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Custody returns the revision at which a node became a custodian of the store of, and false if it
-// is not one. A custodian is a node to which an older release gave a departed node's blocks. It
-// serves reads of those blocks until they are backfilled.
+// Custody returns the revision at which the second store became a custodian of the first, and false
+// if it is not one. A custodian is a node to which an older release gave a departed node's blocks.
+// It serves reads of those blocks until they are backfilled.
 func (s *memberSet) Custody(of, custodian ring.Store) (since uint64, ok bool) {
 	st := s.Store(of)
 	i := slices.Index(st.GetCustodians(), uint32(custodian))
@@ -22,7 +22,8 @@ func (s *memberSet) Custody(of, custodian ring.Store) (since uint64, ok bool) {
 	return st.GetCustody()[i], true
 }
 
-// StoresKeptBy returns the stores whose blocks a custodian holds or is about to receive.
+// StoresKeptBy returns the departing or departed stores whose blocks the given store keeps, or is
+// about to receive.
 func (s *memberSet) StoresKeptBy(custodian ring.Store) []*clusterpb.Store {
 	var out []*clusterpb.Store
 	for _, st := range s.stores {

@@ -14,9 +14,11 @@ type TenantConfig struct {
 	Retention int64
 	// ConfiguredRetention is the retention that the operator has set.
 	ConfiguredRetention int64
-	// OutOfOrderWindow in milliseconds, at least ten minutes.
+	// OutOfOrderWindow is how far out of order samples may arrive, in milliseconds. It is at least
+	// ten minutes.
 	OutOfOrderWindow int64
-	// FutureWindow is in milliseconds. 0 refuses all samples with future timestamps.
+	// FutureWindow is how far in the future a sample's timestamp may be, in milliseconds. 0 refuses
+	// all samples with future timestamps.
 	FutureWindow int64
 	// ZeroSamples is true if start timestamps are stored as zero-valued samples.
 	ZeroSamples bool
@@ -59,7 +61,7 @@ func walk[M any](t *iradix.Tree[M], from []byte, f func(M) bool) {
 	}
 }
 
-// listFrom returns a tree's objects in key order, starting at the key from.
+// listFrom returns a tree's objects in key order, starting at the given key.
 func listFrom[M any](t *iradix.Tree[M], from []byte) []M {
 	var out []M
 	walk(t, from, func(m M) bool {
@@ -141,7 +143,8 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 			c.ExperimentalFunctions = q.GetExperimentalFunctions()
 		}
 	}
-	// The window also limits how far apart two senders of the same series may be.
+	// Enforce a minimum out-of-order window, because it also limits how far one sender of a series
+	// may lag behind another.
 	c.OutOfOrderWindow = max(c.OutOfOrderWindow, minOutOfOrder)
 	return c
 }
@@ -150,7 +153,7 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 // milliseconds.
 func (c TenantConfig) window() int64 { return c.OutOfOrderWindow + c.FutureWindow }
 
-// firstSet is the first value that is set, else the default.
+// firstSet returns the first non-nil value, or the default if all are nil.
 func firstSet(otherwise int64, values ...*int64) int64 {
 	for _, v := range values {
 		if v != nil {
@@ -193,14 +196,14 @@ func (s *tenantSet) Purge(tenant string) *clusterpb.Purge {
 	return p
 }
 
-// WalkPurges calls f with each purge, by tenant id, until f returns false.
+// WalkPurges calls f with each task of marking a deleted tenant's bucket blocks for deletion, in
+// order of tenant ID, until f returns false.
 func (s *tenantSet) WalkPurges(f func(*clusterpb.Purge) bool) { walk(s.purges, nil, f) }
 
-// DefaultDeletionDelay is the default time in which a deletion can be undone,
-// milliseconds.
+// DefaultDeletionDelay is how long a tenant's deletion can be undone by default, in milliseconds.
 const DefaultDeletionDelay = Day
 
-// DeletionDelay is how long a deletion can be undone, milliseconds.
+// DeletionDelay returns how long a tenant's deletion can be undone, in milliseconds.
 func (s *settingsValue) DeletionDelay() int64 {
 	if s.settings == nil {
 		return DefaultDeletionDelay
@@ -250,8 +253,8 @@ func (s *State) RetainsForever() (forever bool) {
 	return forever
 }
 
-// LongestRetention is the longest finite local retention of any tenant, or the default
-// one, in milliseconds. Closed epochs are kept for that time and a day.
+// LongestRetention returns the longest finite local retention among the tenants and the cluster
+// default, in milliseconds. Closed epochs are kept for that long plus one day.
 func (s *State) LongestRetention() int64 {
 	longest := s.TenantConfig(nil).Retention
 	s.WalkTenantsWithData(func(t *clusterpb.Tenant) {

@@ -64,7 +64,8 @@ func (c *Cluster) Join(name string) {
 	)
 }
 
-// PutTenant creates a tenant and returns its incarnation.
+// PutTenant creates a tenant and returns its incarnation number, which is the revision of its
+// creation.
 func (c *Cluster) PutTenant(id string) uint64 {
 	c.t.Helper()
 	c.Apply(&clusterpb.PutTenant{Id: id})
