@@ -44,20 +44,21 @@ func HeardWithin(h *clusterpb.Health, maxAge time.Duration) bool {
 	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= maxAge.Milliseconds()
 }
 
-// AbsentOrDraining returns an Absence that matches members that are draining or have been out of
-// contact with the leader for longer than RecentContact.
+// AbsentOrDraining returns a function that treats members as unavailable if they are draining or
+// have been out of contact with the leader for longer than RecentContact.
 func AbsentOrDraining(healths []*clusterpb.Health) state.Absence {
 	return absentOrDrainingFor(healths, RecentContact(healths...))
 }
 
-// absentOrDrainingFor returns an Absence that matches members that are draining or have been out of
-// contact with the leader for longer than maxAge.
+// absentOrDrainingFor returns a function that treats members as unavailable if they are draining or
+// have been out of contact with the leader for longer than maxAge.
 func absentOrDrainingFor(healths []*clusterpb.Health, maxAge time.Duration) state.Absence {
 	return NotHeardFor(healths, maxAge).OrElse(state.Draining)
 }
 
-// NotHeardFor returns an Absence that matches members that have been out of contact with the leader
-// for longer than maxAge. It does not match draining members, which accept writes until they stop.
+// NotHeardFor returns a function that treats members as unavailable if they have been out of
+// contact with the leader for longer than maxAge. Draining members count as available, because they
+// accept writes until they stop.
 func NotHeardFor(healths []*clusterpb.Health, maxAge time.Duration) state.Absence {
 	byName := map[string]*clusterpb.Health{}
 	for _, h := range healths {
@@ -76,8 +77,8 @@ func NotHeardFor(healths []*clusterpb.Health, maxAge time.Duration) state.Absenc
 	}
 }
 
-// RefusingSamples returns an Absence that matches members that refuse samples, usually because
-// their disk is full. Such members still serve reads and vote.
+// RefusingSamples returns a function that treats members as unavailable if they refuse samples,
+// usually because their disk is full. Such members still serve reads and vote.
 func RefusingSamples(healths []*clusterpb.Health) state.Absence {
 	why := map[string]string{}
 	for _, h := range healths {
@@ -88,8 +89,8 @@ func RefusingSamples(healths []*clusterpb.Health) state.Absence {
 	return func(m *clusterpb.Member) string { return why[m.GetName()] }
 }
 
-// replaying returns an Absence that matches members that are still replaying their WALs. Such
-// members serve no queries and cannot report their gaps yet.
+// The replaying helper returns a function that treats members as unavailable while they replay
+// their WALs. Such members serve no queries and cannot yet report which samples they are missing.
 func replaying(healths []*clusterpb.Health) state.Absence {
 	isReplaying := map[string]bool{}
 	for _, h := range healths {

@@ -78,8 +78,8 @@ func FailureTolerance(s *state.State, healths []*clusterpb.Health, now int64) in
 	return max(0, min(writeTolerance(s, healths, absent), coverageWithout(s, healths, absent, now).tolerance))
 }
 
-// ReadLimit returns a message that describes which queries limit the failure tolerance to zero. It
-// returns "" if a node may fail, or if writes or Raft tolerate no failure either.
+// ReadLimit returns a message that names the queries that would fail if one more node failed. It
+// returns "" if queries tolerate another failure, or if writes or Raft tolerate none either.
 func ReadLimit(s *state.State, healths []*clusterpb.Health, now int64) string {
 	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	if writeTolerance(s, healths, absent) <= 0 {

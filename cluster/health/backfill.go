@@ -16,9 +16,9 @@ const (
 )
 
 // StillNeeded returns the reasons why a departing store's samples must be kept. A store is
-// departing if its node is being removed or a custodian holds its blocks. The result is empty once
-// the remaining members have copied all its samples, including the samples of deleted tenants that
-// can be restored. now is the cluster time in Unix milliseconds.
+// departing if its node is being removed, or is gone and another member keeps its blocks. The
+// result is empty once the remaining members have copied all its samples, including the samples of
+// deleted tenants that can be restored. The now argument is the cluster time in Unix milliseconds.
 func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, now int64) (reasons []string) {
 	if !s.Supports(state.Backfill) {
 		return []string{backfillNeedsUpgrade}
@@ -53,7 +53,8 @@ func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, 
 	return reasons
 }
 
-// coverageObstacle returns the reason why the remaining copies do not yet cover a part, or "" if they do.
+// coverageObstacle returns the reason why the remaining members cannot yet serve a group of slots
+// for a time range without the departing store, or "" if they can.
 func coverageObstacle(s *state.State, planner *coverage.Planner, p coverage.Part) string {
 	if planner.LacksTargets(p.Ring, p.Span) {
 		return "ring " + p.Ring.Spec.GetName() + " has epochs without a backfill target"

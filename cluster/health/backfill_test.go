@@ -12,12 +12,12 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// custodianCluster is a test cluster whose nodes report their backfill watermarks and the stores that they
-// hold as custodians.
+// custodianCluster is a test cluster whose nodes report their backfill watermarks and the copies
+// that they keep of departed stores.
 type custodianCluster struct {
 	*history
 	backfilled uint64                          // backfills assigned up to this revision have finished
-	lacks      map[ring.Store]map[uint32]int64 // time before which a custodian's copy is incomplete, by store and custodian
+	lacks      map[ring.Store]map[uint32]int64 // time before which a copy is incomplete, by departed store and by the member that keeps the copy
 }
 
 func newKeepers(t testing.TB, rf uint32, nodes ...string) *custodianCluster {
@@ -58,7 +58,7 @@ func (k *custodianCluster) healths(silent ...string) []*clusterpb.Health {
 	return out
 }
 
-// backfill assigns backfill targets and marks them as finished.
+// The backfill method assigns all pending backfills to stores and marks them as finished.
 func (k *custodianCluster) backfill() {
 	k.assign()
 	k.backfilled = k.rev
@@ -84,8 +84,8 @@ func (k *custodianCluster) remove(nodes ...string) {
 	}
 }
 
-// unreadable counts the slots that cannot be read completely, for some time range, while the named
-// node is down: no backfill target has finished and no read quorum responds.
+// The unreadable method counts the slots that cannot be read completely, for some time range, while
+// the named node is down: no backfilled copy is finished and no read quorum responds.
 func (k *custodianCluster) unreadable(without string) int {
 	slots := map[int]bool{}
 	up := func(st ring.Store) bool { m := k.state.Holder(st); return m != nil && m.GetName() != without }
@@ -104,7 +104,7 @@ func (k *custodianCluster) unreadable(without string) int {
 	return len(slots)
 }
 
-// found returns the joined messages of all findings of one kind.
+// The found method returns the joined messages of all replication problems of one kind.
 func (k *custodianCluster) found(kind FindingKind, healths []*clusterpb.Health) string {
 	var texts []string
 	for _, f := range CoverageOf(k.state, healths, k.now).Of(kind) {
@@ -171,8 +171,8 @@ func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
 	}
 }
 
-// TestCopiesOnOneNodeAreNoTolerance starts from a state that older releases could produce, with all
-// copies of old samples on one custodian, and checks that the cluster recovers its failure
+// TestCopiesOnOneNodeAreNoTolerance starts from a state that older releases could produce, in which
+// one node keeps all copies of the old samples, and checks that the cluster recovers its failure
 // tolerance.
 func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
@@ -208,7 +208,7 @@ func TestTheSurvivorsOfThreeNodesFetchTheDifference(t *testing.T) {
 	require.Equal(t, 1, CoverageOf(k.state, k.healths(), k.now).tolerance)
 	require.Contains(t, k.found(Short, k.healths()), "the lost data directory of n3")
 
-	k.now += state.Day // the ring has fewer nodes than replicas during this day
+	k.now += state.Day // during the simulated day, the ring has fewer nodes than its replication factor
 	k.add("n4")
 	require.NotEmpty(t, k.found(Repairing, k.healths()))
 	k.backfill()
@@ -317,7 +317,7 @@ func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 	k.lacks[state.StoreOf(lost)] = nil
 	require.Empty(t, k.found(Lost, k.healths()))
 	require.Contains(t, k.found(Unavailable, k.healths("n3")), "fail with 503")
-	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // this store was already marked as lost
+	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // the replaced store was already marked as lost
 }
 
 func TestALostStoreAwaitsItsBackfillIfTheOthersCanRestoreIt(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A heartbeat lists the tenants that the node cannot open: at most maxClosedCauses with their ID
-// and error, and at most maxClosedNames by short name.
+// A heartbeat lists the tenants whose TSDB the node cannot open: at most maxClosedCauses with their
+// ID and error, and at most maxClosedNames as a 32-bit hash of their ID.
 const (
 	maxClosedCauses = 5
 	maxClosedNames  = 128
@@ -30,7 +30,7 @@ func ReportClosed(out *clusterpb.Report, tenants []string, cause func(int) strin
 
 // closedSet is the set of tenants that a node cannot open.
 type closedSet struct {
-	names []uint32 // the tenants' coverage.ShortName hashes
+	names []uint32 // 32-bit hashes of the tenant IDs, from coverage.ShortName
 	// truncated is true if the heartbeat's list was truncated, in which case any tenant may be affected.
 	truncated bool
 }
@@ -39,7 +39,7 @@ func closedSetOf(r *clusterpb.Report) closedSet {
 	if total := r.GetClosedTenantsTotal(); total > 0 {
 		return closedSet{r.GetClosedShortNames(), total > int64(len(r.GetClosedShortNames()))}
 	}
-	older := closedSet{truncated: len(r.GetClosedTenants()) >= maxClosedCauses} // older releases do not report the total
+	older := closedSet{truncated: len(r.GetClosedTenants()) >= maxClosedCauses} // older releases do not report how many tenants they cannot open
 	for _, t := range r.GetClosedTenants() {
 		older.names = append(older.names, coverage.ShortName(t.GetTenant()))
 	}

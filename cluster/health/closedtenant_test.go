@@ -53,7 +53,8 @@ func TestATenantThatHeartbeatsCannotNameIsNotHealthy(t *testing.T) {
 	}
 }
 
-// Both nodes report tenant z by its short name, but only n2 reports it with its ID and error.
+// Two nodes report that they cannot open tenant z. Both list the hash of its ID, but only n2 also
+// lists the full ID and the error.
 func TestAShortNameCountsForTheWritesOfAClosedTenant(t *testing.T) {
 	h := newCluster(t, 3, 3)
 	h.do(&clusterpb.PutTenant{Id: "z"})

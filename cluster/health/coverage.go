@@ -19,8 +19,8 @@ type Coverage struct {
 	st      *state.State
 	now     int64
 	planner *coverage.Planner
-	// tolerance is how many nodes may fail before a query fails with 503. weakest is the newest
-	// part with that tolerance.
+	// The tolerance field is how many nodes may fail before a query fails with 503. The weakest
+	// field is the newest range of samples that tolerates only that many failures.
 	tolerance int
 	weakest   coverage.Part
 }
@@ -31,17 +31,20 @@ func CoverageOf(s *state.State, healths []*clusterpb.Health, now int64) *Coverag
 	return coverageWithout(s, healths, NotHeardFor(healths, ContactTimeout(healths...)), now)
 }
 
-// coverageWithout is like CoverageOf, but treats the members that absent matches as unresponsive.
+// coverageWithout is like CoverageOf, but treats the members selected by the absent callback as
+// unresponsive.
 func coverageWithout(s *state.State, healths []*clusterpb.Health, absent state.Absence, now int64) *Coverage {
 	return judgeAll(s, reportedCopies(s, healths, absent), now, ExpiryTime(healths, now))
 }
 
-// sourceResult is the result of evaluating one coverage.Source over all time.
+// sourceResult holds the replication problems found in one coverage.Source, such as a ring's
+// epochs, over all time.
 type sourceResult struct {
-	// faults lists the parts that have a problem. Parts that differ only in their slots are merged.
+	// The faults field lists the time ranges with a replication problem. Entries that differ only
+	// in their slots are merged.
 	faults []fault
-	// unprovable lists the gaps that can never be closed, because no read quorum exists to confirm
-	// a repair.
+	// The unprovable field lists the time ranges for which a store will always count as missing
+	// samples, because no read quorum exists to confirm a repair.
 	unprovable []storePeriod
 }
 
@@ -50,8 +53,8 @@ type storePeriod struct {
 	ring.Period
 }
 
-// judgeAll evaluates each ring once for all tenants, and again for each tenant that a gap or an
-// accepted loss refers to.
+// judgeAll checks the replication of each ring once for all tenants, and again for each tenant that
+// a report of missing samples or an accepted data loss names.
 func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 	c := &Coverage{st: s, now: now, planner: coverage.NewPlanner(s, now), tolerance: len(s.Members())}
 	type key struct {
@@ -99,8 +102,9 @@ func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 	return c
 }
 
-// summarise lowers the failure tolerance to the minimum over parts and returns their faults. A loss
-// only lowers the tolerance if a tenant has samples in its time range; see add.
+// summarise returns the replication problems of the given time ranges, and lowers the failure
+// tolerance to that of the weakest range. Ranges with lost samples are left to Coverage.add,
+// because they count only if a tenant has samples in them.
 func (c *Coverage) summarise(parts []coverage.Part) *sourceResult {
 	j := &sourceResult{}
 	for _, p := range parts {
@@ -113,8 +117,8 @@ func (c *Coverage) summarise(parts []coverage.Part) *sourceResult {
 			continue
 		}
 		if lost {
-			// Widen the period: a store reports a gap for all slots and entire blocks, and the
-			// reach extends the gap further.
+			// Widen the unrepairable time range: a store reports missing samples for all slots and
+			// entire blocks, and the out-of-order and future windows extend that range further.
 			reach := c.st.Reach()
 			for _, s := range f.stores {
 				j.unprovable = addPeriod(j.unprovable, storePeriod{s, reach(reach(p.Period)).Widen(state.Day)})
@@ -173,7 +177,7 @@ func (c *Coverage) repairNeeding(m *clusterpb.Member) *Finding {
 	return nil
 }
 
-// Losses returns the AcceptedLoss records needed to accept all findings of kind Lost.
+// Losses returns the records that an operator must commit to accept all detected data loss.
 func (c *Coverage) Losses() (all []*clusterpb.AcceptedLoss) {
 	for _, f := range c.Of(Lost) {
 		for _, l := range f.losses {
@@ -183,8 +187,8 @@ func (c *Coverage) Losses() (all []*clusterpb.AcceptedLoss) {
 	return all
 }
 
-// limit returns a message that describes which queries need all remaining nodes or are already
-// incomplete. It returns "" if a node may fail.
+// The limit method returns a message that describes which queries need all remaining nodes or are
+// already incomplete. It returns "" if queries tolerate another node failure.
 func (c *Coverage) limit() string {
 	w := c.weakest
 	switch {

@@ -34,7 +34,7 @@ type Removal struct {
 	Epochs int
 	// WaitsFor lists the reasons why the removal is waiting.
 	WaitsFor []string
-	// Progress is the progress message that the member reports while it empties its store.
+	// Progress is the progress message that the member reports while it hands over its data.
 	Progress string
 }
 
@@ -51,7 +51,7 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 	h := Of(healths, name)
 	r.Progress = h.GetReport().GetRemovalProgress()
 	emptied := s.Store(st).GetEmptied() != 0
-	if emptied && !s.BucketIsEnough(st) && s.Supports(state.Backfill) { // before cluster version 5, a custodian holds the blocks instead
+	if emptied && !s.BucketIsEnough(st) && s.Supports(state.Backfill) { // before cluster version 5 there is no backfill to wait for; another member keeps the blocks
 		r.WaitsFor = StillNeeded(s, st, healths, now)
 	}
 	switch {
@@ -151,7 +151,8 @@ func unannouncedStores(s *state.State, rings []*state.Ring, st ring.Store, healt
 	return out
 }
 
-// announcedBy returns the newest revision that each store has announced in its health report.
+// announcedBy returns the newest control state revision that each store has confirmed in its health
+// report.
 func announcedBy(s *state.State, healths []*clusterpb.Health) map[ring.Store]uint64 {
 	out := map[ring.Store]uint64{}
 	for _, h := range healths {

@@ -25,7 +25,7 @@ func TestADrainWaitsForAnotherLeaderOnlyIfAnotherNodeVotes(t *testing.T) {
 	}
 }
 
-// moveAllowed applies the leader's move steps until none is left. Only the stores in may can
+// moveAllowed applies the leader's slot changes until none is left. Only the given stores can
 // receive slots.
 func (h *history) moveAllowed(may map[ring.Store]bool) {
 	h.t.Helper()

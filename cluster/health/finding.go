@@ -45,16 +45,18 @@ type Finding struct {
 	st      *state.State
 }
 
-// fault is a coverage.Part with a replication problem. It becomes a Finding if a tenant has samples
-// in its time range.
+// A fault is a replication problem of some slots in a time range. It is reported as a Finding if a
+// tenant has samples in that range.
 type fault struct {
 	kind   FindingKind
 	part   coverage.Part
 	stores []ring.Store
 	needed []ring.Store
-	// backfill is true if a backfill target will restore the missing replica.
+	// The backfill field is true if the missing replica will be restored by backfilling another
+	// store.
 	backfill bool
-	// addedTo lists the findings to which this fault has already been added for another tenant.
+	// addedTo lists the reported findings that already include this problem because of another
+	// tenant.
 	addedTo []*Finding
 }
 
@@ -94,8 +96,8 @@ func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 	return f, ok
 }
 
-// copiesOf counts the nodes, responsive or not, that have a replica or a backfilled copy of a
-// part's samples.
+// copiesOf counts the nodes, responsive or not, that have a replica or a backfilled copy of the
+// samples in the given slots and time range.
 func copiesOf(p coverage.Part) int {
 	var nodes []ring.Store
 	for _, r := range p.Holders() {
@@ -110,14 +112,15 @@ func copiesOf(p coverage.Part) int {
 	return len(nodes)
 }
 
-// awaitsBackfill reports whether a part still needs a backfill target, or has a target that has not
-// copied it yet.
+// awaitsBackfill reports whether the given slots and time range still need a store to backfill them
+// to, or have one that has not finished copying.
 func (c *Coverage) awaitsBackfill(p coverage.Part) bool {
 	return c.planner.LacksTargets(p.Ring, p.Span) ||
 		slices.ContainsFunc(p.Targets, func(t coverage.Replica) bool { return t.Pending && state.Eligible(c.st.Holder(t.Store)) })
 }
 
-// addTo appends f to a list of faults, or merges it into an entry that differs only in its slots.
+// addTo appends a replication problem to a list, or merges it into an entry that differs only in
+// its slots.
 func (f fault) addTo(all []fault) []fault {
 	for i, old := range all {
 		if old.kind == f.kind && old.backfill == f.backfill && old.part.Period == f.part.Period && slices.Equal(old.stores, f.stores) && slices.Equal(old.damaged(), f.damaged()) {
@@ -146,9 +149,9 @@ func (f fault) damaged() (stores []lostStore) {
 	return stores
 }
 
-// add records a fault in a tenant's findings if the fault overlaps within, the time range of the
-// tenant's samples. class is the tenant's ID if the fault is specific to the tenant, and ""
-// otherwise.
+// The add method records a replication problem for a tenant if it overlaps the given time range of
+// the tenant's samples. The class argument is the tenant's ID if the problem is specific to the
+// tenant, and "" otherwise.
 func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unprovable []storePeriod) {
 	period, ok := coverage.Intersect(within, f.part.Period)
 	if !ok {
@@ -216,7 +219,8 @@ func (f *Finding) String() string {
 	return fmt.Sprintf("%s are under-replicated and cannot be repaired (missing: %s)", samples, stores)
 }
 
-// samples returns a noun phrase with the finding's tenants and time range.
+// The samples method describes the affected samples for a message, naming their tenants and time
+// range.
 func (f *Finding) samples() string {
 	text := "the samples of tenant"
 	if f.deleted {

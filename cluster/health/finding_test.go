@@ -62,8 +62,8 @@ func TestAnOldEpochDoesNotHideARebuild(t *testing.T) {
 	}
 }
 
-// n1 and n2 lose one hour of samples, and the loss is accepted. Five days later n1's disk is
-// replaced, and the same hour is accepted again.
+// Nodes n1 and n2 lose one hour of samples, and an operator accepts the loss. Five days later n1's
+// disk is replaced, and the loss of the same hour is accepted again.
 func TestAnAcceptedHourDoesNotHideARebuild(t *testing.T) {
 	k := keepersAt(t, 3, state.NewestVersion, 3)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
@@ -117,8 +117,8 @@ func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
 	require.Equal(t, []string{"b"}, c.Of(Lost)[0].Tenants)
 }
 
-// The data loss on n1 and n2 was accepted. n1 is then removed gracefully, and its backfill targets
-// have copied the surviving samples.
+// An operator has accepted a data loss on n1 and n2. Node n1 is then removed gracefully, and its
+// surviving samples are backfilled to other stores. The loss must still count as accepted.
 func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
 	k := keepersAt(t, 3, state.NewestVersion, 4)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
@@ -139,8 +139,8 @@ func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
 	require.Empty(t, problemsOf(CoverageOf(k.state, all, k.now)))
 }
 
-// 30 tenants with UUID-length IDs each lose a block on the node that has the only replica. One more
-// tenant has lost nothing.
+// Thirty tenants with UUID-length IDs each lose a block on the node that has the only replica.
+// Another tenant has lost nothing and must not be reported as affected.
 func TestManyGapsDoNotNameAnotherTenant(t *testing.T) {
 	k := keepersAt(t, 1, state.NewestVersion, 1)
 	for i := range 30 {

@@ -20,8 +20,8 @@ type Forecast struct {
 	Warnings []string
 }
 
-// ForecastOf predicts the effects of draining or removing the named member. s is the current state,
-// and after is the state with the drain or removal command applied.
+// ForecastOf predicts the effects of draining or removing the named member. It takes the current
+// state and the state with the drain or removal command applied.
 func ForecastOf(s *state.State, after *state.State, name string, healths []*clusterpb.Health, now int64) Forecast {
 	m := s.Member(name)
 	f := Forecast{Slots: s.StoreUse(state.StoreOf(m.GetStore())).Slots}

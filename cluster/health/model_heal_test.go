@@ -12,7 +12,7 @@ import (
 // heal performs one step of the background work of the leader and the running nodes, so that other
 // events can interleave with a backfill. It reports whether anything changed.
 func (m *model) heal() (progress bool) {
-	progress = m.endRemovals() // the leader does not wait for the nodes to notice the last event
+	progress = m.endRemovals() // finish removals first: the leader does not wait for the nodes to notice the last simulated event
 	progress = m.assign() || progress
 	for _, member := range m.state.Members() {
 		store := state.StoreOf(member.GetStore())
@@ -34,7 +34,7 @@ func (m *model) heal() (progress bool) {
 	return m.endRemovals() || progress
 }
 
-// assign commits backfill targets for the epochs that need them.
+// The assign method chooses and commits the stores that will backfill under-replicated epochs.
 func (h *history) assign() (assigned bool) {
 	for _, r := range h.state.AllRings() {
 		if c := coverage.NewPlanner(h.state, h.now).Assign(r); c != nil {
@@ -45,7 +45,7 @@ func (h *history) assign() (assigned bool) {
 	return assigned
 }
 
-// assignments returns the revisions at which a store became a backfill target.
+// The assignments method returns the revisions at which a store was chosen to receive a backfill.
 func (h *history) assignments(store ring.Store) (revisions []uint64) {
 	for _, r := range h.state.AllRings() {
 		for s := range r.Table.Spans() {
@@ -80,8 +80,9 @@ func (m *model) endRemovals() (removed bool) {
 	return removed
 }
 
-// fetch copies a tenant's samples for a period from the chosen spans, and returns the parts that
-// are incomplete. It reads from no more stores than a complete result requires.
+// The fetch method copies a tenant's samples in a time range from the replicas of the selected
+// epochs, and returns the ranges that remain incomplete. It reads from no more stores than a
+// complete result requires.
 func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen func(*ring.Span) bool) (faults []coverage.Part) {
 	view, asked := m.view(tenant), map[ring.Store]bool{self: true}
 	answers := view.Copies
@@ -116,8 +117,9 @@ func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen
 	}
 }
 
-// fillGap fetches the samples missing in a gap and reports whether the gap is closed. It marks the
-// gap as refetched once the store's watermarks include the results.
+// fillGap fetches a store's missing samples in a time range and reports whether the range is now
+// complete. It marks the range as refetched once the store's backfill progress reflects the fetched
+// samples.
 func (m *model) fillGap(self ring.Store, tenant string, g *coverage.Gap) (ends bool) {
 	faults := m.fetch(self, tenant, m.state.Reach()(g.Period), func(s *ring.Span) bool { return s.Holds(self) })
 	if !g.Refetched {
@@ -179,7 +181,8 @@ func (m *model) backfill(self ring.Store) (progress bool) {
 	return progress
 }
 
-// addGap adds a gap to a list, merging it with adjacent or overlapping gaps of the same level.
+// addGap adds a time range with missing samples to a list, merging it with adjacent or overlapping
+// ranges of the same severity.
 func addGap(all []coverage.Gap, gap coverage.Gap) []coverage.Gap {
 	all = slices.DeleteFunc(all, func(g coverage.Gap) bool {
 		if g.Level != gap.Level || !g.Widen(1).Touches(gap.Period) {

@@ -55,7 +55,8 @@ func (m *model) require(ok bool, format string, args ...any) {
 	}
 }
 
-// query returns the worst coverage verdict for a tenant's samples in a period.
+// The query method returns the worst completeness result that a query for a tenant's samples in a
+// time range would get.
 func (m *model) query(tenant string, p ring.Period) (worst coverage.Verdict) {
 	for _, source := range coverage.Sources(m.state, m.state.TenantWithData(tenant), p, m.now) {
 		for _, part := range m.view(tenant).Faults(source) {
@@ -110,12 +111,12 @@ func (m *model) checkAnswers(status *Coverage) {
 	}
 }
 
-// checkDamage checks a sample that existed before a store was damaged. The store must not count as
-// a complete backfill target without the sample, and losing the last copy must require the operator
+// checkDamage checks a sample that existed before a store was damaged. The store's backfilled copy
+// must not count as complete without the sample, and losing the last copy must require the operator
 // to accept a new loss.
 func (m *model) checkDamage(store ring.Store, s sample) {
 	at := ring.Period{Begin: s.at, End: s.at}
-	if len(m.assignments(store)) == 0 { // losing a salvaged copy counts as part of the loss already accepted for the replicas
+	if len(m.assignments(store)) == 0 { // skip stores that received a backfill: losing samples copied after an accepted loss is covered by that acceptance
 		m.require(m.exists(s) || m.query(s.tenant, at) >= coverage.Unavailable, "an earlier acceptance covers the loss of %+v", s)
 		return
 	}

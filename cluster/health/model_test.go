@@ -24,16 +24,17 @@ type sample struct {
 	at, written int64
 }
 
-// content is the data in one simulated store.
+// The content type holds the data of one simulated store.
 type content struct {
 	samples map[sample]bool
-	gaps    map[string][]coverage.Gap // gaps in write time, by tenant
-	// backfills maps the revision of each target assignment to its progress.
+	gaps    map[string][]coverage.Gap // ranges of write time with missing samples, by tenant
+	// The backfills field holds the progress of each backfill, keyed by the revision at which it
+	// was assigned to this store.
 	backfills map[uint64]*backfill
 }
 
-// backfill is the progress of one backfill: its watermark, and each tenant's remaining gaps after
-// the watermark.
+// The backfill type is the progress of one backfill: its watermark, and each tenant's time ranges
+// after the watermark that are still missing.
 type backfill struct {
 	from int64
 	gaps map[string][]coverage.Gap
@@ -172,7 +173,7 @@ func (m *model) changeFactor() {
 	}
 }
 
-// remove starts the removal of a node. heal completes the removal later.
+// The remove method starts the removal of a node. The heal method completes it later.
 func (m *model) remove() {
 	if gone := m.member(); m.try(&clusterpb.BeginRemoval{Name: gone.GetName()}) {
 		m.settle()
@@ -193,8 +194,8 @@ func (m *model) loseDisk() {
 	m.settle()
 }
 
-// damage deletes the given tenants' recently written samples from a running node, and records the
-// gap.
+// The damage method deletes the given tenants' recently written samples from a running node, and
+// records that time range as missing.
 func (m *model) damage(tenants ...string) {
 	store := state.StoreOf(m.member().GetStore())
 	if !m.isUp(store) {

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// maintenanceText explains that maintenance mode pauses moves, and names the command that turns it
-// off.
+// maintenanceText explains that maintenance mode pauses slot moves, and names the command that
+// turns it off.
 const maintenanceText = "maintenance is on (turn it off with `muster settings set maintenance=false`)"
 
 // Progress is the progress of moving a ring's slots. It is derived from the control state and the
@@ -49,16 +49,17 @@ type Progress struct {
 	CancelledBy string
 }
 
-// Gain is the number of slots and series that a node has yet to receive in a move.
+// Gain is the number of slots and series that a node has yet to receive while a ring's slots are
+// moving.
 type Gain struct {
 	Node  string
 	Slots int
-	// Series estimates the number of series in these slots.
+	// Series estimates the number of series in the slots that the node has yet to receive.
 	Series int64
 }
 
-// MoveProgress returns the progress of a ring's move. It returns nil if there is no move, or if a
-// cancelled move has no steps left. now is in Unix milliseconds.
+// MoveProgress returns the progress of moving a ring's slots. It returns nil if no slots are
+// moving, or if a cancelled move has no steps left. The now argument is in Unix milliseconds.
 func MoveProgress(s *state.State, r *state.Ring, plan state.Planner, healths []*clusterpb.Health, now int64) *Progress {
 	move, nodes := r.Spec.GetMove(), s.Eligible(r)
 	cancelled := move.GetCancelled() != 0
@@ -151,8 +152,8 @@ func (p *Progress) String() string {
 }
 
 // MayReceiveSlots returns the stores that may receive slots. Their members must have contacted the
-// leader within the duration fresh, and must have announced the revision that activated them.
-// Draining members are excluded, because they may be stopped at any moment.
+// leader within the given duration, and their heartbeats must confirm the revision that activated
+// them. Draining members are excluded, because they may be stopped at any moment.
 func MayReceiveSlots(s *state.State, healths []*clusterpb.Health, fresh time.Duration) map[ring.Store]bool {
 	may := map[ring.Store]bool{}
 	for _, h := range healths {

@@ -65,7 +65,8 @@ func TestProgressNamesASilentStore(t *testing.T) {
 	if r.Quorum() != 1 {
 		t.Fatalf("quorum %d", r.Quorum())
 	}
-	// Each slot needs two steps, because both of its replicas are replaced.
+	// Each slot needs two changes, because both of its replicas are replaced and only one may
+	// change at a time.
 	for _, n := range []string{"n4", "n5"} {
 		h.join(n)
 	}

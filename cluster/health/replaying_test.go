@@ -7,7 +7,8 @@ import (
 )
 
 // After all machines lose power, the nodes send heartbeats within seconds but replay their WALs for
-// minutes. During the replay a node serves no queries and cannot report its gaps.
+// minutes. During the replay a node serves no queries and cannot report which samples it is
+// missing.
 func TestANodeThatReadsItsLogsCountsAsStopped(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
 	k.now += 10 * state.Day

@@ -9,12 +9,13 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// allCopies holds the copies of every store, with their gaps for all tenants, as reported in the
-// members' heartbeats.
+// allCopies records which nodes have a copy of each store's data and which time ranges each copy is
+// missing, for all tenants, as reported in the members' heartbeats.
 type allCopies struct {
 	reach   ring.Reach
 	byStore map[ring.Store][]reportedCopy
-	// named holds the short names of the tenants that must be evaluated individually.
+	// The named field holds the ID hashes of the tenants whose replication must be checked
+	// individually, because a report or an accepted loss refers to them.
 	named map[uint32]bool
 }
 
@@ -24,11 +25,12 @@ type reportedCopy struct {
 	gaps   []*clusterpb.Gap
 	// watermarks is the backfill progress. It is only set for a member's own store.
 	watermarks []*clusterpb.Watermark
-	// closed is the set of tenants that the node cannot open and therefore cannot serve.
+	// The closed field is the set of tenants whose TSDB the node cannot open and therefore cannot
+	// serve.
 	closed closedSet
 }
 
-// anyRing is the ring ID of a gap that applies to all rings.
+// anyRing is the ring ID in a report of missing samples that applies to all rings.
 const anyRing = 0
 
 func newAllCopies(s *state.State) *allCopies {
@@ -41,8 +43,8 @@ func newAllCopies(s *state.State) *allCopies {
 	return c
 }
 
-// reportedCopies collects the copies of all stores from the heartbeats. Members that are absent or
-// still replaying their WALs are marked as silent.
+// reportedCopies collects the copies of all stores from the heartbeats. Copies on members that are
+// unavailable or still replaying their WALs are marked as unresponsive.
 func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Absence) *allCopies {
 	c := newAllCopies(s)
 	absent = absent.OrElse(replaying(healths))
@@ -61,8 +63,8 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 			if m == nil {
 				continue
 			}
-			// If a custodian does not report the store, it has no copy yet, unless its release is
-			// too old to report copies.
+			// A member that should keep this store's data but does not report it has no copy yet,
+			// unless its release is too old to report copies.
 			r := reports[m.GetName()]
 			k := keptStore(r, st.GetNumber(), st.GetCustody()[i])
 			if silent := absent(m) != ""; k != nil || silent || r.GetClusterVersionMax() < uint32(state.SpareCopies) {
@@ -73,8 +75,8 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 	return c
 }
 
-// keptStore returns a custodian's report on a store, or nil if the custodian does not serve that
-// store.
+// keptStore returns a member's report on the copy that it keeps of another store, or nil if the
+// member does not serve that store.
 func keptStore(r *clusterpb.Report, store uint32, custody uint64) *clusterpb.KeptStore {
 	for _, k := range r.GetKeptStores() {
 		if k.GetStore() == store && k.GetCustody() == custody {
@@ -84,7 +86,8 @@ func keptStore(r *clusterpb.Report, store uint32, custody uint64) *clusterpb.Kep
 	return nil
 }
 
-// remaining removes the copies on custodians and on nodes that are being removed, and returns c.
+// The remaining method drops the copies that will go away: stores of nodes that are being removed,
+// and copies that members keep on behalf of other stores. It returns c.
 func (c *allCopies) remaining(s *state.State) *allCopies {
 	for of, list := range c.byStore {
 		c.byStore[of] = slices.DeleteFunc(list, func(one reportedCopy) bool {
@@ -94,7 +97,8 @@ func (c *allCopies) remaining(s *state.State) *allCopies {
 	return c
 }
 
-// keptGaps returns the gaps of a custodian's copy. Older releases report only a summary.
+// keptGaps returns the time ranges missing from a member's copy of another store. Older releases
+// report only a summary.
 func keptGaps(k *clusterpb.KeptStore) []*clusterpb.Gap {
 	switch {
 	case k.GetReportsGaps():
@@ -129,7 +133,8 @@ func (c *allCopies) add(of ring.Store, one reportedCopy) {
 	}
 }
 
-// classOf returns the tenant's ID if the tenant must be evaluated individually, and "" otherwise.
+// classOf returns the tenant's ID if its replication must be checked individually, and "" if the
+// result for all tenants applies to it.
 func (c *allCopies) classOf(t *clusterpb.Tenant) string {
 	if c.named[coverage.ShortName(t.GetId())] {
 		return t.GetId()
@@ -137,8 +142,8 @@ func (c *allCopies) classOf(t *clusterpb.Tenant) string {
 	return ""
 }
 
-// of returns a function that looks up a store's copies for one tenant and ring. For the tenant "",
-// the copies only have the gaps that apply to all tenants.
+// The of method returns a function that looks up a store's copies for one tenant and ring. For the
+// tenant "", the copies list only the missing time ranges that apply to all tenants.
 func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage.Copy {
 	known := map[ring.Store][]coverage.Copy{}
 	return func(of ring.Store) []coverage.Copy {
@@ -166,7 +171,7 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 	}
 }
 
-// gapsOf returns the reported gaps that apply to a tenant in a ring.
+// gapsOf returns the reported time ranges with missing samples that apply to a tenant in a ring.
 func gapsOf(all []*clusterpb.Gap, tenant string, ringID uint64, reach ring.Reach) (gaps []coverage.Gap) {
 	for _, g := range all {
 		otherRing := g.GetRing() != ringID && g.GetRing() != anyRing && ringID != anyRing

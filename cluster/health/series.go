@@ -43,14 +43,14 @@ func SeriesPerSlot(s *state.State, healths []*clusterpb.Health) map[ring.Store]f
 }
 
 // EstimateArrivals estimates how many new series each store receives if the ring's slots move to
-// the replicas in target.
+// the given planned replicas.
 func EstimateArrivals(s *state.State, r *state.Ring, target []ring.Set, healths []*clusterpb.Health) map[ring.Store]float64 {
 	_, series := arrivals(r, target, SeriesPerSlot(s, healths))
 	return series
 }
 
 // arrivals returns how many slots and series each store receives if the ring's slots move to the
-// replicas in target.
+// given planned replicas.
 func arrivals(r *state.Ring, target []ring.Set, seriesPerSlot map[ring.Store]float64) (slots map[ring.Store]int, series map[ring.Store]float64) {
 	slots, series = map[ring.Store]int{}, map[ring.Store]float64{}
 	for i := range r.Table.Slots() {

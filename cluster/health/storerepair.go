@@ -19,9 +19,11 @@ const (
 // StoreRepair is a node's progress in fetching the samples that are missing from its store.
 type StoreRepair struct {
 	Node string
-	// Minutes is the number of minutes for which samples may be missing.
+	// Minutes is the total length of the time ranges in which the store may be missing samples, in
+	// minutes.
 	Minutes int64
-	// Percent is the percentage of Minutes already compared with the other replicas, from 0 to 99.
+	// Percent is how much of the time to repair has already been compared with the other replicas,
+	// from 0 to 99.
 	Percent int
 	// Samples is the number of samples fetched so far.
 	Samples int64
@@ -33,7 +35,7 @@ type StoreRepair struct {
 	WaitsFor string
 	// Away is true if the node is not responding to the leader.
 	Away bool
-	// Backfill is true if the node is copying epochs as a backfill target.
+	// Backfill is true if the node is receiving a backfill of past epochs.
 	Backfill bool
 }
 
@@ -77,8 +79,8 @@ func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 	return out
 }
 
-// backfillObstacle returns the reason why the epochs of a member's lost disk cannot be closed, or
-// "" if nothing blocks them. Epochs must be closed before they get backfill targets.
+// backfillObstacle returns the reason why the epochs of a member's lost disk cannot be closed to
+// writes, or "" if nothing blocks them. Epochs must be closed before they can be backfilled.
 func backfillObstacle(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
 	for _, store := range s.Stores() {
 		if n := state.StoreOf(store.GetNumber()); store.GetNode() == m.GetName() && s.Lost(n) && s.Supports(state.Backfill) {

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// healing returns a cluster at the given cluster version, and a health report for each of its
-// nodes.
+// The healing helper returns a cluster at the given cluster version, and a health report for each
+// of its nodes.
 func healing(t *testing.T, nodes int, version state.Feature) (*history, []*clusterpb.Health) {
 	h := newCluster(t, 3, nodes)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(version)})
@@ -22,8 +22,8 @@ func healing(t *testing.T, nodes int, version state.Feature) (*history, []*clust
 	return h, healths
 }
 
-// missed returns the report of a member that failed to send some minutes of samples to the named
-// node.
+// The missed method builds a member's report that the named node has missed the given number of
+// minutes of writes.
 func (h *history) missed(node string, minutes int64) []*clusterpb.MissedStore {
 	return []*clusterpb.MissedStore{{Store: h.state.Store(state.StoreOf(h.state.Member(node).GetStore())).GetId(), Minutes: minutes}}
 }
