@@ -5,8 +5,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// CopyOf converts a node's response to a read of one tenant into a Copy. node is the number of the
-// responding node's own store.
+// CopyOf describes a node's copy of a store, based on its response to a read of one tenant. The
+// node argument is the number of the responding node's own store.
 func CopyOf(node ring.Store, a *peerpb.StoreAnswer, reach ring.Reach) Copy {
 	c := Copy{Node: node, Silent: !a.GetReplayed()}
 	for _, g := range a.GetGaps() {
@@ -25,8 +25,8 @@ func CopyOf(node ring.Store, a *peerpb.StoreAnswer, reach ring.Reach) Copy {
 	return c
 }
 
-// GapOf converts a gap in a read response to a Gap that covers all timestamps the missing samples
-// may have.
+// GapOf converts a time range that a read response reports as incomplete to a Gap that covers all
+// timestamps the missing samples may have.
 func GapOf(g *peerpb.Interval, reach ring.Reach) Gap {
 	gap := Gap{Period: reach(PeriodOf(g.GetMinTime(), g.GetMaxTime())), Refetched: g.GetRefetched(), Noticed: g.GetNoticedMs()}
 	switch {

@@ -16,16 +16,17 @@ const (
 	// Damaged means that the store has lost samples that another replica may have, or that no copy
 	// of the store is left.
 	Damaged Level = iota
-	// Waived means that the store is Damaged and an operator has accepted the loss.
+	// Waived means that the store has lost samples and an operator has accepted the loss.
 	Waived
 	// Silent means that a node that may have the samples is not responding.
 	Silent
-	// Salvaged means that a backfill target has copied all samples that survived an accepted loss.
+	// Salvaged means that a backfill has copied to this store all samples that survived an
+	// operator-accepted data loss.
 	Salvaged
 	// Cut means that the end of the WAL may have been lost in a power failure.
 	Cut
-	// Fetched means that the store was Cut and has since fetched the samples that survived on the
-	// other replicas.
+	// Fetched means that the store may have lost the end of its WAL in a power failure, and has
+	// since fetched the samples that survived on the other replicas.
 	Fetched
 	// Whole means that the replica has every sample that it has acknowledged.
 	Whole
@@ -34,28 +35,33 @@ const (
 // Gap is a range of sample timestamps in which a copy may be incomplete.
 type Gap struct {
 	ring.Period
-	Level Level // one of Damaged, Salvaged, Cut and Fetched
-	// Refetched is true if the store has repeated its backfills since the loss. The gap then only
-	// applies to epochs in which the store is a replica, not a target.
+	Level Level // why samples are missing: one of Damaged, Salvaged, Cut and Fetched
+	// Refetched is true if the store has repeated its backfills since it lost samples. The loss
+	// then affects only epochs in which the store was a replica, not epochs that it received by
+	// backfill.
 	Refetched bool
-	// Noticed is when the loss was detected, and orders a store's losses. Accepting a loss does not
-	// cover losses detected later.
+	// Noticed is when the loss of samples was detected, and orders a store's losses. An operator's
+	// acceptance of a loss does not cover losses detected later.
 	Noticed int64
 }
 
-// Copy is a store's data on one node: either the store's own node or a custodian.
+// Copy describes a store's data on one node: either the store's own node, or a node that keeps the
+// blocks of a departed store.
 type Copy struct {
 	// Node identifies the node that has the copy, by the number of that node's own store.
 	Node ring.Store
-	// Silent is true if the node is not responding. Gaps then holds the gaps that it last reported.
+	// Silent is true if the node is not responding. The Gaps field then holds the missing time
+	// ranges that it last reported.
 	Silent bool
 	Gaps   []Gap
-	// Backfills maps the revision of each target assignment to the gaps in that backfill. The time
-	// before the watermark is a gap. An assignment without an entry has not started.
+	// Backfills holds the time ranges that each backfill has not copied yet, including the time
+	// before its watermark. The key is the revision at which the backfill was assigned. A backfill
+	// without an entry has not started.
 	Backfills map[uint64][]Gap
 }
 
-// Verdict is the result of evaluating a Part. Higher values are worse.
+// Verdict states whether the samples of some slots in a time range can be read completely. Higher
+// values are worse.
 type Verdict int
 
 const (
@@ -73,17 +79,21 @@ const (
 	Lost
 )
 
-// Replica is the state of one replica or target in a Part.
+// Replica describes how complete one store's copy of some slots is in a time range. The store is an
+// original replica or receives the samples by backfill.
 type Replica struct {
 	Store ring.Store
 	Level Level
-	// Possible is the level that the replica would have if every member responded.
+	// Possible is how complete the replica would be if every member responded.
 	Possible Level
-	// Nodes is the set of responding nodes whose copy of the store is at Level.
+	// Nodes is the set of responding nodes whose copy of the store is as complete as the Level
+	// field states.
 	Nodes ring.Set
-	// Pending is true for a backfill target that has not copied the samples yet.
+	// Pending is true for a store that is to receive the samples by backfill and has not copied
+	// them yet.
 	Pending bool
-	// Noticed is the highest Gap.Noticed of the store's gaps.
+	// Noticed is the most recent time at which a loss of samples in this range was detected on the
+	// store.
 	Noticed int64
 }
 
@@ -91,12 +101,12 @@ type Replica struct {
 // constant.
 type Part struct {
 	Source
-	// Span holds the slots with their replicas and targets. It is nil unless the source's kind is
-	// Epochs.
+	// Span holds the slots with their replicas and the stores that backfill them. It is nil unless
+	// the stores are known from a ring's epochs.
 	Span     *ring.Span
 	Replicas []Replica
-	// Targets lists the backfill targets that are still members. One finished target can replace a
-	// read quorum.
+	// Targets lists the current members' stores that receive these samples by backfill. One
+	// finished backfill can replace a read quorum.
 	Targets []Replica
 	// Need is the read quorum: the number of replicas that is guaranteed to overlap every write
 	// quorum.
@@ -104,30 +114,33 @@ type Part struct {
 	Verdict Verdict
 }
 
-// View is the input to Judge: the control state and the copies of one tenant's data.
+// View is the input for checking whether a tenant's samples can be read completely: the control
+// state and the copies of that tenant's data.
 type View struct {
 	State *state.State
 	// Now is the cluster time in Unix milliseconds.
 	Now int64
-	// Tenant selects which accepted losses apply. "" selects only the losses accepted for all
-	// tenants.
+	// Tenant selects which operator-accepted data losses apply. The empty string selects only the
+	// losses accepted for all tenants.
 	Tenant string
 	// Copies returns the copies of a store, or nil if no member has its data.
 	Copies func(of ring.Store) []Copy
-	// Skip, if not nil, excludes the spans for which it returns true.
+	// Skip, if not nil, excludes from the check the groups of epochs for which it returns true.
 	Skip func(*ring.Span) bool
 }
 
-// Judge returns the parts of a source with their verdicts.
+// Judge divides the source's slots and time range into parts in which the replicas' state is
+// constant, and reports for each whether it can be read completely.
 func (v View) Judge(s Source) []Part { return v.judge(s, false) }
 
-// Faults returns the parts of a source that are not Complete. It is faster than Judge.
+// Faults is like Judge, but returns only the slots and time ranges that cannot be read completely.
+// It is faster than Judge.
 func (v View) Faults(s Source) []Part {
 	return slices.DeleteFunc(v.judge(s, true), func(p Part) bool { return p.Verdict == Complete })
 }
 
-// judge implements Judge and Faults. If onlyFaults is set, it skips epochs that have a complete
-// read quorum or a complete target.
+// The judge method implements Judge and Faults. If onlyFaults is set, it skips epochs that have a
+// complete read quorum or a complete backfilled copy.
 func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 	whole := func(h ring.Target, p ring.Period) bool {
 		return onlyFaults && slices.ContainsFunc(v.Copies(h.Store), func(c Copy) bool {
@@ -151,20 +164,21 @@ func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 			parts = v.split(parts, Part{Source: s, Need: 1}, state.StoreOf(m.GetStore()))
 		}
 	case Forgotten:
-		parts = v.split(parts, Part{Source: s, Need: 1}, 0) // no store has the number 0
+		parts = v.split(parts, Part{Source: s, Need: 1}, 0) // the stores are unknown, so use store number 0, which never has a copy
 	}
 	return parts
 }
 
-// holder is a replica or a backfill target of an epoch, with its copies and accepted losses.
+// A holder is a store that should have an epoch's samples, as an original replica or by backfill,
+// together with its copies and its operator-accepted data losses.
 type holder struct {
-	ring.Target // Revision is 0 for a replica
+	ring.Target // the store, and the revision at which its backfill was assigned (0 for an original replica)
 	copies      []Copy
 	accepted    []*clusterpb.AcceptedLoss
 }
 
-// at returns the holder's state in a period. No gap or accepted loss may start or end within the
-// period.
+// The at method returns how complete the store's samples are in a time range. No range of missing
+// samples or accepted loss may start or end within that range.
 func (h holder) at(p ring.Period) (r Replica) {
 	noticed := int64(0)
 	for _, c := range h.copies {
@@ -186,8 +200,8 @@ func (h holder) at(p ring.Period) (r Replica) {
 	return r
 }
 
-// holdersOf returns a holder for each of the given replicas and for each of the epoch's targets
-// that is still a member.
+// holdersOf returns the stores that should have an epoch's samples, with their copies and accepted
+// losses: the given replicas, and the current members' stores that receive the epoch by backfill.
 func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
 	all := make([]holder, 0, 2*len(replicas))
 	add := func(t ring.Target, copies []Copy) {
@@ -208,9 +222,9 @@ func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
 	return all
 }
 
-// split divides an epoch wherever a gap or an accepted loss starts or ends, and appends the
-// resulting parts. Splitting matters because holders can have gaps at different times and still
-// form a complete quorum at every moment.
+// The split method divides an epoch wherever a range of missing samples or an accepted loss starts
+// or ends, and appends the resulting parts. Splitting matters because stores can be missing samples
+// at different times and still form a complete quorum at every moment.
 func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
 	holders, begins := v.holdersOf(epoch, replicas), []int64{epoch.Period.Begin, epoch.Period.End + 1}
 	divide := func(p ring.Period) {
@@ -251,7 +265,7 @@ func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
 	return parts
 }
 
-// Level returns the lowest level of a copy in a period.
+// Level returns how complete the copy is at its worst point in a time range.
 func (c Copy) Level(p ring.Period) Level { return lowest(c.Gaps, p) }
 
 func lowest(gaps []Gap, p ring.Period) Level {
@@ -264,11 +278,11 @@ func lowest(gaps []Gap, p ring.Period) Level {
 	return level
 }
 
-// targetOf returns the state of a backfill target. It ignores power failures, because a target
-// syncs its data to disk before it saves its watermark.
+// targetOf returns how complete a store's backfilled copy is in a time range. It ignores power
+// failures, because a backfill syncs its data to disk before it saves its watermark.
 func targetOf(t ring.Target, c Copy, p ring.Period, waived bool) Replica {
 	r := Replica{Store: t.Store}
-	if gaps, begun := c.Backfills[t.Revision]; begun || c.Silent && c.Backfills == nil { // a silent target that has never reported may have finished
+	if gaps, begun := c.Backfills[t.Revision]; begun || c.Silent && c.Backfills == nil { // an unresponsive store that has never reported its progress may have finished the backfill
 		r.Possible = lowest(gaps, p)
 	}
 	r.Pending = r.Possible == Damaged
@@ -284,8 +298,9 @@ func targetOf(t ring.Target, c Copy, p ring.Period, waived bool) Replica {
 	return r
 }
 
-// replicaOf returns the state of a replica according to its best copy. A silent copy ranks above an
-// accepted loss, because even a damaged copy may hold samples that exist nowhere else.
+// replicaOf returns how complete a replica is, according to its best copy. A copy on an
+// unresponsive node ranks above an accepted loss, because even a damaged copy may hold samples that
+// exist nowhere else.
 func replicaOf(store ring.Store, copies []Copy, p ring.Period, waived bool) Replica {
 	r := Replica{Store: store}
 	if waived {
@@ -310,7 +325,8 @@ func replicaOf(store ring.Store, copies []Copy, p ring.Period, waived bool) Repl
 	return r
 }
 
-// verdict applies the completeness rule that all reads share. It never returns Lost.
+// The verdict method decides from the state of the replicas and backfilled copies whether a read is
+// complete. All reads use this rule. It reports lost samples as Unavailable, never as Lost.
 func (p Part) verdict(level func(Replica) Level) Verdict {
 	var replicas, targets [Whole + 1]int
 	for _, r := range p.Replicas {
@@ -327,19 +343,20 @@ func (p Part) verdict(level func(Replica) Level) Verdict {
 		return PowerCut
 	case targets[Salvaged] > 0:
 		return Accepted
-	case replicas[Silent]+targets[Silent] > 0: // without a read quorum, a silent holder may have the only copy of a sample
+	case replicas[Silent]+targets[Silent] > 0: // without a read quorum, an unresponsive store may have the only copy of a sample
 		return Unavailable
-	case replicas[Damaged] > 0 && targets[Waived] == 0: // ignore damaged replicas if a finished target had replaced them and its loss was accepted
+	case replicas[Damaged] > 0 && targets[Waived] == 0: // damaged replicas do not count if a finished backfill had replaced them and the loss of that copy was accepted
 		return Unavailable
 	default:
 		return Accepted
 	}
 }
 
-// Holders returns the part's replicas and backfill targets. A store may appear as both.
+// Holders returns all stores that should have the part's samples: the replicas and the stores that
+// receive them by backfill. A store may appear as both.
 func (p Part) Holders() []Replica { return slices.Concat(p.Replicas, p.Targets) }
 
-// Stores returns the stores of the replicas and targets that are at one of the given levels.
+// Stores returns the replicas and backfilled stores whose completeness is one of the given levels.
 func (p Part) Stores(levels ...Level) (stores []ring.Store) {
 	for _, r := range p.Holders() {
 		if slices.Contains(levels, r.Level) && !slices.Contains(stores, r.Store) {

@@ -11,27 +11,30 @@ import (
 )
 
 const (
-	// maxReportedGaps is the maximum number of gaps per store in a heartbeat.
+	// maxReportedGaps is the maximum number of time ranges with missing samples that a heartbeat
+	// reports per store.
 	maxReportedGaps = 32
-	// maxReportedTenants is the maximum number of tenant references in the gaps of one store in a
-	// heartbeat.
+	// maxReportedTenants is the maximum number of tenant references in a heartbeat's report of one
+	// store's missing samples.
 	maxReportedTenants = 128
 )
 
-// ShortName returns the 32-bit hash that identifies a tenant in a reported gap. In the rare case of
-// a collision, each tenant is treated as having the other's gaps too.
+// ShortName returns the 32-bit hash that identifies a tenant in a heartbeat's report of missing
+// samples. In the rare case of a collision, each tenant is treated as missing the other's time
+// ranges too.
 func ShortName(tenant string) uint32 { return uint32(ring.TenantHash(tenant) & math.MaxUint32) }
 
-// Report summarises a store's gaps for a heartbeat. If there are too many, it merges gaps or
-// attributes them to all tenants of a ring, so the summary may overstate the gaps but never
-// understates them. It omits expired gaps, and gaps at level Fetched, which cannot be repaired any
-// further. gapsOf is also called for deleted tenants that can be restored.
+// Report summarises, for a heartbeat, the time ranges in which a store is missing samples. If there
+// are too many, it merges ranges or attributes them to all tenants of a ring, so the summary may
+// overstate what is missing but never understates it. It omits ranges past their retention, and
+// ranges at level Fetched, which cannot be repaired any further. The gapsOf callback is also called
+// for deleted tenants that can be restored.
 func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
 	return ReportPart(st, now, 1, gapsOf)
 }
 
-// ReportPart is like Report, but divides the size limits by parts, so that several summaries fit in
-// one heartbeat.
+// ReportPart is like Report, but divides the size limits by the given number, so that several
+// summaries fit in one heartbeat.
 func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
 	type key struct {
 		ring uint64
@@ -67,13 +70,14 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 	return out
 }
 
-// ReportedGap converts a gap in a heartbeat to a Gap that covers all timestamps the missing samples
-// may have.
+// ReportedGap converts a time range that a heartbeat reports as incomplete to a Gap that covers all
+// timestamps the missing samples may have.
 func ReportedGap(g *clusterpb.Gap, reach ring.Reach) Gap {
 	return Gap{reach(PeriodOf(g.GetBeginMs(), g.GetEndMs())), reportedLevel(g), g.GetRefetched(), g.GetNoticedMs()}
 }
 
-// mergeKey returns a gap's merge key. Gaps of one ring may only be merged if their keys are equal.
+// mergeKey classifies a reported range of missing samples by its cause. Two ranges of one ring may
+// be merged only if their keys are equal.
 func mergeKey(g *clusterpb.Gap) int {
 	if g.GetRefetched() {
 		return -1
@@ -103,8 +107,8 @@ func ringsOf(t *clusterpb.Tenant) []uint64 {
 	return ids
 }
 
-// mergeNearest sorts the gaps. While there are more than limit, it merges the closest gaps that have the
-// same ring and cause.
+// mergeNearest sorts the ranges of missing samples. While their number exceeds the limit, it merges
+// the closest ranges that have the same ring and cause.
 func mergeNearest(gaps []*clusterpb.Gap, limit int) []*clusterpb.Gap {
 	slices.SortStableFunc(gaps, func(a, b *clusterpb.Gap) int {
 		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cmp.Compare(mergeKey(a), mergeKey(b)), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))

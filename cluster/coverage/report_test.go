@@ -28,7 +28,7 @@ func TestAReportIsSmallAndCoversEveryGap(t *testing.T) {
 		return []Gap{{Period: ring.Period{Begin: now - minutesAgo*minute, End: now - minutesAgo*minute + 10}}}
 	}
 	for name, tc := range map[string]struct {
-		every int64 // every nth tenant has a gap
+		every int64 // every nth tenant is missing samples
 		gap   func(i int64) []Gap
 		named int
 	}{

@@ -19,34 +19,35 @@ func PeriodOf(mint, maxt int64) ring.Period {
 	return ring.Period{Begin: min(max(mint, -FarTime), FarTime), End: min(max(maxt, -FarTime), FarTime)}
 }
 
-// Kind determines how the stores of a Source are found.
+// Kind states how to find the stores that may have a tenant's samples in a time range.
 type Kind int
 
 const (
-	// Epochs means that the ring's epochs list the stores.
+	// Epochs means that the stores that may have the samples are listed in the ring's epochs.
 	Epochs Kind = iota
 	// Recovery means that a cluster recovery lost the history of slot moves, so any member may have
 	// the samples.
 	Recovery
-	// Forgotten means that the stores are unknown: the control state has dropped the epochs or
-	// routes, although the tenant's retention is unlimited.
+	// Forgotten means that the stores are unknown: the control state has dropped the epochs or the
+	// tenant's former ring assignments, although the tenant's retention is unlimited.
 	Forgotten
 )
 
 // Source is a group of stores that may have a tenant's samples in a range of sample timestamps.
 type Source struct {
 	Kind   Kind
-	Ring   *state.Ring // nil for the kind Recovery and for forgotten routes
+	Ring   *state.Ring // nil if the ring is unknown: after a cluster recovery, or if the tenant's ring history was dropped
 	Period ring.Period
 }
 
-// Sources returns the sources that may have a tenant's samples in a period, excluding samples past
-// the tenant's retention. now is in Unix milliseconds.
+// Sources returns the groups of stores that may have a tenant's samples in a time range, excluding
+// samples past the tenant's retention. The now argument is in Unix milliseconds.
 func Sources(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64) []Source {
 	return UnexpiredSources(st, t, p, now, now)
 }
 
-// UnexpiredSources is like Sources, but counts the retention back from expiry, which may be before now.
+// UnexpiredSources is like Sources, but measures the retention back from the given expiry time,
+// which may be earlier than the current time.
 func UnexpiredSources(st *state.State, t *clusterpb.Tenant, p ring.Period, now, expiry int64) []Source {
 	retention := st.TenantConfig(t).Retention
 	if retention > 0 {
@@ -99,9 +100,9 @@ func Routes(st *state.State, t *clusterpb.Tenant, p ring.Period) []Source {
 // IsRecovered reports whether a cluster recovery lost epochs that may have samples in a period.
 func IsRecovered(st *state.State, p ring.Period) bool { return len(recoveries(st, p, st.Reach())) > 0 }
 
-// sinceAny wraps reach for periods whose start time comes from the control state. A start time
-// after now was recorded by a clock that was ahead, so the period is treated as having started at
-// an unknown earlier time.
+// sinceAny wraps a mapping from write times to sample timestamps so that it tolerates wrong clocks.
+// A start time in the future was recorded by a clock that was ahead, so the range is treated as
+// having started at an unknown earlier time.
 func sinceAny(reach ring.Reach, now int64) ring.Reach {
 	return func(written ring.Period) ring.Period {
 		if written.Begin > now {
@@ -111,8 +112,8 @@ func sinceAny(reach ring.Reach, now int64) ring.Reach {
 	}
 }
 
-// routes returns a Source for each current or former route of a tenant that may have samples in a
-// period.
+// The routes helper returns a Source for each current or former ring of a tenant that may have its
+// samples in a time range.
 func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reach) (out []Source) {
 	add := func(r *clusterpb.Route, closed int64) {
 		rg := st.RingByID(r.GetRing())
@@ -126,8 +127,8 @@ func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reac
 	if t.GetRoute() != nil {
 		add(t.GetRoute(), FarTime)
 	}
-	// A former route counts until it was closed, not just until it ended: nodes that have not seen
-	// the new route yet still acknowledge writes on the old route.
+	// A tenant's former ring counts until it was closed to writes, not just until the tenant moved:
+	// nodes that have not seen the move yet still acknowledge writes in the old ring.
 	for _, r := range t.GetPastRoutes() {
 		closed := FarTime
 		if r.GetClosed() != 0 {

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Planner chooses backfill targets for the under-replicated epochs in a control state.
+// Planner chooses the stores that receive a backfill (the backfill targets) for the
+// under-replicated epochs in a control state.
 type Planner struct {
 	st  *state.State
 	now int64
@@ -31,8 +32,8 @@ func NewPlanner(st *state.State, now int64) *Planner {
 // maxAssignments is the maximum number of epochs in one AssignTargets command.
 const maxAssignments = 1 << 14
 
-// Assign returns the command that assigns backfill targets to a ring's closed epochs, or nil if no
-// epoch needs a target.
+// Assign returns the command that chooses the stores to which a ring's under-replicated closed
+// epochs are backfilled, or nil if no epoch needs a backfill.
 func (p *Planner) Assign(r *state.Ring) *clusterpb.AssignTargets {
 	lacking := false
 	for s := range r.Table.Spans() {
@@ -57,10 +58,12 @@ func (p *Planner) Assign(r *state.Ring) *clusterpb.AssignTargets {
 	return cmd
 }
 
-// LacksTargets reports whether a span will be assigned another backfill target once it is closed.
+// LacksTargets reports whether a group of epochs will need a backfill to another store once it is
+// closed.
 func (p *Planner) LacksTargets(r *state.Ring, s *ring.Span) bool { return len(p.newTargets(r, s)) > 0 }
 
-// newTargets returns the additional backfill targets that the first slot of a span needs.
+// newTargets returns the additional stores to which a group of epochs must be backfilled. It
+// chooses them for the group's first slot.
 func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	need, holders := ring.ReadQuorum(s.Replicas.Len(), s.Quorum), s.Holders()
 	staying := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return !p.Stays(s, st) })
@@ -80,9 +83,9 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 		staying, added = append(staying, target), append(added, target)
 	}
 	// A sample may have been stored on a departed replica and on too few of the remaining replicas.
-	// If no additional node is needed or available, make the remaining replicas targets so that
-	// they fetch each other's samples, until the epoch has a target and tolerates as many node
-	// failures as a new epoch.
+	// If no additional node is needed or available, backfill the remaining replicas from each
+	// other, until the epoch has at least one backfilled copy and tolerates as many node failures
+	// as a new epoch.
 	for len(replicas) > 0 {
 		targets := len(staying) - len(replicas)
 		if (targets > 0 || !departed) && targets+max(0, len(replicas)-need+1) >= min(r.Quorum(), len(staying)) {
@@ -96,11 +99,11 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	return added
 }
 
-// Stays reports whether a replica or target of a span needs no replacement. A node that is being
-// removed is replaced only after it has uploaded its blocks, so that the backfilled copies need no
-// upload. There are two exceptions, which are replaced immediately. A custodian cannot be emptied
-// until the stores that it holds are backfilled, and it may itself be their target. A departing
-// target does not continue its backfill.
+// Stays reports whether a store that has, or is backfilling, a group of epochs needs no
+// replacement. A node that is being removed is replaced only after it has uploaded its blocks, so
+// that the backfilled copies need no upload. Two kinds of departing node are replaced immediately.
+// A node that keeps the blocks of departed stores cannot finish leaving until those are backfilled,
+// possibly to itself. And a node that was receiving a backfill does not continue it.
 func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 	m, s, recoveries := p.st.Holder(store), p.st.Store(store), p.st.Cluster().GetLostHistory()
 	switch {
@@ -117,9 +120,9 @@ func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 	}
 }
 
-// bestTarget returns an eligible store that is not in holders, or 0 if there is none. It prefers a
-// zone without a holder, and then a current replica of the slot, which keeps the backfill as
-// balanced as the ring.
+// bestTarget chooses a store to backfill a slot to, other than the stores that already have its
+// samples, or returns 0 if none is eligible. It prefers a zone without a copy, and then a current
+// replica of the slot, which keeps the backfill as balanced as the ring.
 func (p *Planner) bestTarget(r *state.Ring, slot int, holders []ring.Store) (best ring.Store) {
 	bestRank := -1
 	members := p.st.Members()

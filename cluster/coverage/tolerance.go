@@ -8,19 +8,20 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Tolerance returns how many arbitrary nodes may fail before queries for the part fail with 503. It
-// is negative if they already fail.
+// Tolerance returns how many arbitrary nodes may fail before queries for these slots and this time
+// range fail with 503. It is negative if they already fail.
 func (p Part) Tolerance() int { return p.toleranceWithout(0) }
 
-// Needs reports whether queries for the part would fail with 503 without the given node.
+// Needs reports whether queries for these slots and this time range would fail with 503 without the
+// given node.
 func (p Part) Needs(node ring.Store) bool { return p.toleranceWithout(node) < 0 }
 
 func (p Part) toleranceWithout(node ring.Store) int {
 	if p.Verdict >= Unavailable {
 		return -1
 	}
-	// Each finished target can serve the part alone. The replicas on other nodes add the tolerance
-	// of their read quorum.
+	// Each store with a finished backfill can serve the samples alone, so each adds one tolerated
+	// failure. The replicas on other nodes add as many as their read quorum tolerates.
 	without, targets := []ring.Store{node}, 0
 	for _, t := range p.Targets {
 		if t.Level >= Salvaged && t.Store != node {
@@ -52,13 +53,13 @@ func (p Part) toleranceWithout(node ring.Store) int {
 	return tolerance
 }
 
-// NoLimit is the tolerance of spans in which no write was acknowledged.
+// NoLimit is the number of tolerated node failures for epochs in which no write was acknowledged.
 const NoLimit = math.MaxInt
 
-// readTolerance returns how many arbitrary nodes may fail before fewer than need replicas are
-// readable. It is negative if too few are readable already.
+// readTolerance returns how many arbitrary nodes may fail before the readable replicas drop below
+// the required number. It is negative if too few are readable already.
 func readTolerance(replicas []ring.Set, need int) int {
-	have, disjoint := 0, true // disjoint: each replica is on exactly one node, and no node has two replicas
+	have, disjoint := 0, true // disjoint stays true if each replica is on exactly one node and no node has two replicas
 	var seen ring.Set
 	for _, nodes := range replicas {
 		if nodes.Len() == 0 {
