@@ -116,9 +116,9 @@ func TestNoPlanIsBetter(t *testing.T) {
 	})
 }
 
-// checkShares checks that the shares are as close to the weights as possible. A node may only have
-// more than another, relative to weight, if the other node is at its cap, or if shifting slots to
-// the other node's zone would add a same-zone replica pair.
+// checkShares checks that the nodes' slot counts are as proportional to their weights as possible.
+// A node may only have more than another, relative to weight, if the other node is at its maximum,
+// or if shifting slots to the other node's zone would put two more replicas of a slot in one zone.
 func checkShares(t fataler, shares []float64, nodes []Node, slots, rf int) {
 	t.Helper()
 	const near = 1e-3

@@ -29,12 +29,13 @@ type Missing struct {
 	// remaining replicas.
 	Need, Have int
 	Silent     []Store
-	// Span holds the slots' replicas and backfill targets.
+	// Span holds the slots' replicas and the stores that receive their samples by backfill.
 	Span *Span
 }
 
-// Complete returns the epochs in a period for which no read quorum responded. answered reports
-// whether a store responded, has replayed its WAL, and has no gap in the given period.
+// Complete returns the epochs in a period for which no read quorum responded. The answered callback
+// reports whether a store responded, has replayed its WAL, and is missing no samples in the given
+// period.
 //
 // The table must have been the latest committed table at some moment after the read started; a
 // Barrier guarantees that. Responses may predate the Barrier, but not the start of the read. The

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// moved returns a table with one slot that moved from stores {1 2 3} to {1 2 4} at time 2000. The
-// old epoch was closed at 3000.
+// The moved helper returns a table with one slot that moved from stores {1 2 3} to {1 2 4} at time
+// 2000. The old epoch was closed at 3000.
 func moved(t *testing.T) *Table {
 	t.Helper()
 	tab := applied(t, oneSlot(t, SetOf(1, 2, 3), 2), SetOf(1, 2, 4), 2, 20, 2000)
@@ -107,8 +107,9 @@ func TestAnEmptyRingIsComplete(t *testing.T) {
 	}
 }
 
-// An additional response never makes a complete result incomplete. The model relies on this when it
-// only tries the largest set of responses that lacks the sample.
+// An additional response never makes a complete query result incomplete. The model checker in
+// model_test.go relies on this: it only tries the largest set of responses that lacks the written
+// sample.
 func TestOneMoreAnswerNeverHarms(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		store := rapid.Custom(func(rt *rapid.T) Store { return Store(rapid.IntRange(1, 6).Draw(rt, "store")) })

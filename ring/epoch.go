@@ -7,12 +7,13 @@ type Epoch struct {
 	Quorum   int
 	// From and To are the revisions at which the epoch started and ended.
 	From, To uint64
-	// Begin and End are the times of the revisions From and To, in Unix milliseconds.
+	// Begin and End are the times at which the epoch started and ended, in Unix milliseconds.
 	Begin, End int64
 	// Closed is the revision from which no write can start in the epoch, or 0 while the epoch is
 	// open.
 	Closed uint64
-	// ClosedAt is the time of the revision Closed. It is never before End.
+	// ClosedAt is the time at which the epoch was closed to writes. It is never before the epoch's
+	// end.
 	ClosedAt int64
 	// Targets lists the stores that backfill the epoch's samples after it is closed.
 	Targets []Target
@@ -35,9 +36,9 @@ type EpochKey struct {
 }
 
 // Closable reports whether the epoch can be closed because no new write can start in it. That is
-// the case if a read quorum of its replicas, or every replica that is not lost, has announced
-// revision To or later. announced returns the newest revision below which a store has no write in
-// progress, or 0 if unknown.
+// the case if a read quorum of its replicas, or every replica that is not lost, has confirmed the
+// revision that ended the epoch. The announced callback returns the newest revision below which a
+// store has no write in progress, or 0 if unknown.
 func (e Epoch) Closable(announced func(Store) uint64, lost func(Store) bool) bool {
 	need := ReadQuorum(e.Replicas.Len(), e.Quorum)
 	have, open := 0, 0
@@ -54,8 +55,8 @@ func (e Epoch) Closable(announced func(Store) uint64, lost func(Store) bool) boo
 	return have >= need || open == 0
 }
 
-// Passed reports whether no write can start with a table older than revision rev. It is used to
-// close a tenant's former routes, which involve all slots of the table.
+// Passed reports whether no write can start with a table older than revision rev. It determines
+// when a tenant's former ring, in all of its slots, can receive no more of that tenant's writes.
 func (t *Table) Passed(rev uint64, announced func(Store) uint64, lost func(Store) bool) bool {
 	for g := range t.Spans() {
 		if g.Closed == 0 && !(Epoch{Replicas: g.Replicas, Quorum: g.Quorum, To: rev}).Closable(announced, lost) {

@@ -8,8 +8,8 @@ type Claim struct {
 	Ring        uint64
 	// Seen is the revision of the sender's control state.
 	Seen uint64
-	// Need is the newest revision at which the tenant, its route or any of the write's slots
-	// changed.
+	// Need is the revision that the receiver must have reached: the newest at which the tenant, its
+	// ring assignment or any of the write's slots changed.
 	Need uint64
 }
 
@@ -17,11 +17,12 @@ type Claim struct {
 type Holding struct {
 	Self     Store
 	Revision uint64
-	// Incarnation is the tenant's incarnation, or 0 if the tenant does not exist.
+	// Incarnation distinguishes the tenant from deleted tenants with the same ID. It is 0 if the
+	// tenant does not exist.
 	Incarnation uint64
 	// Ring is the ID of the tenant's ring, or 0 if it has none.
 	Ring uint64
-	// Routed is the revision at which the tenant's route last changed.
+	// Routed is the revision at which the tenant was last assigned to a ring.
 	Routed uint64
 	Table  *Table
 }
@@ -31,17 +32,19 @@ type Verdict uint8
 
 // The possible results of Holding.Judge.
 const (
-	// Pass means that the message is valid. Each series must still be checked with Admits.
+	// Pass means that the write message as a whole is valid. Each series must still be checked with
+	// Holding.Admits.
 	Pass Verdict = iota
-	// Behind means that the receiver must first catch up to revision Claim.Need.
+	// Behind means that the receiver's control state is older than the write requires, so the
+	// receiver must catch up first.
 	Behind
 	// Stale means that the message was routed by an outdated state, and none of its series may be
 	// stored.
 	Stale
 )
 
-// Judge checks a write message's claim against the receiver's state. It checks the revision first,
-// because a receiver that is behind cannot determine whether the message is stale.
+// Judge checks a write message's routing information against the receiver's state. It checks the
+// revision first, because a receiver that is behind cannot determine whether the message is stale.
 func (h Holding) Judge(c Claim) Verdict {
 	switch {
 	case h.Revision < c.Need:
@@ -56,9 +59,9 @@ func (h Holding) Judge(c Claim) Verdict {
 }
 
 // Admits reports whether a series in the given slot may be stored: this store must hold the slot,
-// and the slot must not have changed since the sender's revision seen. Both the old and the new
-// replicas refuse outdated writes, which is what ends an epoch. Admits returns false for a slot
-// that is out of range.
+// and the slot must not have changed since the revision that the sender has seen. Both the old and
+// the new replicas refuse outdated writes, which is what ends an epoch. Admits returns false for a
+// slot that is out of range.
 func (h Holding) Admits(slot int, seen uint64) bool {
 	if uint(slot) >= uint(len(h.Table.slots)) {
 		return false

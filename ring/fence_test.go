@@ -131,5 +131,5 @@ func TestKeysSpreadEvenly(t *testing.T) {
 }
 
 // neededRevision returns the revision that a receiver must have reached to accept samples for the
-// slot. least is the newest revision at which the tenant or its route changed.
+// slot, given the newest revision at which the tenant or its ring assignment changed.
 func neededRevision(t *Table, least uint64, slot int) uint64 { return max(least, t.At(slot).Changed) }

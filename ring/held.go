@@ -26,24 +26,25 @@ func (h Held) Store() Store { return h.store }
 // Newest returns the revision of the latest change to any slot in the table.
 func (h Held) Newest() uint64 { return h.newest }
 
-// Has reports whether the set contains the slot. For a sender that has seen revision Newest, it is
-// equivalent to Holding.Admits.
+// Has reports whether the set contains the slot. For a sender that has seen the table's latest
+// change, it is equivalent to the fence check in Holding.Admits.
 func (h Held) Has(slot int) bool {
 	return uint(slot/64) < uint(len(h.bits)) && h.bits[slot/64]&(1<<(slot%64)) != 0
 }
 
 // MovedAwayFrom returns the slots for which store st can receive no more samples. For such a slot,
 // st is not a current replica, all epochs in which it was a replica are closed, and st itself has
-// announced the slot's last change, so it has no write in progress. Closed epochs alone are not
+// confirmed the slot's last change, so it has no write in progress. Closed epochs alone are not
 // enough: closing needs only some of the replicas, which may not include st.
 //
-// announced is the newest revision below which st has no write in progress. The result includes
-// slots that st never held.
+// The announced argument is the newest revision below which st has no write in progress. The result
+// includes slots that st never held.
 func (t *Table) MovedAwayFrom(st Store, announced uint64) Held {
 	h := Held{store: st, bits: make([]uint64, (len(t.slots)+63)/64)}
 	for i := range t.slots {
 		s := &t.slots[i]
-		// Expired epochs need no check: they were closed, and ended no later than s.Changed.
+		// Expired epochs need no check: they were closed, and ended no later than the slot's last
+		// change.
 		if !s.Replicas.Has(st) && s.Changed <= announced {
 			h.bits[i/64] |= 1 << (i % 64)
 		}

@@ -29,8 +29,8 @@ func TestHeldSaysWhatTheFenceSays(t *testing.T) {
 	})
 }
 
-// Whether slot 0 has moved away from a store depends on the store's announced revision and on
-// whether its epochs are closed.
+// Whether slot 0 has permanently left a store depends on the revision that the store has confirmed,
+// and on whether the slot's epochs are closed.
 func TestLeftByOnlyWhatNoSampleComesTo(t *testing.T) {
 	table := func(t *testing.T, close bool, sets ...Set) *Table {
 		t.Helper()
@@ -79,7 +79,8 @@ func TestLeftByOnlyWhatNoSampleComesTo(t *testing.T) {
 			if want := tab.Slot(0).Changed; h.Newest() != want {
 				t.Fatalf("newest change %d, want %d", h.Newest(), want)
 			}
-			// Only closed epochs expire, so expiry must not change the result.
+			// Only closed epochs expire, so their expiry must not change which slots have left the
+			// store.
 			if got := tab.Expire(1<<40).MovedAwayFrom(1, c.announced); c.closed && got.Has(0) != c.left {
 				t.Fatalf("left once the past is forgotten: %v, want %v", got.Has(0), c.left)
 			}

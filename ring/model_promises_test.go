@@ -58,8 +58,8 @@ func (m *model) judge(s state) error {
 		kept &^= 1 << (st - 1)
 	}
 	if kept == 0 && s.held != notClosed {
-		// The sample is only on lost stores, and the epoch was closed without them. A sample that
-		// was sent before the closing must still be found.
+		// The sample is only on lost stores, and the epoch was closed without their confirmation.
+		// The sample may then be missed only if it was sent after the epoch was closed.
 		for e := range at.table().Past() {
 			if e.From == m.epochOf(s).Changed && uint64(s.sent) >= e.Closed {
 				return nil

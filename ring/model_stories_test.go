@@ -10,9 +10,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// stories returns all sequences of the given number of changes to a slot that starts with rf
-// replicas among n nodes. Nodes that no change has used yet are interchangeable, so only the first
-// such node is tried.
+// The stories helper returns all sequences of the given number of changes to a slot that starts
+// with rf replicas among n nodes. Nodes that no change has used yet are interchangeable, so only
+// the first such node is tried.
 func stories(n, rf, quorum, changes int, forced, quorums bool) []story {
 	first := story{quorum: quorum}
 	for i := range rf {
@@ -74,7 +74,8 @@ func stories(n, rf, quorum, changes int, forced, quorums bool) []story {
 	return slices.DeleteFunc(out, func(s story) bool { return len(s.changes) < changes })
 }
 
-// bound holds the parameters of one exhaustive exploration.
+// The bound type holds the cluster size and other limits for one exhaustive run of the model
+// checker.
 type bound struct {
 	nodes, rf, quorum, changes int
 	forced, quorums, every     bool
@@ -130,8 +131,8 @@ func TestNoAcknowledgedSampleIsMissed(t *testing.T) {
 	}
 }
 
-// mutant is a deliberately broken rule. want is a substring of the violation that the model must
-// report.
+// A mutant is a deliberately broken protocol rule. Its want field is a substring of the violation
+// that the model checker must report.
 type mutant struct {
 	name   string
 	mutate func(r *rules)

@@ -21,15 +21,16 @@ import (
 // it may, and the leader commits a closing at any later time or never. After the acknowledgement,
 // the remaining shares fail and all nodes catch up.
 
-// change is one step of slot 0. Repairs, and changes that declare a store lost, do not wait for the
-// slot's previous epoch to close.
+// A change gives slot 0 new replicas or a new quorum. Changes that restore a missing replica or
+// declare a store lost do not wait for the slot's previous epoch to close.
 type change struct {
 	set    Set
 	quorum int
 	lost   Store
 }
 
-// story is the initial replicas and quorum of slot 0, and a sequence of changes to it.
+// A story is a test scenario: the initial replicas and quorum of slot 0, and a sequence of changes
+// to it.
 type story struct {
 	set     Set
 	quorum  int
@@ -48,18 +49,20 @@ func (s story) String() string {
 	return b.String()
 }
 
-// rules holds the decision functions under test. Each mutant replaces one of them.
+// The rules type holds the decision functions under test. Each mutation test replaces one of them
+// with a broken version.
 type rules struct {
 	fence    func(h Holding, c Claim, slot int) Verdict
 	closable func(e Epoch, announced func(Store) uint64, lost func(Store) bool) bool
-	// announce returns the revision that a node announces. seen is the node's revision, and oldest
-	// is the oldest revision under which it admitted a share that is still in flight.
+	// The announce function returns the revision that a node confirms to the leader, given the
+	// node's own revision and the oldest revision under which it admitted a write that is still in
+	// flight.
 	announce func(seen, oldest uint64) uint64
 	complete func(t *Table, at Period, answered func(Store, Period) bool) bool
-	// left reports whether a store with the given announced revision treats slot 0 as moved away.
-	// If left is nil, that check is skipped.
+	// The left function reports whether a store that has confirmed the given revision expects no
+	// more writes for slot 0. If the function is nil, that check is skipped.
 	left func(t *Table, st Store, announced uint64) bool
-	// reader selects the table that a read uses from the tables committed so far.
+	// The reader function selects the slot table that a read uses from the tables committed so far.
 	reader func(tables []*Table) *Table
 }
 
@@ -92,7 +95,8 @@ const (
 )
 
 const (
-	// The states of a share. A value of admitted+r means that the share was admitted at revision r.
+	// The states of a write's share on one store. A value of admitted+r means that the fence let
+	// the share pass at revision r.
 	noShare uint8 = iota
 	onTheWay
 	failed
@@ -111,14 +115,15 @@ type state struct {
 	acked  bool
 }
 
-// moment is a sequence of commits. Revision i+1 produced tables[i].
+// A moment is a point in the model's commit history, with the slot table of every revision so far.
+// Revision i+1 produced tables[i].
 type moment struct {
 	id      uint16
 	tables  []*Table
 	changed []bool // whether each revision changed slot 0
 	done    int    // number of changes applied so far
 	lost    []Store
-	next    map[EpochKey]*moment // successors by the epoch that they close; the zero key applies the next change
+	next    map[EpochKey]*moment // the histories after one more commit, by the epoch that it closes; the zero key applies the next slot change
 }
 
 func (at *moment) now() uint64   { return uint64(len(at.tables)) }
@@ -129,7 +134,7 @@ func (at *moment) isLost(st Store) bool { return slices.Contains(at.lost, st) }
 type model struct {
 	rules
 	story
-	everyRevision bool // whether nodes can also lag at closings, not only at changes
+	everyRevision bool // whether nodes can also lag at revisions that close an epoch, not only at those that change the slot
 	lax           bool // whether to check only the fence's effects, not its individual decisions
 	moments       []*moment
 	seen          map[state]struct{}
@@ -177,8 +182,8 @@ func (m *model) add(at *moment) *moment {
 	return at
 }
 
-// follow returns the moment after one more commit, which closes the epoch key or, for the zero key,
-// applies the next change.
+// The follow method returns the commit history after one more commit, which closes the given epoch
+// or, for the zero key, applies the next slot change.
 func (m *model) follow(at *moment, key EpochKey) (*moment, error) {
 	if next, ok := at.next[key]; ok {
 		return next, nil
@@ -319,8 +324,8 @@ func (m *model) catchUps(s state, at *moment) error {
 	return nil
 }
 
-// sends explores sending the sample from every revision that a sender can be at. Within one epoch,
-// only the first and last revision are tried.
+// The sends method explores sending the sample from every revision that a sender can be at. Within
+// one epoch, only the first and last revision are tried.
 func (m *model) sends(s state, at *moment) error {
 	for from := 1; from <= len(at.tables); from++ {
 		if !at.changed[from-1] && from < len(at.tables) && !at.changed[from] {
@@ -351,7 +356,8 @@ func (m *model) sends(s state, at *moment) error {
 	return nil
 }
 
-// shares explores advancing each share of the write by one step.
+// The shares method explores advancing the write by one step on each of the stores that it was sent
+// to.
 func (m *model) shares(s state, at *moment) error {
 	for i, life := range s.share {
 		st := Store(i + 1)

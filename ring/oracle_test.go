@@ -67,13 +67,13 @@ func (o *oracle) flow(source, sink int) (units int, cost int64) {
 }
 
 const (
-	oraclePair = int64(1) << 20 // cost of a same-zone pair; exceeds all moves
-	oracleLess = int64(1) << 40 // cost of a node below its minimum; exceeds all pairs
+	oraclePair = int64(1) << 20 // cost of two replicas of a slot in one zone; higher than the cost of all replica moves together
+	oracleLess = int64(1) << 40 // cost of a node with fewer slots than its minimum; higher than all same-zone costs together
 )
 
-// bestPlan returns the minimum number of same-zone replica pairs and, subject to that, of moves,
-// over all plans that give each node between least and most slots. ok is false if no such plan
-// exists.
+// bestPlan returns the minimum number of same-zone replica pairs and, subject to that, of replica
+// moves, over all plans that keep each node's slot count within the given bounds. The last result
+// is false if no such plan exists.
 func bestPlan(t *Table, nodes []Node, rf int, least, most []int) (pairs, moved int, ok bool) {
 	zones := map[string]int{}
 	for _, n := range nodes {
@@ -127,7 +127,7 @@ func fairCaps(nodes []Node, slots, rf int) []int {
 	return out
 }
 
-// withinOne returns each share rounded down and rounded up.
+// withinOne returns each node's fractional number of slots rounded down and rounded up.
 func withinOne(shares []float64) (least, most []int) {
 	for _, s := range shares {
 		least, most = append(least, int(math.Floor(s+1e-6))), append(most, int(math.Ceil(s-1e-6)))

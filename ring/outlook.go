@@ -7,7 +7,7 @@ import (
 
 // Outlook describes a table's resilience to failures: how evenly the slots are spread over nodes
 // and zones, and how many slots lose their write quorum if nodes fail. Slots that already have no
-// quorum are counted only in Below.
+// quorum are counted only in the Below field.
 type Outlook struct {
 	Least, Most int // minimum and maximum number of slots per node
 	Sets        int // distinct replica sets
@@ -32,8 +32,8 @@ type TwoLost struct {
 	Touching int // pairs whose failure leaves at least one slot without a quorum
 	// Slots is the number of slots below their quorum, summed over all pairs.
 	Slots int
-	// Worst is the highest number of slots that one pair takes below their quorum. A and B are that
-	// pair.
+	// Worst is the highest number of slots that lose their quorum when one pair of nodes fails. A
+	// and B are the stores of that pair.
 	Worst int
 	A, B  Store
 }
@@ -90,19 +90,19 @@ func OutlookOf(t *Table, nodes []Node) Outlook {
 	return o
 }
 
-// losses counts the slots that lose their quorum when nodes fail. It stores a count for each single
-// node, and for each pair a correction to the sum of the two nodes' counts.
+// The losses type counts the slots that lose their quorum when nodes fail. It stores a count for
+// each single node, and for each pair a correction to the sum of the two nodes' counts.
 type losses struct {
 	alone  []int
-	beyond []int32 // correction for nodes a < b, at index a*len(alone)+b
+	beyond []int32 // for each pair of nodes a < b, the amount to add to their individual counts, at index a*len(alone)+b
 }
 
 func newLosses(nodes int) *losses {
 	return &losses{alone: make([]int, nodes), beyond: make([]int32, nodes*nodes)}
 }
 
-// slot adds one slot to the counts. members lists the slot's nodes in ascending order, and spare is
-// how many of them may fail.
+// The slot method adds one slot to the counts of lost quorums. Its arguments are the slot's nodes
+// in ascending order, and how many of them may fail.
 func (l *losses) slot(members []int, spare int) {
 	more := int32(1)
 	switch spare {
@@ -139,8 +139,9 @@ func (l *losses) sum(c *nodeShares) (two TwoLost) {
 	return two
 }
 
-// Rounds returns how many rounds of steps it takes to get from the table to the target. Each round
-// changes at most one replica per slot, and the ended epochs are closed before the next round.
+// Rounds returns how many rounds of changes it takes to bring all slots to their planned replicas.
+// Each round changes at most one replica per slot, and the ended epochs are closed before the next
+// round.
 func Rounds(t *Table, target []Set, quorum int) int {
 	most := 0
 	for i, want := range target[:min(len(t.slots), len(target))] {

@@ -7,16 +7,17 @@ import (
 	"slices"
 )
 
-// past holds the ended epochs of a table that have not expired. Successive tables share the epochs
-// of unchanged slots, because a move creates two tables per second and each adds only a few epochs
-// to thousands.
+// The past type holds the ended epochs of a table that have not expired. Successive tables share
+// the epochs of unchanged slots, because moving slots creates two tables per second and each adds
+// only a few epochs to thousands.
 type past struct {
 	slots [][]Epoch // epochs by slot, oldest first; never modified in place
 	all   int
 	open  int // number of epochs that are not closed
 }
 
-// pastOf builds the past of a table with n slots. It sorts epochs in place and retains the slice.
+// pastOf builds the epoch history of a table with n slots. It sorts the epochs in place and retains
+// the slice.
 func pastOf(epochs []Epoch, n int) (past, error) {
 	slices.SortFunc(epochs, func(a, b Epoch) int { return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.From, b.From)) })
 	p := past{slots: make([][]Epoch, n), all: len(epochs)}
@@ -108,8 +109,8 @@ func (t *Table) Close(keys []EpochKey, rev uint64, now int64) *Table {
 	})
 }
 
-// SetTargets returns a table in which the given closed epochs have new backfill targets. The
-// targets function receives the index of an epoch's key and the epoch's current targets, which it
+// SetTargets returns a table with new lists of the stores that backfill the given closed epochs.
+// The callback computes each list from the index of the epoch's key and the current list, which it
 // must not modify. Keys that do not match a closed epoch are ignored.
 func (t *Table) SetTargets(keys []EpochKey, targets func(key int, old []Target) []Target) *Table {
 	return t.changeEpochs(keys, func(key int, e *Epoch) {

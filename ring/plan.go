@@ -2,8 +2,8 @@ package ring
 
 import "slices"
 
-// row holds a slot's replicas during planning, as node indices. An empty position has the value
-// none.
+// A row holds a slot's replicas during planning, as node indices. An empty position has the value
+// -1 (the constant none).
 type row [MaxReplicas]int16
 
 const none int16 = -1
@@ -14,12 +14,12 @@ var emptyRow = row{none, none, none, none, none}
 type plan struct {
 	*nodeShares
 	rows   []row
-	before []row   // the rows before planning
+	before []row   // each slot's replicas before planning
 	held   []int64 // number of slots per node
 	quota  []int64
 	count  []uint8 // number of replicas by slot and zone
-	// most and least are the maximum and minimum number of replicas that each zone has in one slot
-	// if replicas are spread evenly over zones.
+	// The most and least fields are the maximum and minimum number of replicas that each zone has
+	// in one slot if replicas are spread evenly over zones.
 	most  []uint8
 	least []uint8
 }
@@ -71,7 +71,8 @@ func (p *plan) load(t *Table) {
 	}
 }
 
-// put assigns position at of slot s to node i, or clears the position if i is none.
+// The put method places node i at the given position in the replica list of slot s, or clears the
+// position if i is the constant none.
 func (p *plan) put(s, at int, i int16) {
 	if old := p.rows[s][at]; old != none {
 		p.held[old]--
@@ -92,8 +93,8 @@ func pseudoRandom(s int, st Store) uint64 { return uint64(KeyOf(uint64(st), uint
 
 func (p *plan) inZone(s, zone int) int { return int(p.count[s*p.zones+zone]) }
 
-// setZoneLimits computes how many replicas of each slot a zone has in an even spread: the zone's
-// total quota divided by the number of slots, rounded down and up.
+// setZoneLimits computes how many replicas of each slot a zone has in an even spread: the number of
+// replicas that the zone's nodes should hold, divided by the number of slots, rounded down and up.
 func (p *plan) setZoneLimits() {
 	sum := make([]int64, p.zones)
 	for i, q := range p.quota {
@@ -105,8 +106,9 @@ func (p *plan) setZoneLimits() {
 	}
 }
 
-// pairs returns the change in the number of same-zone replica pairs in slot s if node to replaces
-// node from. Either node may be none.
+// The pairs method returns by how much the number of same-zone replica pairs in slot s changes if
+// the second node replaces the first. Either node may be the constant none, to add or remove a
+// replica.
 func (p *plan) pairs(s int, from, to int16) int {
 	d := 0
 	if to != none {
@@ -131,8 +133,8 @@ func (p *plan) replicas(s int) (n int) {
 	return n
 }
 
-// trim removes replicas from slots that exceed the replication factor. It prefers replicas that
-// share a zone, and then replicas on the nodes that are furthest above their quota.
+// The trim method removes replicas from slots that exceed the replication factor. It prefers
+// replicas that share a zone, and then replicas on the most overloaded nodes.
 func (p *plan) trim() {
 	for s := range p.rows {
 		for n := p.replicas(s); n > p.rf; n-- {

@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// fill assigns every empty position to a node that is below its quota. If all such nodes already
-// hold the slot, it uses another node, and level corrects the imbalance later.
+// The fill method assigns every missing replica to a node that has fewer slots than its quota. If
+// all such nodes already hold the slot, it uses another node, and a later pass corrects the
+// imbalance.
 func (p *plan) fill() {
 	for s := range p.rows {
 		for n := p.replicas(s); n < p.rf; n++ {
@@ -15,8 +16,9 @@ func (p *plan) fill() {
 	}
 }
 
-// level moves replicas from nodes above their quota to nodes below it. If all nodes below their
-// quota already hold the slot, the replica is left for refine.
+// The level method moves replicas from nodes with more slots than their quota to nodes with fewer.
+// If all underloaded nodes already hold the slot, the replica is left for the final optimisation
+// pass.
 func (p *plan) level() {
 	for _, s := range p.shuffledSlots() {
 		for at, a := range p.rows[s] {
@@ -30,9 +32,10 @@ func (p *plan) level() {
 	}
 }
 
-// pickNode returns the node that should replace node from in slot s, or fill an empty position if
-// from is none. It prefers nodes below their quota, then the fewest additional same-zone replica
-// pairs, then the largest deficit. It returns none if all nodes already hold the slot.
+// pickNode returns the node that should replace the given node in slot s, or fill an empty
+// position. It prefers nodes with fewer slots than their quota, then the fewest additional
+// same-zone replica pairs, then the node furthest below its quota. It returns the constant none if
+// all nodes already hold the slot.
 func (p *plan) pickNode(s int, from int16) int16 {
 	best, bestPairs := none, 0
 	for i := range int16(len(p.nodes)) {
@@ -72,8 +75,8 @@ func (p *plan) shuffledSlots() []int {
 	return order
 }
 
-// extraMoves returns the change in the number of moved replicas if node to replaces node from in
-// slot s. It is zero or negative if node to held the slot before planning.
+// extraMoves returns by how much the number of moved replicas changes if the second node replaces
+// the first in slot s. It is zero or negative if the second node held the slot before planning.
 func (p *plan) extraMoves(s int, from, to int16) int {
 	c := 0
 	for _, i := range p.before[s] {

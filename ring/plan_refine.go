@@ -27,10 +27,10 @@ func (p *plan) refine() {
 }
 
 const (
-	maxRefined  = 2000    // maximum number of nodes; the number of arcs is quadratic in it
-	maxWork     = 1 << 27 // maximum number of arcs examined, which takes under half a second
-	pairCost    = 1 << 13 // cost of a same-zone pair; exceeds one move on every hop of a cycle
-	unbalanced  = 1 << 26 // cost of a node outside its share; exceeds all pair costs in a cycle
+	maxRefined  = 2000    // maximum number of nodes for the flow optimisation, whose graph grows quadratically with them
+	maxWork     = 1 << 27 // maximum number of graph edges that the optimisation examines, which takes under half a second
+	pairCost    = 1 << 13 // cost of two replicas in one zone; higher than moving a replica on every edge of a cycle
+	unbalanced  = 1 << 26 // cost of a node with too many or too few slots; higher than all same-zone costs in a cycle
 	unreachable = math.MaxInt32 / 4
 )
 
@@ -47,9 +47,10 @@ func (p *plan) moves() int64 {
 	return n
 }
 
-// leastMoves returns a lower bound on the moves of any plan with these shares. It is the larger of
-// two counts: the slots that nodes need to reach their share, and the replicas that must be placed
-// anew because a node or a slot cannot keep all of its current ones.
+// leastMoves returns a lower bound on the number of replicas that any balanced plan must move. It
+// is the larger of two counts: the slots that nodes must gain to reach their fair number, and the
+// replicas that must be placed anew because a node or a slot cannot keep all of its current
+// replicas.
 func (p *plan) leastMoves() int64 {
 	held, lack := make([]int64, len(p.nodes)), int64(0)
 	inSlots, inNodes := int64(0), int64(0)
@@ -70,14 +71,14 @@ func (p *plan) leastMoves() int64 {
 	return max(lack, int64(p.slots*p.rf)-min(inSlots, inNodes))
 }
 
-// residual is the residual flow network of a plan. For each pair of nodes it records the cheapest
-// slot in which one node can replace the other. An extra vertex connects the nodes whose shares can
-// be rounded either way.
+// The residual type is the residual flow network of a plan. For each pair of nodes it records the
+// cheapest slot in which one node can replace the other. An extra vertex connects the nodes whose
+// fractional number of slots can be rounded either way.
 type residual struct {
 	*plan
 	n    int     // number of vertices
-	cost []int32 // cost of each arc, at index from*n+to
-	slot []int32 // cheapest slot for each arc, at index from*n+to
+	cost []int32 // cost of replacing one node by another in a slot, at index from*n+to
+	slot []int32 // the slot in which replacing one node by another is cheapest, at index from*n+to
 	of   [][]int32
 	work int
 }
@@ -133,8 +134,8 @@ func (r *residual) updateNode(x int16) {
 	r.work += len(r.of[x]) * r.n
 }
 
-// updateRounding recomputes which nodes may gain or lose a slot and stay within their share, and
-// which nodes must do so to reach it.
+// updateRounding recomputes which nodes may gain or lose a slot and stay within one slot of their
+// fair number, and which nodes must do so to get there.
 func (r *residual) updateRounding() {
 	last := r.n - 1
 	for i, s := range r.shares {
@@ -183,8 +184,7 @@ func (r *residual) negativeCycle() []int {
 	return nil
 }
 
-// findCycle returns a cycle in via, which maps each vertex to its predecessor, or nil if there is
-// none.
+// findCycle returns a cycle in a graph given as each vertex's predecessor, or nil if there is none.
 func findCycle(via []int) []int {
 	seen := make([]int, len(via)) // for each visited vertex, 1 + the start vertex of the search that reached it
 	for start := range via {
@@ -206,9 +206,10 @@ func findCycle(via []int) []int {
 	return nil
 }
 
-// applyCycle performs the replacements in a cycle. Two replacements in the same slot may together
-// cost more than the sum of their individual costs. If the cycle then saves nothing, all its
-// replacements are undone, and one of the two arcs is disabled until its node is updated.
+// applyCycle performs the replica replacements along a negative-cost cycle of the flow network. Two
+// replacements in the same slot may together cost more than the sum of their individual costs. If
+// the cycle then saves nothing, all its replacements are undone, and one of the two edges is
+// disabled until its node's costs are recomputed.
 func (r *residual) applyCycle(cycle []int) {
 	type hop struct {
 		s, at    int

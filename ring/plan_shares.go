@@ -103,8 +103,8 @@ func (c *nodeShares) computeShares() {
 	c.distributeByZone(caps, total)
 }
 
-// distribute divides total among the members in proportion to their weights. Each member gets at
-// most its entry in caps, and the excess goes to the remaining members.
+// The distribute method divides a total number of replicas among the given nodes in proportion to
+// their weights. Each node gets at most its cap, and the excess goes to the remaining nodes.
 func (c *nodeShares) distribute(members []int, total int64, caps []int64) {
 	free := slices.Clone(members)
 	weight := int64(0)
@@ -158,8 +158,8 @@ func (c *nodeShares) boundZones(caps []int64, total int64) {
 	}
 }
 
-// distributeByZone redistributes total so that every zone stays within its bounds. It uses
-// bisection to find the zones that are at a bound.
+// distributeByZone redistributes the replicas among the nodes so that every zone stays within its
+// minimum and maximum. It uses bisection to find the zones that are at a bound.
 func (c *nodeShares) distributeByZone(caps []int64, total int64) {
 	parts := make([]float64, c.zones)
 	fill := func(level float64) (sum float64) {

@@ -47,7 +47,7 @@ func planned(t fataler, slots int, nodes []Node, rf int) *Table {
 	return tableOf(t, Plan(emptyTable(t, slots), nodes, rf))
 }
 
-// moves counts the replicas of the target that the table does not have.
+// The moves helper counts the planned replicas that the table does not have yet.
 func moves(t *Table, target []Set) int {
 	n := 0
 	for i, s := range target {
@@ -322,7 +322,8 @@ func TestFreshPlanSpreadsZonesAsFarAsQuotasAllow(t *testing.T) {
 	})
 }
 
-// If equal shares allow an even spread over zones, the zones cause no extra moves.
+// If giving all nodes equally many slots allows an even spread over zones, a join must move no more
+// replicas than it would without zones.
 func TestAJoinAmongZonesMovesOnlyTheShare(t *testing.T) {
 	const slots = 512
 	for _, c := range []struct{ zones, rf, from, to int }{{3, 2, 6, 15}, {4, 3, 12, 20}, {3, 3, 3, 3}, {2, 2, 2, 2}, {5, 1, 1, 12}} {

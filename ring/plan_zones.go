@@ -30,17 +30,17 @@ func (p *plan) hasUnevenZones(s int) bool {
 	return false
 }
 
-// zoneBalancer groups slots by kind. Slots of one kind have the same number of replicas in each
-// zone, so a swap with any of them improves the spread equally.
+// zoneBalancer groups slots by their number of replicas in each zone, and calls such a group a
+// kind. Swapping a replica with any slot of one kind improves the spread over zones equally.
 type zoneBalancer struct {
 	*plan
-	index map[string]int32 // maps the per-zone replica counts to a kind
-	count [][]uint8        // number of replicas by kind and zone
-	of    [][]int32        // slots of each kind; may contain slots whose kind has since changed
-	kind  []int32          // kind of each slot
+	index map[string]int32 // maps a slot's replica counts per zone to the index of the group of slots with those counts
+	count [][]uint8        // replica counts per zone, for each group of slots
+	of    [][]int32        // slots in each group; may contain slots that have since changed groups
+	kind  []int32          // index of each slot's group
 }
 
-// addToKind adds slot s to the group of its kind.
+// addToKind adds slot s to the group of slots that have the same number of replicas in each zone.
 func (m *zoneBalancer) addToKind(s int) {
 	count := m.plan.count[s*m.zones : (s+1)*m.zones]
 	k, known := m.index[string(count)]
@@ -89,8 +89,9 @@ func (m *zoneBalancer) exchange(s int) bool {
 // covers all slots in rings of typical size, and in larger rings a cheap swap is found early.
 const maxSwapCandidates = 1024
 
-// cheapest returns the swap with a slot of the given kind that moves the fewest replicas. Slot s
-// gives up a replica in zone out and receives a replica in zone in.
+// The cheapest method finds the replica swap between slot s and a slot of the given group that
+// moves the fewest replicas. Slot s gives up a replica in the first given zone and receives one in
+// the second.
 func (m *zoneBalancer) cheapest(s int, kind int32, out, in int) (best swap, found bool) {
 	of, looked := m.of[kind], 0
 	for i := 0; i < len(of) && (!found || looked <= maxSwapCandidates && best.cost > 0); {
@@ -110,8 +111,8 @@ func (m *zoneBalancer) cheapest(s int, kind int32, out, in int) (best swap, foun
 	return best, found
 }
 
-// partner returns the cheapest swap between slots s and other if it is cheaper than best, and best
-// otherwise.
+// The partner method returns the cheapest replica swap between two slots if it beats the best swap
+// so far, and that best swap otherwise.
 func (m *zoneBalancer) partner(s, other, out, in int, best swap, found bool) (swap, bool) {
 	for at, a := range m.rows[s] {
 		if a == none || m.zone[a] != out || m.position(other, a) >= 0 {

@@ -69,7 +69,7 @@ func (s Set) Without(st Store) Set {
 	return out
 }
 
-// Replace returns the set with the store from replaced by the store to, in the same position.
+// Replace returns the set with the first store replaced by the second, in the same position.
 func (s Set) Replace(from, to Store) Set {
 	if i := slices.Index(s.stores[:s.n], from); i >= 0 && !s.Has(to) {
 		s.stores[i] = to

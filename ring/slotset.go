@@ -17,7 +17,7 @@ func (s SlotSet) Has(slot int) bool { return s.Bits[slot/8]&(1<<(slot%8)) != 0 }
 
 func (s SlotSet) add(slot int) { s.Bits[slot/8] |= 1 << (slot % 8) }
 
-// Where returns the subset of slots for which chosen returns true.
+// Where returns the subset of slots for which the callback returns true.
 func (s SlotSet) Where(chosen func(slot int) bool) SlotSet {
 	out := SlotSet{s.Total, make([]byte, len(s.Bits))}
 	for slot := range s.Total {
@@ -49,8 +49,8 @@ func (s SlotSet) SeriesOf(tenant string) (func(labels uint64) bool, error) {
 	return func(labels uint64) bool { return s.Has(KeyOf(hash, labels).Slot(s.Total)) }, nil
 }
 
-// WrittenTo returns the slots for which at least some writes in period p went to a span that chosen
-// accepts.
+// WrittenTo returns the slots for which at least some writes in period p went to an epoch that the
+// callback selects.
 func (t *Table) WrittenTo(p Period, chosen func(*Span) bool) SlotSet {
 	return t.SlotsOf(func(yield func(*Span) bool) {
 		for g := range t.Spans() {
@@ -61,7 +61,7 @@ func (t *Table) WrittenTo(p Period, chosen func(*Span) bool) SlotSet {
 	})
 }
 
-// SlotsOf returns the union of the slots of the given spans.
+// SlotsOf returns all slots that belong to any of the given groups of epochs.
 func (t *Table) SlotsOf(spans iter.Seq[*Span]) SlotSet {
 	s := SlotSet{len(t.slots), make([]byte, (len(t.slots)+7)/8)}
 	for g := range spans {

@@ -12,25 +12,25 @@ type Span struct {
 	Quorum   int
 	Targets  []Target
 	Slots    []int
-	// Written is the period in which writes could start in the span, in Unix milliseconds. The
-	// oldest span has no start, and a span that is not closed has no end.
+	// Written is the time range in which writes could start in these epochs, in Unix milliseconds.
+	// A slot's oldest epoch has no start, and an epoch that is not closed has no end.
 	Written Period
-	// Closed is the revision from which no write can start in the span, or 0 while the span is
+	// Closed is the revision from which no write can start in these epochs, or 0 while they are
 	// open.
 	Closed uint64
 }
 
 // Target is a store that backfills a closed epoch: it copies all acknowledged samples from the
-// epoch's other holders. The holders of an epoch are its replicas and its targets.
+// epoch's replicas and from the other stores that have backfilled it.
 type Target struct {
 	Store Store
-	// Revision is the revision at which the target was assigned. The store records its backfill
-	// progress under this number.
+	// Revision is the revision at which the backfill was assigned to the store. The store records
+	// its backfill progress under this number.
 	Revision uint64
 }
 
-// Assigned returns the revision at which a store became a target of the span, or 0 if it is not a
-// target.
+// Assigned returns the revision at which a store was chosen to backfill these epochs, or 0 if it
+// was not.
 func (s *Span) Assigned(st Store) uint64 {
 	for _, t := range s.Targets {
 		if t.Store == st {
@@ -40,10 +40,11 @@ func (s *Span) Assigned(st Store) uint64 {
 	return 0
 }
 
-// Holds reports whether a store is a replica or a backfill target of the span.
+// Holds reports whether a store is a replica of these epochs or receives them by backfill.
 func (s *Span) Holds(st Store) bool { return s.Replicas.Has(st) || s.Assigned(st) != 0 }
 
-// Holders returns the span's replicas, followed by the targets that are not also replicas.
+// Holders returns the replicas of these epochs, followed by the other stores that receive them by
+// backfill.
 func (s *Span) Holders() []Store {
 	all := s.Replicas.Append(nil)
 	for _, t := range s.Targets {
@@ -54,7 +55,8 @@ func (s *Span) Holders() []Store {
 	return all
 }
 
-// Spans iterates over the table's current slots and unexpired epochs, grouped into spans.
+// Spans iterates over the table's current and unexpired past epochs, grouping those that differ
+// only in their slot.
 func (t *Table) Spans() iter.Seq[*Span] {
 	return func(yield func(*Span) bool) {
 		spans := t.spans()

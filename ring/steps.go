@@ -2,15 +2,15 @@ package ring
 
 import "slices"
 
-// NextSteps returns the next steps from the table towards the target. For each slot that differs
-// from the target and may change, one replica is added, replaced or removed. A slot without
-// replicas gets all its target replicas at once. The quorum changes in the same step, or in a
-// separate step if the replicas already match. A quorum increase waits until the slot has enough
-// replicas, so that no write is refused while a ring grows.
+// NextSteps returns the next changes that bring the slots closer to their planned replicas. For
+// each slot that differs from the plan and may change, one replica is added, replaced or removed. A
+// slot without replicas gets all its planned replicas at once. The quorum changes in the same step,
+// or in a separate step if the replicas already match. A quorum increase waits until the slot has
+// enough replicas, so that no write is refused while a ring grows.
 //
 // A slot may change once its past epochs are closed. A repair (see Repairs) does not wait for that,
-// because an unresponsive store can keep epochs open for a long time. lost lists the stores that
-// were declared lost.
+// because an unresponsive store can keep epochs open for a long time. The last argument lists the
+// stores that were declared lost.
 func NextSteps(t *Table, target []Set, quorum int, lost ...Store) []Step {
 	var steps []Step
 	for i, want := range target[:min(len(t.slots), len(target))] {
@@ -45,9 +45,9 @@ func Repairs(old, next Set, lost func(Store) bool) bool {
 	return next.Len() > kept
 }
 
-// toward returns now with one replica changed to bring it closer to target. It prefers adding to
-// replacing, and replacing to removing, so that a slot never has fewer replicas than necessary.
-// Lost stores are removed first.
+// The toward function changes one of a slot's current replicas to bring them closer to the planned
+// replicas. It prefers adding to replacing, and replacing to removing, so that a slot never has
+// fewer replicas than necessary. Lost stores are removed first.
 func toward(now, target Set, lost []Store) Set {
 	if now.Len() == 0 {
 		return target
@@ -73,8 +73,8 @@ func toward(now, target Set, lost []Store) Set {
 	}
 }
 
-// StepsLeft counts the steps from the table to the target: one for each replica that is
-// added, removed or replaced, and one if only the quorum differs.
+// StepsLeft counts the changes needed to bring all slots to their planned replicas: one for each
+// replica that is added, removed or replaced, and one if only the quorum differs.
 func StepsLeft(t *Table, target []Set, quorum int) int {
 	n := 0
 	for i, want := range target[:min(len(t.slots), len(target))] {

@@ -12,7 +12,7 @@ func TestOneReplicaAStep(t *testing.T) {
 		now, target Set
 		quorum      int // the slot's current quorum
 		wantSet     Set
-		wantQuorum  int // expected quorum after the step, if the target quorum is 2
+		wantQuorum  int // expected quorum after the change, when the ring's configured quorum is 2
 	}{
 		{"an empty slot at once", SetOf(), SetOf(1, 2, 3), 2, SetOf(1, 2, 3), 2},
 		{"one replaced in its place", SetOf(1, 2, 3), SetOf(1, 4, 3), 2, SetOf(1, 4, 3), 2},
@@ -85,7 +85,8 @@ func TestUnsettledSlotsWait(t *testing.T) {
 	}
 }
 
-// closeAll closes every open epoch, as a leader does once all stores have announced the change.
+// closeAll closes every open epoch, as a leader does once all stores have confirmed the new slot
+// table.
 func closeAll(t *Table, rev uint64) *Table {
 	var keys []EpochKey
 	for _, e := range t.Open() {

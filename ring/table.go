@@ -19,7 +19,7 @@ type Slot struct {
 	Quorum int
 	// Changed is the revision at which the slot's replicas or quorum last changed.
 	Changed uint64
-	// Since is the time of the revision Changed, in Unix milliseconds.
+	// Since is the time at which the slot's replicas or quorum last changed, in Unix milliseconds.
 	Since int64
 }
 
@@ -39,8 +39,8 @@ type Table struct {
 	slots []Slot
 	past  past
 	sum   uint64
-	// spans computes the spans lazily, on the first read. During a move, a table may be replaced
-	// after half a second without ever being read.
+	// The spans function groups the table's epochs lazily, on the first read. While slots are
+	// moving, a table may be replaced after half a second without ever being read.
 	spans func() []Span
 }
 
@@ -89,10 +89,11 @@ func (t *Table) Slot(i int) Slot { return t.slots[i] }
 // At returns a pointer to slot i, avoiding a copy. The caller must not modify the slot.
 func (t *Table) At(i int) *Slot { return &t.slots[i] }
 
-// Apply returns a table with the steps applied at revision rev and time now. The epochs that the
-// steps end are added to the past, unless they have no replicas or started at the same revision. A
-// step that changes nothing, or only the order of replicas, is ignored. If now is before the slot's
-// last change, because the leader's clock is behind, the time of that change is used instead.
+// Apply returns a table with the slot changes applied at the given revision and time. The epochs
+// that the changes end are added to the table's history, unless they have no replicas or started at
+// the same revision. A step that changes nothing, or only the order of replicas, is ignored. If the
+// time is before the slot's last change, because the leader's clock is behind, the time of that
+// change is used instead.
 func (t *Table) Apply(steps []Step, rev uint64, now int64) (*Table, error) {
 	slots, p, sum := slices.Clone(t.slots), t.past.clone(), t.sum
 	seen := make(map[int]bool, len(steps))

@@ -109,7 +109,7 @@ func TestClosableNeedsAWitnessOfEveryQuorum(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		n, quorum int
-		announced []uint64 // announced revision of each replica
+		announced []uint64 // the revision that each replica has confirmed to the leader
 		lost      []Store
 		want      bool
 	}{
@@ -202,7 +202,8 @@ func TestHeldAndShort(t *testing.T) {
 	}
 }
 
-// BenchmarkMove measures one batch late in a move: 40 slots change and 40 epochs are closed.
+// BenchmarkMove measures one batch of changes late in a rebalance: 40 slots change and 40 epochs
+// are closed.
 func BenchmarkMove(b *testing.B) {
 	const slots, batch = 4096, 40
 	tab, err := Empty(slots, 2, 1, 1)

@@ -7,11 +7,11 @@ import (
 
 // Tenure records how long a store has held each slot of a table.
 type Tenure struct {
-	// since holds, for each slot, the time from which the store has held the slot continuously, in
-	// Unix milliseconds. It is sinceAlways if the slot has always had this store as a replica, and
-	// sinceNever if the store does not hold the slot.
+	// The since field holds, for each slot, the time from which the store has held the slot
+	// continuously, in Unix milliseconds. It is sinceAlways if the slot has always had this store
+	// as a replica, and sinceNever if the store does not hold the slot.
 	since []int64
-	times []int64 // the distinct times in since, ascending, without sinceAlways and sinceNever
+	times []int64 // the distinct times at which the store received its current slots, in ascending order
 }
 
 // maxClockError is an upper bound on the clock skew between nodes in normal operation, in
@@ -23,8 +23,8 @@ const (
 	sinceNever  = math.MaxInt64
 )
 
-// TenureOf returns the tenure of a store at time now, in Unix milliseconds. Epochs that have
-// expired from the table are too old to matter.
+// TenureOf returns how long a store has held each slot, as of the given time in Unix milliseconds.
+// Epochs that have expired from the table are too old to matter.
 func (t *Table) TenureOf(st Store, now int64) *Tenure {
 	n := &Tenure{since: make([]int64, len(t.slots))}
 	for i := range t.slots {
