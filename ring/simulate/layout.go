@@ -12,7 +12,7 @@ const space = float64(1<<63) * 2
 // Layout divides the key space into ranges (arcs) and assigns replicas to each. Store i+1
 // corresponds to node i of the input.
 type Layout struct {
-	ends []uint64 // last key of each arc, ascending; the final entry is the maximum key
+	ends []uint64 // last key of each key range, ascending; the final entry is the maximum key
 	sets []ring.Set
 }
 
@@ -22,7 +22,7 @@ func OfSlots(sets []ring.Set) Layout {
 	if len(sets) == 0 {
 		return l
 	}
-	step := ^uint64(0)/uint64(len(sets)) + 1 // wraps to 0 for a single slot
+	step := ^uint64(0)/uint64(len(sets)) + 1 // the width of a slot's key range; overflows to 0 for a single slot
 	for i := range l.ends {
 		l.ends[i] = uint64(i+1)*step - 1
 	}
@@ -45,7 +45,7 @@ func sorted(s ring.Set) ring.Set {
 	return ring.SetOf(stores...)
 }
 
-// weight returns the fraction of the key space that arc i covers.
+// The weight method returns the fraction of the key space that key range i covers.
 func (l Layout) weight(i int) float64 {
 	begin := uint64(0)
 	if i > 0 {
@@ -54,8 +54,8 @@ func (l Layout) weight(i int) float64 {
 	return (float64(l.ends[i]-begin) + 1) / space
 }
 
-// Moved returns the average number of replicas per series that move to a new node when the layout
-// changes from l to to. With three replicas, 3 means that all data moves.
+// Moved returns the average number of replicas per series that move to a new node when this layout
+// changes to the given one. With three replicas, 3 means that all data moves.
 func (l Layout) Moved(to Layout) float64 {
 	moved, begin := 0.0, uint64(0)
 	for i, j := 0, 0; i < len(l.ends) && j < len(to.ends); {

@@ -5,8 +5,9 @@ import (
 	"math/rand/v2"
 )
 
-// Series distributes n series randomly over the arcs and returns the number of series on each node.
-// Keys are hashes, so an arc's series count varies randomly around its fraction of the key space.
+// Series distributes n series randomly over the key ranges and returns the number of series on each
+// node. Keys are hashes, so a range's series count varies randomly around its fraction of the key
+// space.
 func (l Layout) Series(n float64, nodes int, seed uint64) []float64 {
 	rng := rand.New(rand.NewPCG(seed, 0x5e41e5))
 	load := make([]float64, nodes)

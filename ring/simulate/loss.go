@@ -23,8 +23,8 @@ type Loss struct {
 	All   bool
 }
 
-// holders indexes the distinct replica sets of a layout: each set's fraction of the key space, and
-// the sets that each node belongs to.
+// The holders type indexes the distinct replica sets of a layout: each set's fraction of the key
+// space, and the sets that each node belongs to.
 type holders struct {
 	weight []float64
 	of     [][]int32
@@ -49,8 +49,9 @@ func (l Layout) holders(nodes int) *holders {
 	return h
 }
 
-// below returns the fraction of the key space that has more than spare replicas on the failed
-// nodes. down is scratch space with one counter per set, and must be zeroed.
+// The below method returns the fraction of the key space that loses more than the tolerated number
+// of replicas when the given nodes fail. The last argument is scratch space with one counter per
+// replica set, and must be zeroed.
 func (h *holders) below(gone []int, spare int, down []uint8) float64 {
 	part := 0.0
 	for _, n := range gone {
@@ -68,9 +69,9 @@ func (h *holders) below(gone []int, spare int, down []uint8) float64 {
 	return part
 }
 
-// Lose simulates the failure of k of the remaining nodes. It evaluates every combination if there
-// are at most tries, and otherwise tries random combinations. request is the number of series per
-// request, distributed uniformly over the key space.
+// Lose simulates the failure of k of the remaining nodes. It evaluates every combination of nodes,
+// or a random sample if their number exceeds the tries argument. The request argument is the number
+// of series per write request, distributed uniformly over the key space.
 func (l Layout) Lose(nodes []Node, k, rf, quorum int, request float64, tenants []float64, tries int, seed uint64) Loss {
 	var living []int
 	for i, n := range nodes {
@@ -122,7 +123,8 @@ func combinations(n, k int) float64 {
 	return math.Round(c)
 }
 
-// each calls f with every combination of k elements. f must not retain the slice.
+// The each helper calls f with every combination of k elements. The callback must not retain the
+// slice.
 func each(from []int, k int, f func([]int)) {
 	chosen := make([]int, 0, k)
 	var choose func(next int)

@@ -54,7 +54,8 @@ func Tokens(nodes []Node, rf, tokens int, seed uint64) Layout {
 	return aroundTheRing(nodes, points, rf)
 }
 
-// aroundTheRing builds a layout by finding the replicas for the arc that ends at each point.
+// aroundTheRing builds a layout by finding the replicas for the key range that ends at each
+// position on the hash ring.
 func aroundTheRing(nodes []Node, points []point, rf int) Layout {
 	slices.SortFunc(points, func(a, b point) int { return cmp.Compare(a.at, b.at) })
 	points = slices.CompactFunc(points, func(a, b point) bool { return a.at == b.at })
@@ -90,8 +91,9 @@ type walk struct {
 	room   []int // number of remaining nodes in each zone
 }
 
-// from returns the replica set that starts at point i. It picks successive nodes from the zones
-// with the fewest replicas so far, ignoring zones that have no unused node.
+// The from method returns the replica set that starts at position i of the hash ring. It picks
+// successive nodes from the zones with the fewest replicas so far, ignoring zones that have no
+// unused node.
 func (w *walk) from(i int) ring.Set {
 	clear(w.inZone)
 	var set ring.Set

@@ -10,13 +10,13 @@ import (
 // Input describes the simulated cluster, its workload and its membership changes.
 type Input struct {
 	Nodes []Node
-	// Add is the number of nodes that join one by one, assigned to zones round-robin. After that,
-	// the first Remove nodes leave.
+	// Add is the number of nodes that join one by one, assigned to zones round-robin. Remove is the
+	// number of nodes that leave afterwards, starting with the first node.
 	Add, Remove int
 	RF, Quorum  int
 	Slots       int
-	// Series is the total number of series. They are divided among Tenants tenants by Zipf's law
-	// with the exponent Zipf.
+	// Series is the total number of series, and Tenants is the number of tenants. Tenant sizes
+	// follow Zipf's law, with the Zipf field as the exponent.
 	Series  float64
 	Tenants int
 	Zipf    float64

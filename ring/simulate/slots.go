@@ -6,7 +6,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// planned converts the remaining simulated nodes to the planner's node type.
+// The planned helper converts the remaining simulated nodes to the planner's node type.
 func planned(nodes []Node) []ring.Node {
 	var out []ring.Node
 	for i, n := range nodes {
@@ -17,7 +17,8 @@ func planned(nodes []Node) []ring.Node {
 	return out
 }
 
-// Slots returns the planner's slot table. before is the table to start from, or nil.
+// Slots returns the replicas that muster's planner assigns to each slot. The first argument is the
+// table to start from, or nil.
 func Slots(before []ring.Set, nodes []Node, rf, slots int) ([]ring.Set, error) {
 	if before == nil {
 		before = make([]ring.Set, slots)
