@@ -13,8 +13,8 @@ import (
 //go:embed VERSION
 var release string
 
-// version overrides release. The Makefile sets it with the linker, to identify the commit of a
-// development build.
+// version, if set, is reported instead of the release number embedded from the VERSION file. The
+// Makefile sets it with the linker, to identify the commit of a development build.
 var version string
 
 func main() {

@@ -73,7 +73,8 @@ func rankOf(name string, ip net.IP) int {
 	}
 }
 
-// ownAddresses returns the IP addresses of this machine, best rank first.
+// ownAddresses returns the IP addresses of this machine, starting with those that other machines
+// are most likely to reach.
 func ownAddresses() ([]ownAddress, error) {
 	interfaces, err := net.Interfaces()
 	if err != nil {

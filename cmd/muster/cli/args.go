@@ -100,8 +100,8 @@ func checkArgs(path, usage string, args []string) error {
 	}
 }
 
-// takeFlag returns the flag at the start of words, followed by its value if the value is a separate
-// word.
+// takeFlag returns the flag at the start of the given command-line words, followed by its value if
+// the value is a separate word.
 func takeFlag(app *cli.App, command *cli.Command, words []string) (taken []string, global bool, err error) {
 	flag, value, hasValue := strings.Cut(words[0], "=")
 	name := strings.TrimLeft(flag, "-")
@@ -124,8 +124,8 @@ func takeFlag(app *cli.App, command *cli.Command, words []string) (taken []strin
 	return []string{words[0], normalizeValue(f, words[1])}, global, nil
 }
 
-// isFlag reports whether word is a known flag, and therefore not the value of the preceding flag.
-// For example, in `token create --role --data-dir d` the role is missing.
+// isFlag reports whether a command-line word is a known flag, and therefore not the value of the
+// preceding flag. For example, in `token create --role --data-dir d` the role is missing.
 func isFlag(app *cli.App, command *cli.Command, word string) bool {
 	name, found := strings.CutPrefix(word, "--")
 	name, _, _ = strings.Cut(name, "=")
@@ -148,8 +148,8 @@ func findFlag(flags []cli.Flag, name string) cli.Flag {
 	return nil
 }
 
-// similarCommand returns the name of the command closest to word within an edit distance of two, or
-// "" if there is none.
+// similarCommand returns the command name closest to a mistyped word, within an edit distance of
+// two, or "" if there is none.
 func similarCommand(commands []*cli.Command, word string) string {
 	best, distance := "", 3
 	for _, c := range commands {
@@ -160,9 +160,9 @@ func similarCommand(commands []*cli.Command, word string) string {
 	return best
 }
 
-// suggestSubcommands suggests subcommands named word from all command groups, such as `muster cluster
-// status` for "status". It returns "" if more than three groups have such a subcommand, as with
-// "list".
+// suggestSubcommands searches all command groups for subcommands with the given name, to suggest
+// `muster cluster status` for "status", for example. It returns "" if more than three groups have
+// such a subcommand, as with "list".
 func suggestSubcommands(groups []*cli.Command, word string) string {
 	var found []string
 	for _, g := range groups {

@@ -132,11 +132,12 @@ func TestErrorsAreJSONWhereThatIsAskedFor(t *testing.T) {
 	}
 }
 
-// helpFlag is --help. urfave/cli shares one flag between all apps and writes to it
-// whenever a command starts, which is a data race between the commands of these tests.
+// helpFlag wraps the --help flag to avoid a data race between parallel tests: urfave/cli shares one
+// help flag between all apps and writes to it whenever a command starts.
 type helpFlag struct{ *cli.BoolFlag }
 
-// Apply registers a copy of the flag, so that the shared flag is never written to.
+// Apply registers a copy of the help flag, so that the instance shared by all apps is never written
+// to.
 func (f helpFlag) Apply(set *flag.FlagSet) error {
 	own := *f.BoolFlag
 	return own.Apply(set)

@@ -19,9 +19,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// audit checks the nodes at the end of a test. Each node may hold only series whose slot a current
-// or former table assigns to it, and if there is a leader, all nodes must return the same result
-// for a series.
+// audit checks the nodes at the end of a test. Each node may hold only series whose slot is or once
+// was assigned to it, and if there is a leader, all nodes must return the same query result for a
+// series.
 func (b *bed) audit() {
 	b.t.Helper()
 	up := slices.IndexFunc(b.nodes, func(r *running) bool { return r.node != nil })
@@ -48,7 +48,7 @@ func (b *bed) audit() {
 	})
 }
 
-// mayHold reports whether a current or former table assigns the slot of a series to node i.
+// mayHold reports whether the slot of a series is or once was assigned to node i.
 func (b *bed) mayHold(st *state.State, i int, tenant string, ls labels.Labels) bool {
 	own := ring.Store(st.StoreByID(b.nodes[i].node.DataDir.StoreID[:]).GetNumber())
 	key := ring.KeyOf(ring.TenantHash(tenant), ls.Hash())
@@ -71,14 +71,14 @@ func (b *bed) sameEverywhere(tenant string, ls labels.Labels) {
 	b.t.Helper()
 	selector := "{"
 	ls.Range(func(l labels.Label) { selector += fmt.Sprintf("%q=%q,", l.Name, l.Value) })
-	at := strconv.FormatInt(time.Now().Unix()+60, 10) // the same evaluation time for all nodes, after every sample
+	at := strconv.FormatInt(time.Now().Unix()+60, 10) // all nodes evaluate the query at the same time, which is later than every sample
 	var first map[string]float64
 	for i, r := range b.nodes {
 		if r.node == nil {
 			continue
 		}
 		var got map[string]float64
-		testkit.Eventually(b.t, fmt.Sprintf("n%d answers for %s", i+1, tenant), func() (err error) { // the node may have just started
+		testkit.Eventually(b.t, fmt.Sprintf("n%d answers for %s", i+1, tenant), func() (err error) { // retry, because the node may have just started
 			got, err = b.ask(i, "-t", tenant, "--time", at, fmt.Sprintf("count_over_time(%s}[2h])", selector))
 			return err
 		})
@@ -101,7 +101,7 @@ func (b *bed) owners(r *state.Ring, tenant string, ls labels.Labels) (nodes []in
 	return nodes
 }
 
-// each calls f for every series of a tenant that is stored on node i.
+// The each method calls f for every series of a tenant that is stored on node i.
 func (b *bed) each(i int, tn *clusterpb.Tenant, f func(labels.Labels)) {
 	b.t.Helper()
 	var q promstorage.ChunkQuerier

@@ -85,7 +85,7 @@ func (p *backgroundWriter) refusals() []string {
 	return slices.Clone(p.refused)
 }
 
-// stop stops the writer. It is idempotent.
+// stop stops the background writer. It is idempotent.
 func (p *backgroundWriter) stop() {
 	p.once.Do(func() { close(p.stopped) })
 	p.done.Wait()
@@ -117,6 +117,6 @@ func (p *backgroundWriter) complete(nodes ...int) {
 	}
 }
 
-// writerPause is the delay after each acknowledged request. Without it, the writer would starve the
-// nodes of CPU.
+// writerPause is the background writer's delay after each acknowledged request. Without it, the
+// writer would starve the nodes of CPU.
 const writerPause = 50 * time.Millisecond

@@ -33,8 +33,8 @@ import (
 )
 
 // bed is a test bed: a cluster of real nodes in this process. Each node has its own IP address, so
-// that it can be restarted on the same ports. Within inBubble the clock is virtual and the network
-// is in memory.
+// that it can be restarted on the same ports. In tests run by inBubble, the clock is virtual and
+// the network is in memory.
 type bed struct {
 	t     *testing.T
 	dir   string
@@ -53,8 +53,8 @@ type running struct {
 
 var networks atomic.Int32
 
-// fewSlots is a slot count small enough for every slot to receive some series in a test. A table of
-// the default size is slow under the race detector.
+// fewSlots is a slot count small enough for every slot to receive some series in a test. A ring
+// with the default number of slots is slow under the race detector.
 const fewSlots = 256
 
 // newBed starts the nodes and forms a cluster with the commands that an operator would run.
@@ -140,7 +140,7 @@ func (b *bed) add(change ...func(*server.Config)) {
 		MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20, TenantHeader: "THANOS-TENANT",
 		StoreTLS: server.StoreTLS{Mode: "off"}, Version: "test", Log: testLog(b.t, i), PreviousViewWait: 20 * time.Millisecond,
 		Timing: timing.Timing{
-			Heartbeat: 2 * time.Second, Election: 2 * time.Second, Lease: 1800 * time.Millisecond, // long enough to avoid elections on a busy machine
+			Heartbeat: 2 * time.Second, Election: 2 * time.Second, Lease: 1800 * time.Millisecond, // Raft timeouts long enough to avoid elections on a busy machine
 			Report: 200 * time.Millisecond, Round: 200 * time.Millisecond, Stable: 500 * time.Millisecond, Pair: 500 * time.Millisecond,
 			Hold: 2 * time.Second, Batch: 200 * time.Millisecond, Commit: 250 * time.Millisecond,
 		},
@@ -235,8 +235,8 @@ func (b *bed) try(i int, args ...string) (out, msg string, code int) {
 	return o.String(), e.String(), code
 }
 
-// settle waits until every running node is ready and reports a healthy cluster in which
-// no slot moves and all former epochs are closed.
+// settle waits until every running node is ready and reports a healthy cluster in which no slots
+// are moving and all former epochs are closed.
 func (b *bed) settle() {
 	b.t.Helper()
 	testkit.Eventually(b.t, "the cluster settles", func() error {
@@ -247,7 +247,7 @@ func (b *bed) settle() {
 			if err := r.node.Ready.Err(); err != nil {
 				return fmt.Errorf("n%d: %w", i+1, err)
 			}
-			if !r.node.StateConfirmed.Load() { // the node uploads no blocks until the leader has confirmed its state
+			if !r.node.StateConfirmed.Load() { // the node uploads no blocks until the leader has confirmed its control state
 				return fmt.Errorf("no leader has confirmed the state of n%d", i+1)
 			}
 			out, msg, code := b.try(i, "cluster", "status", "-o", "json")
@@ -311,7 +311,7 @@ func body(samples ...sample) []byte {
 	return raw
 }
 
-// post sends a remote-write request body to the write door of node i.
+// post sends a remote-write request body to the write port of node i.
 func (b *bed) post(i int, tenant string, raw []byte, header ...string) (status int, text string) {
 	b.t.Helper()
 	req, err := http.NewRequest(http.MethodPost, "http://"+b.nodes[i].cfg.Write+"/api/v1/receive", bytes.NewReader(raw))

@@ -171,7 +171,8 @@ func (b *browser) sees(name, want string) (text string) {
 	return text
 }
 
-// texts returns the text of all elements with the given name, joined by newlines.
+// texts returns the text of all page elements with the given data-test attribute, joined by
+// newlines.
 func (b *browser) texts(name string) string {
 	b.t.Helper()
 	return evaluate[string](b, fmt.Sprintf(`[...document.querySelectorAll('[data-test=%q]')].map((e) => e.innerText).join("\n")`, name))

@@ -58,9 +58,9 @@ func certRotateCA(std stdio) *cli.Command {
 	}
 }
 
-// isRotating reports whether the cluster refused a new CA rotation because some nodes are still
-// waiting for certificates from the current one. In that case, rerunning an interrupted command
-// resumes waiting for those nodes.
+// isRotating reports whether the cluster refused a new CA rotation because an earlier rotation is
+// still issuing certificates to some nodes. In that case, rerunning an interrupted command resumes
+// waiting for those nodes.
 func isRotating(ctx context.Context, cl *client, refused error) bool {
 	var f *failure
 	var all admin.Certificates
@@ -69,8 +69,8 @@ func isRotating(ctx context.Context, cl *client, refused error) bool {
 		all.Rotation != nil && !all.Rotation.Finishing && len(all.Rotation.Awaited) > 0
 }
 
-// waitForRotation waits until every node has a certificate from the new CA or, if finish is set,
-// until the old CA has been dropped.
+// waitForRotation waits until every node has a certificate from the new CA or, with --finish, until
+// the old CA has been dropped.
 func waitForRotation(ctx context.Context, cl *client, std stdio, finish bool) (raw json.RawMessage, err error) {
 	poll := func(ctx context.Context) (progress, error) {
 		var all admin.Certificates

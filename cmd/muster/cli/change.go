@@ -60,8 +60,8 @@ func newRequestID() string {
 	return hex.EncodeToString(id)
 }
 
-// changed prints the outcome of a control state change. done describes the change and starts with a
-// past participle, as in "created ring hard".
+// changed prints the outcome of a control state change. The `done` argument describes the change
+// and starts with a past participle, as in "created tenant team-a".
 func (s stdio) changed(done string, a admin.Outcome) {
 	if a.DryRun {
 		s.printf("dry run, nothing was changed; the command would have %s\n", done)

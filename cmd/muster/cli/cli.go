@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
-// version of this program.
+// version is the version of this binary. Main sets it.
 var version = "dev"
 
 // Main runs the command that the process was started with and returns its exit code.
@@ -80,12 +80,12 @@ func newApp(std stdio) *cli.App {
 		Usage:           "a clustered, multi-tenant receiver for Prometheus remote write",
 		Version:         version,
 		HideVersion:     true,
-		HideHelpCommand: true, // sortArgs handles the help command
+		HideHelpCommand: true, // sortArgs rewrites `muster help X` to `muster X --help`, so no help command is needed
 		Writer:          std.out,
 		ErrWriter:       std.err,
 		Flags:           globalFlags(),
 		Before:          checkOutputFlag,
-		ExitErrHandler:  func(*cli.Context, error) {}, // errors are printed by the report function
+		ExitErrHandler:  func(*cli.Context, error) {}, // keep urfave/cli from printing errors and exiting; the report function handles errors
 		OnUsageError:    onUsageError,
 		Commands: []*cli.Command{
 			serverCommand(std),

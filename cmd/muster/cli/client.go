@@ -108,7 +108,7 @@ func trustTokenCA(conf *tls.Config, text string) error {
 	if err != nil {
 		return fmt.Errorf("parse the token: %w", err)
 	}
-	conf.InsecureSkipVerify = true // VerifyConnection checks the chain against the token's CA
+	conf.InsecureSkipVerify = true // the VerifyConnection callback verifies the certificate chain against the CA pinned by the token instead
 	conf.VerifyConnection = func(cs tls.ConnectionState) error {
 		for _, cert := range cs.PeerCertificates {
 			if cert.IsCA && pki.FingerprintOf(cert) == token.CA {
@@ -129,7 +129,7 @@ type request struct {
 	stream       io.Reader // snapshot to upload instead of a JSON body
 	ifVersion    *int64    // object version for the If-Match header
 	dryRun       bool
-	id           string // Muster-Request-Id header; empty if the change cannot be retried safely
+	id           string // value of the Muster-Request-Id header, which makes retries idempotent; empty if the change cannot be retried safely
 }
 
 func getRequest(path string) request { return request{method: http.MethodGet, path: path} }
@@ -150,8 +150,8 @@ func sendRequest(c *cli.Context, r request) ([]byte, error) {
 	return cl.raw(ctx, r)
 }
 
-// sendAndPrint sends one request and prints the response: as JSON with -o json, otherwise by
-// calling print.
+// sendAndPrint sends one request and prints the response: as JSON with -o json, otherwise with the
+// given print function.
 func sendAndPrint[T any](c *cli.Context, std stdio, r request, print func(T)) error {
 	raw, err := sendRequest(c, r)
 	if err != nil {

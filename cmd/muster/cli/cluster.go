@@ -130,7 +130,7 @@ func clusterTransferLeader(std stdio) *cli.Command {
 		Name:      "transfer-leader",
 		Usage:     "make another voter the leader",
 		ArgsUsage: "[NODE]",
-		Flags:     []cli.Flag{dryRunFlag()}, // no --if-version: leadership is not a versioned object
+		Flags:     []cli.Flag{dryRunFlag()}, // this command has no --if-version flag, because leadership is not a versioned object
 		Action: func(c *cli.Context) error {
 			node := c.Args().First()
 			r := request{method: http.MethodPost, path: "/api/v1/cluster/leader", body: map[string]any{"node": node}}

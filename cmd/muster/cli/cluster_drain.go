@@ -94,8 +94,8 @@ func (s stdio) drained(node string, a admin.DepartureOutcome) {
 	s.printf("After restarting, it fetches the samples it missed from the other nodes.\n")
 }
 
-// departure prints the cluster's failure tolerance with and without the node, followed by any
-// warnings.
+// departure prints the cluster's failure tolerance with and without the node that is being drained
+// or removed, followed by any warnings.
 func (s stdio) departure(a admin.DepartureOutcome) {
 	s.printf("failure tolerance: %d before, %d after\n", a.FailureTolerance.Before, a.FailureTolerance.After)
 	for _, w := range a.Warnings {

@@ -28,7 +28,7 @@ func clusterInit(std stdio) *cli.Command {
 			&cli.IntFlag{Name: "join-tokens", Usage: "number of join tokens to print", DefaultText: "replication factor minus one, at least 2"},
 			&cli.StringFlag{Name: "from-snapshot", Usage: "recreate a cluster that lost all its nodes from this snapshot file"},
 			ifNotExistsFlag(),
-			dryRunFlag(), // no --if-version: nothing is versioned before the cluster exists
+			dryRunFlag(), // this command has no --if-version flag, because no object has a version before the cluster exists
 		},
 		Action: func(c *cli.Context) error {
 			if file := c.String("from-snapshot"); file != "" {

@@ -26,7 +26,7 @@ func clusterJoin(std stdio) *cli.Command {
 			&cli.BoolFlag{Name: "replace", Usage: "replace the member of this name, whose data directory was lost"},
 			&cli.BoolFlag{Name: "reset-control-state", Usage: "rejoin: move the node's control state to raft.bak-<time> and keep its samples"},
 			&cli.DurationFlag{Name: "timeout", Value: 5 * time.Minute, Usage: "how long to wait until the node is active"},
-			dryRunFlag(), // no --if-version: a node has no version before it is a member
+			dryRunFlag(), // this command has no --if-version flag, because a node has no version before it is a member
 		},
 		Action: func(c *cli.Context) error {
 			members, err := bootstrap.SplitList(c.Args().First())

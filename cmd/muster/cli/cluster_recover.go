@@ -111,7 +111,7 @@ func clusterForgetFounder(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "forget-founder",
 		Usage: "stop waiting for a permanently lost node that was chosen to create the cluster",
-		Flags: []cli.Flag{dryRunFlag()}, // no --if-version: nothing is versioned before the cluster exists
+		Flags: []cli.Flag{dryRunFlag()}, // this command has no --if-version flag, because no object has a version before the cluster exists
 		Action: func(c *cli.Context) error {
 			r := request{method: http.MethodDelete, path: "/api/v1/cluster/founder", dryRun: c.Bool("dry-run")}
 			return sendAndPrint(c, std, r, func(a admin.FormerFounder) {

@@ -86,8 +86,8 @@ func waitForRemoval(ctx context.Context, cl *client, std stdio, node string, lim
 	return std.wait(ctx, limit, poll, stillRunning("the removal of "+node, "cluster remove "+node))
 }
 
-// isFromRemoved reports whether the error is the named node's own response that it has been removed
-// from the cluster.
+// isFromRemoved reports whether the error is a response in which the named node reports that it has
+// itself been removed from the cluster.
 func (f *failure) isFromRemoved(node string) bool {
 	return f.status == http.StatusForbidden && f.Node == node && strings.Contains(f.Text, node+" was removed from cluster")
 }

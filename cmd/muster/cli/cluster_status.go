@@ -74,14 +74,15 @@ func (s stdio) status(st admin.Status) {
 		}
 	}
 	for _, r := range st.Rings {
-		if r.Move != nil { // under-replicated slots were already printed as problems
+		if r.Move != nil { // print only slot moves here; under-replicated slots were already printed as problems
 			s.printf("ring %s: %s %s\n", r.Name, display.Bar(r.Move.Percent, 20), r.Move.Text)
 		}
 	}
 	s.senderGroups(st.SenderGroups)
 }
 
-// senderGroups prints the preferred sender of each HA sender group, if there are any groups.
+// senderGroups prints, for each group of HA Prometheus replicas, the sender whose samples are
+// preferred. It prints nothing if there are no groups.
 func (s stdio) senderGroups(all admin.SenderGroups) {
 	if all.GroupsTotal == 0 {
 		return

@@ -74,7 +74,7 @@ func TestVerifyOutput(t *testing.T) {
 		{"check":"disks","detail":"n3: 12 MiB left for the control state, 64 wanted"}]}`, stdio.checks))
 }
 
-// TestVerify runs the checks on a healthy cluster, and while nodes are down.
+// TestVerify runs `muster cluster verify` on a healthy cluster, and while nodes are down.
 func TestVerify(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)
@@ -112,7 +112,7 @@ func TestVerify(t *testing.T) {
 		b.stop(2)
 		testkit.Eventually(b.t, "the one that is gone is missed", func() error {
 			out, _, code := b.try(0, "cluster", "verify")
-			told := strings.Contains(out, "n3 has not responded") || strings.Contains(out, "n3 has not contacted the leader") // a new leader has never had contact with n3
+			told := strings.Contains(out, "n3 has not responded") || strings.Contains(out, "n3 has not contacted the leader") // the second wording comes from a newly elected leader that has never had contact with n3
 			if code != exitUnhealthy || !told {
 				return fmt.Errorf("exit %d: %s", code, out)
 			}

@@ -16,15 +16,15 @@ import (
 
 const (
 	verifyPath = "/api/v1/cluster/verify"
-	// compareWindow is the time range of samples that one comparison request covers, and
+	// compareWindow is the time range of samples that one request compares between replicas, and
 	// compareTimeout is the timeout of that request.
 	compareWindow  = time.Hour
 	compareTimeout = 11 * time.Minute
-	// compareDelay excludes recent samples from the comparison, because they may still be in flight
-	// to some replicas.
+	// compareDelay excludes recent samples from the comparison of replicas, because they may still
+	// be in flight to some replicas.
 	compareDelay = 2 * time.Minute
-	// maxDifferences is the number of differences at which a comparison stops early; a longer list
-	// would not be more useful.
+	// maxDifferences is the number of differences between replicas at which the comparison stops
+	// early; a longer list would not be more useful.
 	maxDifferences = 1000
 )
 
@@ -71,8 +71,8 @@ func clusterVerify(std stdio) *cli.Command {
 	}
 }
 
-// compare has all nodes compare their samples in [from, to), one hour at a time, and prints the
-// progress.
+// compare asks all nodes to compare their samples in [from, to) with the other replicas, one hour
+// at a time, and prints the progress.
 func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all admin.Differences, err error) {
 	incomplete := map[string]bool{}
 	for from.Before(to) {

@@ -105,9 +105,9 @@ type browserOpener struct {
 	file string // temporary HTML file that redirects the browser to the console
 }
 
-// open starts a browser for address. It does nothing without a desktop, because xdg-open would
-// start a text browser in the terminal. Other users can see command lines and could use the
-// single-use address first, so the browser receives it in a file that only this user can read.
+// open opens the console's single-use URL in a browser. It does nothing without a desktop, because
+// xdg-open would start a text browser in the terminal. Other users can see command lines and could
+// use the URL first, so the browser receives it in a file that only this user can read.
 func (o *browserOpener) open(address string) {
 	o.clean() // the browser has already read the previous redirect file
 	if o.off || os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") == "" {
@@ -128,8 +128,8 @@ func (o *browserOpener) open(address string) {
 		return
 	}
 	browser := exec.Command("xdg-open", o.file)              //nolint:noctx // the browser outlives the command
-	browser.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // use a new session so that Ctrl-C does not kill the browser
-	_ = browser.Start()                                      // xdg-open may be missing; the address is also printed
+	browser.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // start the browser in a new session so that Ctrl-C does not kill it
+	_ = browser.Start()                                      // ignore the error: xdg-open may be missing, and the console's URL is also printed
 }
 
 func (o *browserOpener) clean() {

@@ -30,9 +30,10 @@ func dataDir(c *cli.Context) string {
 	return chooseDataDir(systemDataDir, localDataDir)
 }
 
-// chooseDataDir returns whichever of the two directories a node has already used. If both or
-// neither have been used, it returns system, provided that system exists. A node that started in
-// local therefore keeps its samples when a package later creates system.
+// chooseDataDir chooses between the system-wide and the local default data directory. It returns
+// the directory that a node has already used. If both or neither have been used, it returns the
+// system-wide directory, provided that it exists. A node that started in the local directory
+// therefore keeps its samples when a package later creates the system-wide one.
 func chooseDataDir(system, local string) string {
 	if hasStore(local) && !hasStore(system) || !isDir(system) {
 		return local
@@ -106,8 +107,8 @@ func onlySocket(table string, usable func(path string) bool) string {
 	return ""
 }
 
-// sockets returns the paths of the usable muster sockets in table, the contents of /proc/net/unix.
-// The path is the last column. It is deduplicated because every connection to a socket has its own
+// sockets returns the paths of the usable muster sockets, given the contents of /proc/net/unix. The
+// path is the last column. Paths are deduplicated because every connection to a socket has its own
 // row.
 func sockets(table string, usable func(path string) bool) (found []string) {
 	for row := range strings.Lines(table) {

@@ -46,7 +46,8 @@ type failure struct {
 	cause error
 	// status is the HTTP status code, or 0 if there was no response.
 	status int
-	// sent is true if the server may have received the request even though no response arrived.
+	// The sent field is true if the server may have received the request even though no response
+	// arrived.
 	sent bool
 }
 

@@ -52,7 +52,8 @@ func TestDrainAndRemoveCommands(t *testing.T) {
 		} {
 			text.WriteString(b.transcript(0, wordsOf(line)))
 		}
-		// The number of slots that two nodes share depends on the planner, so it is masked.
+		// The number of slots that two nodes have in common depends on how slots were placed, so it
+		// is masked in the output.
 		golden(t, "departure", regexp.MustCompile(`\b\d{3,} of 4096 slots`).ReplaceAllString(text.String(), "SOME of 4096 slots"))
 	})
 }

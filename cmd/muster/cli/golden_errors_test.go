@@ -18,10 +18,11 @@ import (
 
 // kind is a category of command errors.
 type kind struct {
-	file  string // NAME in the golden file errors_NAME.golden
+	file  string // the NAME part of the golden file name errors_NAME.golden
 	codes []int
 	lines func(mistake, leafCommand) []string
-	// required reports whether the mistakes table must have an entry of this kind for a command.
+	// The required callback reports whether the table of failing command lines (mistakes) must have
+	// an entry in this error category for a command.
 	required func(mistake, leafCommand) bool
 }
 
@@ -83,7 +84,8 @@ func usageLines(m mistake, v leafCommand) []string {
 	return append(lines, split(m.usage)...)
 }
 
-// everyMistake returns the entries of mistakes and offlineMistakes, keyed by command name.
+// everyMistake returns the failing command lines from the tables `mistakes` and `offlineMistakes`,
+// keyed by command name.
 func everyMistake(t *testing.T) map[string]mistake {
 	t.Helper()
 	all := map[string]mistake{}
@@ -94,15 +96,15 @@ func everyMistake(t *testing.T) map[string]mistake {
 	return all
 }
 
-// errorsOf runs all command lines of one kind concurrently and compares the output with the kind's
-// golden file. Each line runs with and without -o json, and both outputs must state the problem and
-// the next step.
+// errorsOf concurrently runs all failing command lines of one error category and compares the
+// output with that category's golden file. Each line runs with and without -o json, and both
+// outputs must state the problem and the next step.
 func (b *bed) errorsOf(t *testing.T, name string, i int, before func(mistake) []string) {
 	b.errorsWhile(t, name, i, false, before)
 }
 
-// errorsWhile implements errorsOf. If forming is set, it runs only the commands that work before a
-// cluster exists; otherwise it runs all other commands.
+// errorsWhile is like errorsOf but selects the commands: if the `forming` argument is true, it runs
+// only those that work before a cluster exists; otherwise it runs all other commands.
 func (b *bed) errorsWhile(t *testing.T, name string, i int, forming bool, before func(mistake) []string) {
 	t.Helper()
 	k, all := kinds[name], everyMistake(t)
@@ -160,7 +162,7 @@ func (b *bed) asJSON(t *testing.T, i int, args []string, said string, k kind) st
 	// Put -o json first: a trailing flag that is missing its value would consume it.
 	out, msg, code := b.try(i, append([]string{"-o", "json"}, args...)...)
 	lines := strings.Split(strings.TrimSpace(msg), "\n")
-	last := lines[len(lines)-1] // the error follows any progress lines
+	last := lines[len(lines)-1] // the error is the last line of stderr, after any progress lines
 	var f failure
 	if !assert.NoError(t, json.Unmarshal([]byte(last), &f), "%v: %s%s", args, out, msg) {
 		return ""
@@ -179,7 +181,7 @@ var joinToken = "MUSTER1." + strings.Repeat("0a", 32) + ".abcdefgh." + strings.R
 
 func noMore(mistake) []string { return nil }
 
-// files writes the input files that the mistakes table refers to.
+// The files method writes the input files that the failing command lines in these tests refer to.
 func (b *bed) files(t *testing.T) {
 	t.Helper()
 	for name, text := range map[string]string{
@@ -196,7 +198,7 @@ func (b *bed) files(t *testing.T) {
 // TestUsageErrors checks usage errors, and the errors of all commands when there is no server or no
 // cluster.
 func TestUsageErrors(t *testing.T) {
-	t.Parallel() // uses the real clock, because `muster server` handles signals
+	t.Parallel() // this test uses the real clock, because `muster server` handles signals
 	b := emptyBed(t, 1)
 	b.files(t)
 	require.NoError(t, os.WriteFile(filepath.Join(b.dir, "a.snapshot"), foreign(t), 0o600))
@@ -220,8 +222,8 @@ func TestRefusals(t *testing.T) {
 			b.errorsOf(t, name, 0, noMore)
 		}
 
-		// For each required role, create a token of the next lower role. For the lowest role, use a
-		// revoked token.
+		// For each role that a command can require, create a token that must be rejected: one with
+		// the next lower role or, for the lowest role, a revoked token.
 		files := map[string]string{}
 		for need, role := range map[string]string{"viewer": "viewer", "operator": "viewer", "admin": "operator"} {
 			text := b.cli(0, "token", "create", "--role", role, "-o", "json")
@@ -261,8 +263,8 @@ func TestErrorsWithoutLeader(t *testing.T) {
 	})
 }
 
-// TestEveryCommandHasErrorsInGoldenFiles checks that the mistakes table covers every kind of error
-// that each command can return.
+// TestEveryCommandHasErrorsInGoldenFiles checks that the table of failing command lines covers
+// every kind of error that each command can return.
 func TestEveryCommandHasErrorsInGoldenFiles(t *testing.T) {
 	all, verbs := everyMistake(t), leafCommands()
 	known := map[string]bool{}

@@ -12,7 +12,7 @@ import (
 // TestObjectCommands compares the output of the commands that manage tenants and other objects,
 // including errors, with golden files.
 func TestObjectCommands(t *testing.T) {
-	t.Parallel() // uses the real clock, because events record the user of a real Unix socket
+	t.Parallel() // this test uses the real clock, because it needs a real Unix socket for cluster events to record the calling user
 	b := newBed(t, 1, 1)
 	write := func(name, text string) {
 		t.Helper()

@@ -47,8 +47,8 @@ func (b *bed) golden(t *testing.T, name string, i int, args ...string) {
 	golden(t, name, b.transcript(i, args))
 }
 
-// story runs several command lines against node i and compares their output with one
-// golden file. A word with spaces is quoted: 'a b'.
+// The story method runs several command lines against node i and compares their combined output
+// with one golden file. An argument with spaces must be in single quotes: 'a b'.
 func (b *bed) story(t *testing.T, name string, i int, lines ...string) {
 	t.Helper()
 	var text strings.Builder
@@ -111,7 +111,8 @@ var varying = map[string]bool{
 const varyingFields = `version|revision|serving_revision|applied|announced|lag|last_contact_ms|series|disk_free_bytes|incarnation|changed|size|bytes|` +
 	`state_hash|clock_offset_ms|index|term`
 
-// scrubs are the replacements that scrub applies, in order.
+// scrubs lists, in order, the replacements that mask values in command output that differ between
+// runs.
 var scrubs = []struct {
 	is *regexp.Regexp
 	to string
@@ -141,8 +142,8 @@ var scrubs = []struct {
 	{regexp.MustCompile(`(?m)^2> (?:Any .* may fail now .*|The cluster cannot tolerate a node failure yet: .*)\n`), ``},
 }
 
-// ownName matches the name of the user that runs the tests where it is the actor of an event. A name
-// such as "nobody" also occurs in ordinary text.
+// ownName matches the name of the user that runs the tests, but only where the output names the
+// author of a change, because a user name such as "nobody" also occurs in ordinary text.
 var ownName = sync.OnceValue(func() *regexp.Regexp {
 	u, err := user.Current()
 	if err != nil {
@@ -173,8 +174,8 @@ var (
 	column  = regexp.MustCompile(`[A-Z][A-Z/%]*(?: [A-Z][A-Z/%]*)*`)
 )
 
-// scrubTables masks the varying columns of tables, which it recognizes by their upper-case
-// headings.
+// scrubTables masks the table columns whose values differ between runs. It recognizes tables by
+// their upper-case headings.
 func scrubTables(text string) string {
 	var out strings.Builder
 	var names []string
@@ -205,7 +206,8 @@ func scrubTables(text string) string {
 	return out.String()
 }
 
-// cellsOf splits a row where its columns start. It returns nil if the line is not a row.
+// cellsOf splits a line of a text table into cells at the given column offsets. It returns nil if
+// the line is not a table row.
 func cellsOf(row []rune, starts []int) []string {
 	if len(starts) == 0 || len(row) == 0 {
 		return nil

@@ -31,7 +31,7 @@ func (b *bed) report(i int, path string, out any) int {
 	return resp.StatusCode
 }
 
-// pointList is one time series in a history response.
+// pointList is one time series in a response of the admin API's history endpoint.
 type pointList []*float64
 
 func (l pointList) sum() (sum float64) {
@@ -52,8 +52,8 @@ func (l pointList) most() (most float64) {
 	return most
 }
 
-// historyAgreesWithMetrics compares the history with the metrics of all nodes. Tenant a has
-// written 20 series, with three replicas each.
+// historyAgreesWithMetrics compares the statistics from the admin API's history endpoint with the
+// metrics of all nodes. It expects that tenant "a" has written 20 series, with three replicas each.
 func (b *bed) historyAgreesWithMetrics(t *testing.T) {
 	var a struct {
 		StepSeconds float64              `json:"step_seconds"`

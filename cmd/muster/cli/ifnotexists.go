@@ -31,9 +31,9 @@ func checkCreationFlags(c *cli.Context) error {
 	return nil
 }
 
-// unchanged is added to the JSON output of a create command if --if-not-exists is set and the
-// object already exists. The remaining output fields are the same as after a creation, so a script
-// can parse both cases.
+// The unchanged struct is added to the JSON output of a create command if --if-not-exists is set
+// and the object already exists. The remaining output fields are the same as after a creation, so a
+// script can parse both cases.
 type unchanged struct {
 	Unchanged bool `json:"unchanged"`
 	// Differs lists the fields whose existing values differ from the flags.
@@ -101,8 +101,8 @@ func keepCluster(c *cli.Context, std stdio, err error) error {
 	})
 }
 
-// kept reports that an object already exists and was left unchanged. show is the command that
-// displays the object.
+// kept prints that an object already exists and was left unchanged. The `show` argument is the
+// command that displays the object.
 func (s stdio) kept(c *cli.Context, text, show string, differs []string, answer func(unchanged) any) error {
 	if wantsJSON(c) {
 		return s.json(answer(unchanged{true, differs}))
@@ -142,7 +142,8 @@ func differing(requested, existing map[string]string) []string {
 	return slices.DeleteFunc(append([]string{}, sortedKeys(requested)...), func(field string) bool { return requested[field] == existing[field] })
 }
 
-// flagTexts returns the values of the flags that are set and whose names are keys of names.
+// flagTexts returns the values of the flags that are set on the command line, considering only
+// flags whose names are keys of the given map.
 func flagTexts(c *cli.Context, names map[string]string) map[string]string {
 	set := maps.Clone(names)
 	maps.DeleteFunc(set, func(name, _ string) bool { return !c.IsSet(name) })

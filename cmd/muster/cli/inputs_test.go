@@ -143,7 +143,7 @@ func TestATokenFileMayBeAPipe(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, 1, 1)
 	token := b.cli(0, "token", "create", "--role", "operator")
-	token = `"` + token[:40] + "\r\n  " + strings.TrimSpace(token[40:]) + "\"\n" // quoted and wrapped, as after copy and paste
+	token = `"` + token[:40] + "\r\n  " + strings.TrimSpace(token[40:]) + "\"\n" // the token is quoted and wrapped across lines, as after copy and paste
 	pipe := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
 	go func() { _ = os.WriteFile(pipe, []byte(token), 0o600) }()

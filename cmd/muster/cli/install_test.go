@@ -30,8 +30,8 @@ var docStep = regexp.MustCompile(`(?m)^    n(\d)\$ muster (.+?)(?: {2,}#.*)?$`)
 // joinLine matches a join command in the output of `cluster init`.
 var joinLine = regexp.MustCompile(`(?m)^  muster (cluster join .+)$`)
 
-// follow runs the commands of a document. For joins it uses the commands that `cluster init`
-// printed. Output files are written to dir.
+// follow runs the muster commands shown in a documentation page. To join nodes it uses the commands
+// that `cluster init` printed. Output files are written to dir.
 func (b *bed) follow(dir, text string) {
 	b.t.Helper()
 	var joins []string

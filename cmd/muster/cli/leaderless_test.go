@@ -49,7 +49,8 @@ func TestLastVoterServesWithoutQuorum(t *testing.T) {
 				b.settle()
 				now := time.Now().UnixMilli()
 				b.write(0, "a", batch("m", 100, now)...)
-				// With five nodes, the non-voters keep running.
+				// Stop only the other voters. In the five-node cluster, the non-voters keep
+				// running.
 				voters := map[string]bool{}
 				var st admin.Status
 				require.NoError(t, json.Unmarshal([]byte(b.cli(0, "cluster", "status", "-o", "json")), &st))

@@ -21,12 +21,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// binaryDir is the temporary directory in which built created the binary. It is empty if
-// MUSTER_BINARY is set.
+// binaryDir is the temporary directory that holds the muster binary built for these tests. It is
+// empty if MUSTER_BINARY is set.
 var binaryDir string
 
-// built returns the path of the muster binary for tests that run real processes, building it on
-// first use.
+// The built function returns the path of the muster binary for tests that run real processes,
+// building it on first use.
 var built = sync.OnceValues(func() (string, error) {
 	if binary := testOptions["MUSTER_BINARY"]; binary != "" {
 		return binary, nil
@@ -72,9 +72,11 @@ func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the heap is small, and garbage collection would otherwise use 10% of the CPU time
 	code := m.Run()
 	http.DefaultClient.CloseIdleConnections()
-	// fleet starts processes from one thread that lives as long as this process.
+	// Package fleet starts child processes from one goroutine that lives as long as this process,
+	// so it is not a leak.
 	spawner := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn")
-	// Raft can leave a future unresolved if it is shut down at the wrong moment.
+	// Raft can leave a future unresolved if it is shut down at the wrong moment, which leaks the
+	// goroutine that waits for it.
 	unanswered := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf")
 	if err := goleak.Find(spawner, unanswered); err != nil && code == 0 {
 		fmt.Fprintln(os.Stderr, "goroutines that nobody waits for:", err)

@@ -76,8 +76,8 @@ func TestOnlyVariablesInValuesMustBeSet(t *testing.T) {
 	}
 }
 
-// manual is a node with the tenant that the manual's examples use, and a directory with that
-// tenant's token.
+// manual is a fixture for the documentation's examples: a node with the tenant that they use, and a
+// directory with that tenant's token.
 type manual struct {
 	*bed
 	token string
@@ -112,8 +112,8 @@ func (m manual) fill(text string) string {
 	).Replace(text)
 }
 
-// stores sends a sample to the given URL with the given Authorization header, and checks that it is
-// stored for the tenant.
+// The stores method sends a sample to the given URL with the given Authorization header, and checks
+// that it is stored for the tenant.
 func (m manual) stores(client *http.Client, otlp bool, url, authorization string) {
 	m.t.Helper()
 	require.Contains(m.t, url, m.nodes[0].cfg.Write)
@@ -186,19 +186,19 @@ func TestEveryConfigurationInTheManualWorks(t *testing.T) {
 	require.Contains(t, m.cli(0, "tenant", "relabel", "team-a", "go_goroutines"), "dropped")
 }
 
-// use tests one fenced code block of the manual.
+// The use method tests one fenced code block of the documentation.
 func (m manual) use(page, language, text string) {
 	t, client := m.t, &http.Client{}
 	t.Helper()
 	begins := func(prefix string) bool { return strings.HasPrefix(text, prefix) }
 	switch {
 	case language == "", language == "sh" && (page == "docs/admin-api.md" || page == "docs/install.md"):
-		// Sample output, or commands that TestAPIDocumentRuns, install_test.go or scripts/packages
-		// run.
-	case language == "nginx", language == "haproxy": // see story_loadbalancer_test.go
-	case begins("- action: keep"): // see TestThanosAsTheManualRunsIt
+		// Skip blocks with example output, and commands that are run by TestAPIDocumentRuns,
+		// install_test.go or scripts/packages.
+	case language == "nginx", language == "haproxy": // load balancer configurations are tested in story_loadbalancer_test.go
+	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
 	case begins("curl "):
-		if !testkit.Integration { // make test runs no external programs
+		if !testkit.Integration { // only integration tests may run external programs such as curl
 			return
 		}
 		testkit.Program(t, "curl")
@@ -243,7 +243,7 @@ func (m manual) prometheusUses(page, text string) {
 		client, err := commonconfig.NewClientFromConfig(write.HTTPClientConfig, "test")
 		require.NoError(t, err)
 		authorization := ""
-		if page == "docs/move-from-thanos.md" { // the cluster in that page does not require tokens
+		if page == "docs/move-from-thanos.md" { // the example in that documentation page has no token, but this test's cluster requires one
 			authorization = "Bearer " + m.token
 		}
 		m.stores(client, false, write.URL.String(), authorization)

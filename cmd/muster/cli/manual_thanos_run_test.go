@@ -40,8 +40,8 @@ func TestThanosAsTheManualRunsIt(t *testing.T) {
 	})
 }
 
-// run runs commands in the bed's directory, substituting this test's addresses. Thanos components
-// keep running until the test ends. It returns the address of the last component.
+// run runs documented commands in the test's directory, substituting this test's addresses. Thanos
+// components keep running until the test ends. It returns the address of the last component.
 func (b thanosBed) run(commands []string) (api string) {
 	t := b.t
 	gateway := freeAddress(t, "127.0.0.1")
@@ -93,8 +93,8 @@ func (b thanosBed) startThanos(args []string) {
 	})
 }
 
-// shows waits until a Querier is connected to the three nodes and the Store Gateway, then checks
-// which tenants its query result contains.
+// The shows method waits until a Thanos Querier is connected to the three nodes and the Store
+// Gateway, then checks which tenants its query result contains.
 func (b thanosBed) shows(api string, want ...string) {
 	ask := func(path string, into any) error {
 		resp, err := http.Get("http://" + api + "/api/v1/" + path)

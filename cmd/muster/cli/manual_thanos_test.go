@@ -29,7 +29,7 @@ type thanosBed struct {
 	at     time.Time // timestamp of the samples
 }
 
-// sectionOf returns the text below a heading, up to the next one.
+// sectionOf returns the text below a heading in a documentation page, up to the next heading.
 func sectionOf(t *testing.T, page, heading string) string {
 	t.Helper()
 	return matchIn(t, readDoc(t, page)+"\n## ", `(?s)# `+heading+`\n(.*?)\n##+ `)
@@ -48,8 +48,9 @@ func TestTheManualsThanosSettingsFitTheBlocks(t *testing.T) {
 	inBubble(t, func(t *testing.T) { blocksForThanos(t) })
 }
 
-// blocksForThanos fills a bucket and checks that the manual's settings fit the labels of its
-// blocks. It also returns the manual's section about one tenant, and the Compactor's command.
+// blocksForThanos fills a bucket and checks that the documented Thanos settings match the labels of
+// its blocks. It also returns the documentation section on querying a single tenant, and the
+// documented Thanos Compactor command.
 func blocksForThanos(t *testing.T) (b thanosBed, oneTenant string, compact []string) {
 	b = thanosBed{bucket: t.TempDir(), at: time.Now().Add(-72 * time.Hour).Truncate(time.Second)}
 	conf := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", b.bucket)

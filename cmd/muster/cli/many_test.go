@@ -50,7 +50,7 @@ func TestManyIdleTenants(t *testing.T) {
 		return string(out)
 	}
 	id := func(k int) string { return fmt.Sprintf("team-%05d", k) }
-	// writes sends three samples for one in `step` tenants, eight requests at a time.
+	// The writes function sends three samples to every step-th tenant, eight requests at a time.
 	writes := func(step int) time.Duration {
 		t.Helper()
 		began := time.Now()
@@ -82,7 +82,7 @@ func TestManyIdleTenants(t *testing.T) {
 	writes(tenants)
 	type made struct {
 		ID      string
-		Version uint64 // equals the incarnation for a tenant that has never been changed
+		Version uint64 // for a tenant that was never changed, this is the revision that created it, which also identifies its data directory
 	}
 	var all struct{ Tenants []made }
 	require.NoError(t, json.Unmarshal([]byte(cli("tenant", "list", "-o", "json")), &all))

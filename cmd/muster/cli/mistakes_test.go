@@ -7,22 +7,24 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// mistake lists the ways to misuse one command. A field holds the arguments that follow the
-// command's name; alternatives are separated by |. DIR stands for the bed's directory.
+// A mistake lists the ways to misuse one command. Most fields hold the arguments that follow the
+// command's name, with alternatives separated by |. DIR stands for the test's temporary directory.
 type mistake struct {
 	verb string
-	// good holds the arguments of a valid command line.
+	// The good field holds the arguments of a valid command line.
 	good string
 	// role is the lowest role that may run the command; "" if the command contacts no server.
 	role string
 	// notFound holds arguments that name an object that does not exist.
 	notFound string
-	// conflict holds arguments that conflict with the current state, such as the name of an
-	// existing object.
+	// The conflict field holds arguments that conflict with the cluster's state, such as the name
+	// of an existing object.
 	conflict string
-	// refused has values that the command accepts but the cluster does not.
+	// The refused field holds arguments that the command line parser accepts but the cluster
+	// refuses.
 	refused string
-	// usage holds invalid arguments in addition to those that usageLines derives from the flags.
+	// The usage field holds invalid arguments in addition to those that usageLines derives from the
+	// command's flags.
 	usage string
 	// withoutLeader is the reason why the command works without a leader; "" if it needs a leader.
 	withoutLeader string
@@ -38,7 +40,8 @@ const (
 	already    = "this node is a member already"
 )
 
-// mistakes lists all commands that contact a server, in the order of --help.
+// The mistakes table lists failing command lines for every command that contacts a server, in the
+// order of --help.
 var mistakes = []mistake{
 	{verb: "cluster init", role: "admin", conflict: " ", refused: "--replication-factor 0|--slots 12|--tenant-auth magic|--tenant-label 9x", withoutLeader: already, withoutCluster: meantForIt},
 	{verb: "cluster join", good: "n1:1 --token x", role: "admin", conflict: "n1:1 --token JOIN", refused: "n1:1 --token x", usage: "n1:1|n1:1 --join-token-file DIR/nosuch", withoutLeader: already, withoutCluster: meantForIt},
@@ -94,7 +97,8 @@ var mistakes = []mistake{
 	{verb: "top", role: "viewer", refused: "--sort size|--limit 1001", usage: "--interval 0s", withoutLeader: answer},
 }
 
-// offlineMistakes lists the commands that contact no server or need no authentication.
+// offlineMistakes lists failing command lines for the commands that contact no server or need no
+// authentication.
 var offlineMistakes = []mistake{
 	{verb: "server", usage: "--tsdb.block-duration 1s|--log.level loud|--init --cluster-secret-file f|--bootstrap-expect 3|--join h:1|--join h:1:2|--grpc.tls perhaps|--max-request-bytes much|--memory-budget much|--memory-budget 1MiB|--objstore.config a --objstore.config-file b|--tracing.config a --tracing.config-file b|--tracing.config '{type: ZIPKIN}'|--tracing.config '{type: OTLP, config: {client_type: http}}'|--tracing.config '{type: OTLP, config: {client_type: udp}}'|--tracing.config '{type: OTLP, config: {colour: red}}'"},
 	{verb: "ring simulate", usage: "--nodes 0|--slots 12|--weights a"},
@@ -102,7 +106,7 @@ var offlineMistakes = []mistake{
 	{verb: "secret new"},
 	{verb: "demo", usage: "--nodes 0"},
 	{verb: "demo scraper"},
-	{verb: "health"}, // requires no role
+	{verb: "health"}, // the health command contacts a server but needs no authentication
 	{verb: "selftest"},
 	{verb: "completion", good: "bash", usage: "ksh"},
 	{verb: "version"},
@@ -154,7 +158,7 @@ func (v leafCommand) valueFlag() string {
 	return ""
 }
 
-// sendsValues reports whether the command sends values that the cluster checks.
+// sendsValues reports whether the command sends user-supplied values that the cluster validates.
 func (v leafCommand) sendsValues() bool {
 	if strings.Contains(v.ArgsUsage, "=") {
 		return true
@@ -166,7 +170,7 @@ func (v leafCommand) sendsValues() bool {
 	})
 }
 
-// namesObject reports whether the argument is the name of an existing object.
+// namesObject reports whether the command's first argument must name an existing object.
 func (v leafCommand) namesObject() bool {
 	first := strings.Trim(strings.Fields(v.ArgsUsage + " -")[0], "[]")
 	if v.Name == "create" && v.verb != "tenant token create" || v.Name == "issue" || v.Name == "save" {

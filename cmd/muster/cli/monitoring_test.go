@@ -49,7 +49,8 @@ var queriesWithoutData = map[string]string{
 // cluster. Comparisons are rewritten to return 0 or 1, so that alerts that do not fire also return
 // data.
 func (b *bed) rulesAndDashboardsFindTheirData(t *testing.T) {
-	// One ring has two replicas, and complete query results from that ring need both.
+	// The failure tolerance must be 0, because one ring has only two replicas and complete query
+	// results from it need both.
 	testkit.Eventually(b.t, "the metrics say that no node may fail", func() error {
 		if n, ok := b.scrape(t, 0)["muster_cluster_failure_tolerance{}"]; !ok || n != 0 {
 			return fmt.Errorf("they say %v, %t", n, ok)
@@ -99,8 +100,8 @@ func TestDashboardsShowPairsAndLostSamples(t *testing.T) {
 	}
 }
 
-// monitored returns a TSDB with four scrapes of the nodes under load, 30 seconds apart and ending
-// at now.
+// monitored returns a TSDB with four scrapes of the nodes' metrics under load, 30 seconds apart and
+// ending at the given time.
 func (b *bed) monitored(t *testing.T, now time.Time) promstorage.Queryable {
 	db := teststorage.New(t)
 	for ago := 90 * time.Second; ago >= 0; ago -= 30 * time.Second {

@@ -38,7 +38,7 @@ func TestStoriesOnOneCluster(t *testing.T) {
 			name string
 			tell func(t *testing.T, b *bed)
 		}{
-			{"writes through every node are counted on every node", writesAreCountedOnEveryNode}, // must run first, because it counts across all tenants
+			{"writes through every node are counted on every node", writesAreCountedOnEveryNode}, // this scenario must run first, because it counts across all tenants
 			{"one bad sample among two thousand", oneBadSampleAmongTwoThousand},
 			{"a conflicting value is refused and the others are stored", conflictingValueIsRefusedAndTheOthersAreStored},
 			{"what vmagent sends is read back", whatVmagentSendsIsReadBack},

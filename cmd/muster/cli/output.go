@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
-// stdio holds a command's output streams: data goes to out, errors and progress go to err.
+// stdio holds a command's output streams: stdout for data, and stderr for errors and progress.
 type stdio struct{ out, err io.Writer }
 
 func (s stdio) printf(format string, args ...any) { fmt.Fprintf(s.out, format, args...) }
@@ -32,7 +32,8 @@ func (s stdio) json(v any) error {
 
 func (s stdio) table(heading []string, rows [][]string) { display.Table(s.out, heading, rows) }
 
-// missing warns that a cluster-wide report is incomplete because some members did not respond.
+// The missing method warns that a cluster-wide report is incomplete because some members did not
+// respond.
 func (s stdio) missing(members []string) {
 	if len(members) > 0 {
 		s.notef("incomplete results: no response from %s\n", strings.Join(members, ", "))

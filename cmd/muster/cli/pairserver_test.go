@@ -36,7 +36,7 @@ type pairServer struct {
 	dir        string
 	cmd        *exec.Cmd
 	cut        atomic.Bool
-	unsendable [][2]int64 // time ranges for which it sent no samples, because it was killed or starting
+	unsendable [][2]int64 // time ranges for which this Prometheus sent no samples, because it was killed or starting
 }
 
 // freeAddress returns an address with an unused port on the given host.
@@ -79,7 +79,7 @@ remote_write: [{url: "%s/api/v1/receive", queue_config: {batch_send_deadline: 20
 }
 
 // start starts Prometheus and waits until it sends samples. It records the time from unsentFrom
-// until then as unsendable.
+// until then as a range in which no samples are expected from this Prometheus.
 func (p *pairServer) start(unsentFrom int64) {
 	p.t.Helper()
 	out, err := os.OpenFile(filepath.Join(p.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)

@@ -78,7 +78,7 @@ func TestTheBrowserGetsTheAddressInAPrivateFile(t *testing.T) {
 	require.Contains(t, lines[1], "url=http://127.0.0.1:1/#once=SECRET\"")
 	require.Equal(t, "600", lines[2])
 
-	o.open("http://127.0.0.1:1/#once=NEXT") // later URLs are only printed, not opened
+	o.open("http://127.0.0.1:1/#once=NEXT") // the browser is opened only once; later URLs are only printed
 	left, err := filepath.Glob(filepath.Join(dir, "muster-console-*"))
 	require.NoError(t, err)
 	require.Empty(t, left)

@@ -32,8 +32,9 @@ type promSender struct {
 
 const senderBatch = 15
 
-// newPromSender starts a sender. flush is the time that a removed remote_write entry has to send
-// the samples it has read from the WAL; Prometheus' default is one minute.
+// newPromSender starts an in-process Prometheus sender. The flush argument is the time that a
+// removed remote_write entry has to send the samples it has read from the WAL; Prometheus' default
+// is one minute.
 func newPromSender(t *testing.T, tenant string, flush time.Duration) *promSender {
 	t.Helper()
 	dir, reg, log := t.TempDir(), prometheus.NewRegistry(), testLog(t, 0)
@@ -84,9 +85,9 @@ func (s *promSender) scrape() int64 {
 	return at
 }
 
-// reached scrapes until the cluster holds all series of one scrape, and returns that scrape's
-// timestamp. A new remote_write entry sends only samples appended after it has started, shortly
-// after the reload.
+// The reached method scrapes until the cluster holds all series of one scrape, and returns that
+// scrape's timestamp. Several scrapes may be needed, because a new remote_write entry starts
+// shortly after the reload and sends only samples appended after that.
 func (s *promSender) reached(b *bed) (since int64) {
 	s.t.Helper()
 	begun := s.scrape()
@@ -107,7 +108,8 @@ func (s *promSender) reached(b *bed) (since int64) {
 	return since
 }
 
-// times returns the number of a tenant's series that the cluster stores for each timestamp.
+// The times method returns, for each timestamp, the number of a tenant's series for which the
+// cluster stores a sample.
 func (b *bed) times(tenant string) map[int64]int {
 	b.t.Helper()
 	seen := map[string]map[int64]bool{}

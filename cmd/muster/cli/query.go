@@ -104,7 +104,7 @@ func queryRequest(c *cli.Context, expr string) (request, error) {
 	q, path, times := url.Values{"query": {expr}}, "/api/v1/query", []string{"time"}
 	if c.IsSet("start") {
 		path, times = "/api/v1/query_range", []string{"start", "end"}
-		q.Set("step", c.String("step")) // a plain number means seconds
+		q.Set("step", c.String("step")) // a --step value without a unit means seconds
 		if d, err := usertext.Duration(c.String("step")); err == nil {
 			q.Set("step", strconv.FormatFloat(d.Seconds(), 'f', -1, 64))
 		}

@@ -14,8 +14,8 @@ func retentionNowFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "now", Usage: "apply a shorter retention immediately, instead of after deletion_delay"}
 }
 
-// shorterRetention prints to stderr what a reduced retention deletes and how to undo the change.
-// tenant is "" for the default retention. r may be nil.
+// shorterRetention prints to stderr what a reduced retention deletes and how to undo the change. An
+// empty tenant stands for the default retention. It prints nothing if r is nil.
 func (s stdio) shorterRetention(tenant string, r *admin.ShorterRetention, dryRun bool) {
 	if r == nil {
 		return

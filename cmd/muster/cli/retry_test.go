@@ -22,8 +22,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// losingProxy forwards requests to a node's socket. It drops the responses to the next `lose`
-// changes after the node has applied them. It returns the directory of its own socket.
+// losingProxy forwards requests to a node's socket, but drops the responses to changes after the
+// node has applied them. The `lose` counter holds how many more responses to drop. It returns the
+// directory of the proxy's own socket.
 func losingProxy(t *testing.T, b *bed, lose *atomic.Int64) (dir string) {
 	t.Helper()
 	dir, err := os.MkdirTemp(b.dir, "proxy")
@@ -71,7 +72,7 @@ func TestChangeIsRetriedAfterLostAnswer(t *testing.T) {
 
 		before := events()
 		lose.Store(2)
-		_, msg, code := try(testkit.Patience, "tenant", "create", "a") // applying the change twice would cause a conflict
+		_, msg, code := try(testkit.Patience, "tenant", "create", "a") // the retry must not create the tenant a second time, which would cause a conflict
 		require.Zero(t, code, msg)
 		require.Equal(t, before+1, events(), "it was made once")
 

@@ -87,7 +87,8 @@ type importedRing struct {
 	// Change is "created", "changed" or "unchanged".
 	Change  string `json:"change"`
 	Version uint64 `json:"version,omitempty"`
-	// Rebalance is true if the ring's slots have to move, which `ring rebalance` starts.
+	// Rebalance is true if the ring's slots have to move to other nodes. The operator starts that
+	// move with `ring rebalance`.
 	Rebalance bool `json:"rebalance,omitempty"`
 }
 
@@ -104,7 +105,7 @@ func importRings(c *cli.Context, t *migrate.Translation, tr *migrate.Translator)
 	for k := range t.Rings {
 		want := &t.Rings[k]
 		if len(want.Nodes) == len(tr.Nodes) {
-			want.Nodes = nil // nil selects all nodes, including nodes that join later
+			want.Nodes = nil // a nil node list selects all nodes, including nodes that join later
 		}
 		done := importedRing{Ring: want.Name, Change: "created"}
 		if i := slices.IndexFunc(tr.Rings, func(o migrate.Ring) bool { return o.Name == want.Name }); i >= 0 {

@@ -70,7 +70,7 @@ func waitForMove(c *cli.Context, std stdio, name string) error {
 		return err
 	}
 	var last progress
-	printed := "" // last printed state of the move, with progress in steps of 5%
+	printed := "" // last printed state of the slot move, with progress in steps of 5%
 	poll := func(ctx context.Context) (progress, error) {
 		var st admin.Status
 		if err := cl.do(ctx, getRequest(statusPath), &st); err != nil {
@@ -83,7 +83,7 @@ func waitForMove(c *cli.Context, std stdio, name string) error {
 		m := st.Rings[i].Move
 		switch {
 		case m == nil:
-			return progress{done: !st.Local}, nil // without a leader, the node's view may be stale
+			return progress{done: !st.Local}, nil // keep waiting while there is no leader, because the node's local status may be stale
 		case m.State == "cancelled":
 			return progress{done: true}, &failure{
 				Code: exitFailed, Text: fmt.Sprintf("the move of ring %s was cancelled by %s: %d of %d replicas have moved", name, dash(m.CancelledBy), m.Moved, m.Moved+m.Left),

@@ -21,7 +21,7 @@ func ringShow(std stdio) *cli.Command {
 		Action: func(c *cli.Context) error {
 			name := cmp.Or(c.Args().First(), "default")
 			var ring migrate.Ring
-			if !wantsJSON(c) { // the JSON output contains only the slots
+			if !wantsJSON(c) { // only the text output needs the ring's settings; the JSON output contains only the slots
 				var err error
 				if ring, err = fetch[migrate.Ring](c, ringPath(name)); err != nil {
 					return err

@@ -44,7 +44,7 @@ func TestThanosDashboardsFindTheirMetrics(t *testing.T) {
 		defer conn.Close()
 		_, err = infopb.NewInfoClient(conn).Info(context.Background(), &infopb.InfoRequest{})
 		require.NoError(t, err)
-		want := map[string]float64{ // -1 accepts any value
+		want := map[string]float64{ // an expected value of -1 accepts any value
 			`http_requests_total{code="204", handler="receive", method="post", tenant="a"}`:                                     -1,
 			`http_requests_total{code="400", handler="receive", method="post", tenant="a"}`:                                     1,
 			`http_requests_total{code="400", handler="receive", method="post", tenant=""}`:                                      1,

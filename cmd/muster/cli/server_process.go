@@ -25,11 +25,12 @@ const logFlushTimeout = 2 * time.Second
 
 // runServer runs a node, connected to this process's stderr and signals.
 func runServer(c *cli.Context, std stdio) (err error) {
-	// The log queue gets its own Terminal, because its goroutine may outlive this function.
+	// The log queue gets its own display.Terminal writer, because the queue's goroutine may outlive
+	// this function.
 	queue, throttle := logging.NewQueue(&display.Terminal{To: display.Raw(std.err)}), new(logging.Throttle)
 	defer func() {
 		if !queue.Close(logFlushTimeout) && err != nil {
-			err = exitError{code: exitFailed} // stderr is stalled: printing the error would block the exit, and thus a restart
+			err = exitError{code: exitFailed} // exit without printing the error: stderr is stalled, so printing would block the exit and any restart
 		}
 	}()
 	reload, stop := handleSignals(queue)
@@ -43,7 +44,7 @@ func runServer(c *cli.Context, std stdio) (err error) {
 		return usageError(err)
 	}
 	cfg.Reload, cfg.Collectors = reload, []prometheus.Collector{droppedLines("stalled", queue.Dropped), droppedLines("repeated", throttle.Suppressed)}
-	slog.SetDefault(cfg.Log) // for libraries that use the default logger
+	slog.SetDefault(cfg.Log) // libraries that use the default logger then write to the node's log
 	if c.String("data-dir") == "" {
 		logDataDir(cfg.Log, systemDataDir, localDataDir)
 	}
@@ -51,7 +52,8 @@ func runServer(c *cli.Context, std stdio) (err error) {
 }
 
 // handleSignals catches the signals other than SIGTERM and SIGINT that would terminate the process.
-// SIGHUP is delivered to reload, and SIGQUIT writes all goroutine stacks.
+// SIGHUP is delivered on the returned channel to trigger a configuration reload, and SIGQUIT writes
+// all goroutine stacks.
 func handleSignals(stacks io.Writer) (reload <-chan os.Signal, stop func()) {
 	hangup, quit, pipe := make(chan os.Signal, 1), make(chan os.Signal, 1), make(chan os.Signal, 1)
 	signal.Notify(hangup, syscall.SIGHUP)

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The test acts as systemd's notification socket. It uses an abstract socket, as systemd may.
+// This test receives the node's sd_notify messages in place of systemd. It listens on a Unix socket
+// in the abstract namespace, as systemd may.
 func TestServiceManagerHearsHowTheNodeIs(t *testing.T) {
 	member, err := net.Listen("tcp", "127.0.0.1:0") // a cluster member that never responds
 	require.NoError(t, err)

@@ -38,7 +38,7 @@ func tenantIDs(c *cli.Context, query url.Values) ([]string, error) {
 }
 
 // tenantAuthNotes returns the lines that explain a tenant_auth mode to the operator. Both tenant
-// lists must be sorted; all is needed only for the "token" mode.
+// lists must be sorted. The list of all tenants is needed only for the "token" mode.
 func tenantAuthNotes(auth, defaultTenant string, withToken, all []string) []string {
 	notes := []string{"tenants with tokens: " + firstNames(withToken)}
 	switch auth {

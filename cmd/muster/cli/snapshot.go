@@ -159,7 +159,7 @@ func snapshotRestore(std stdio) *cli.Command {
 		Usage:     "atomically restore tenants, rings, settings and operator tokens; members and slots are unchanged",
 		ArgsUsage: "FILE",
 		Flags: []cli.Flag{
-			dryRunFlag(), // no --if-version: each restored object has its own version
+			dryRunFlag(), // this command has no --if-version flag, because each restored object has its own version
 			&cli.BoolFlag{Name: "prune", Usage: "delete tenants, with their samples, and rings that are not in the snapshot"},
 			&cli.StringFlag{Name: "confirm", Usage: "this cluster's name, to confirm restoring another cluster's snapshot"},
 		},

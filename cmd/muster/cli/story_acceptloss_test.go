@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// n3 loses its disk, which causes a data loss in each of two rings. The leader n1 dies during
-// `cluster accept-loss`.
+// Node n3 loses its disk, which causes a data loss in each of two rings. The leader n1 dies during
+// `cluster accept-loss`. Either both losses or neither must be recorded as accepted.
 func TestAnAcceptanceIsWholeOrAbsentIfTheLeaderDies(t *testing.T) {
 	for name, committed := range map[string]bool{"before the commit": false, "before the response": true} {
 		t.Run(name, func(t *testing.T) {
@@ -33,7 +33,7 @@ func TestAnAcceptanceIsWholeOrAbsentIfTheLeaderDies(t *testing.T) {
 					accepted = 2
 				}
 				require.Equal(t, accepted, l.killLeaderDuringAcceptance(committed))
-				l.namedLosses(1) // waits for the next leader
+				l.namedLosses(1) // this call waits until a new leader is elected
 				require.Len(t, l.nodes[1].node.Cluster.State().Cluster().GetAcceptedLosses(), accepted)
 
 				l.start(0)
@@ -57,9 +57,10 @@ func TestAnAcceptanceIsWholeOrAbsentIfTheLeaderDies(t *testing.T) {
 	}
 }
 
-// killLeaderDuringAcceptance runs `cluster accept-loss` and stops the leader n1. If committed is
-// set, n1 is disconnected when it applies the change; otherwise it is disconnected from the start.
-// It returns the number of accepted losses in the first change that n1 applied.
+// killLeaderDuringAcceptance runs `cluster accept-loss` and stops the leader n1. If the `committed`
+// argument is true, n1 is disconnected when it applies the change; otherwise it is disconnected
+// from the start. It returns the number of accepted data losses in the first change that n1
+// applied.
 func (b *bed) killLeaderDuringAcceptance(committed bool) (records int) {
 	world, leader := testkit.WorldOf(b.t), b.nodes[0].node.Cluster
 	cut := func(yes bool) {
@@ -89,14 +90,14 @@ func (b *bed) killLeaderDuringAcceptance(committed bool) (records int) {
 	case <-time.After(time.Second):
 	}
 	world.SetDown(b.nodes[0].cfg.Advertise, true)
-	cut(false) // the other nodes see that their connections were reset
+	cut(false) // end the partition, so that the other nodes see their connections to n1 reset
 	b.stop(0)
 	world.SetDown(b.nodes[0].cfg.Advertise, false)
 	<-done
 	return records
 }
 
-// namedLosses waits for a leader and returns the number of losses that `cluster accept-loss
+// namedLosses waits for a leader and returns the number of data losses that `cluster accept-loss
 // --dry-run` lists on node i.
 func (b *bed) namedLosses(i int) int {
 	b.t.Helper()

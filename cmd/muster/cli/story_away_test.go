@@ -62,7 +62,8 @@ func aNodeThatIsAwayHasStandIns(t *testing.T, b *bed) {
 	p.complete(b.all()...)
 }
 
-// holdsNone returns an error until the named node is marked as away and holds no slots.
+// holdsNone returns an error unless the named node is marked as down for longer than dead_after and
+// all its slots have moved to other nodes.
 func (b *bed) holdsNone(through int, name string) error {
 	st := b.nodes[through].node.Cluster.State()
 	m, r := st.Member(name), st.Ring(state.DefaultRing)
@@ -72,7 +73,7 @@ func (b *bed) holdsNone(through int, name string) error {
 	return nil
 }
 
-// rounds writes samples to all slots and records their timestamps.
+// The rounds type writes batches of samples that cover all slots, and records their timestamps.
 type rounds struct {
 	b       *bed
 	through int
@@ -80,7 +81,8 @@ type rounds struct {
 	times   []int64
 }
 
-// roundSeries is large enough for almost every slot to receive a series.
+// roundSeries is the number of series in each batch of test samples. It is large enough for almost
+// every slot to receive a series.
 const roundSeries = 6 * fewSlots
 
 func (r *rounds) write() {
@@ -90,9 +92,9 @@ func (r *rounds) write() {
 	r.times = append(r.times, r.at)
 }
 
-// stored returns an error unless each sample is in at least three stores, once in each. More stores
-// may have a sample, because a store backfills entire minutes even if it was assigned the slot
-// partway through a minute.
+// The stored method returns an error unless each sample is in at least three stores, once in each.
+// More stores may have a sample, because a store backfills entire minutes even if it was assigned
+// the slot partway through a minute.
 func (r *rounds) stored() error {
 	r.b.t.Helper()
 	type place struct {

@@ -20,8 +20,8 @@ import (
 )
 
 // TestALeaverThatIsKilledAgainAndAgain removes a node that has the only replica of many tenants'
-// samples. During the removal, that node, the backfill target and the leader are killed with
-// SIGKILL. Every remaining node must then return every acknowledged sample.
+// samples. During the removal, that node, the node that receives its samples by backfill, and the
+// leader are killed with SIGKILL. Every remaining node must then return every acknowledged sample.
 func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 	t.Parallel()
 	const tenants = 20
@@ -47,7 +47,7 @@ func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 	killed := 0
 	for _, moment := range []struct {
 		what       string
-		on, victim *fleet.Node // a nil victim means the leader
+		on, victim *fleet.Node // the node whose blocks are counted, and the node to kill; nil kills the leader
 		blocks     int
 	}{
 		{"the leaving node, while it cuts its heads", last, last, 3},
@@ -77,7 +77,8 @@ func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 	requireAllSamples(t, f.Nodes[:3], tenants, now)
 }
 
-// awaitBlocks waits until a node has n blocks. It returns false if tooLate returns true first.
+// awaitBlocks waits until a node has n blocks. It gives up and returns false if the tooLate
+// callback returns true first.
 func awaitBlocks(t *testing.T, on *fleet.Node, n int, tooLate func() bool) bool {
 	t.Helper()
 	deadline := time.Now().Add(testkit.Patience)
@@ -140,7 +141,7 @@ func TestABackfillIsKilledAgainAndAgain(t *testing.T) {
 	left := f.Others(f.Nodes[1])
 	requireAllSamples(t, left, tenants, now)
 	require.NoError(t, f.Settle(ctx))
-	left[3].Kill() // check that the replicas of n2 were restored too
+	left[3].Kill() // kill one more node, to check that the samples of the failed node were re-replicated too
 	requireAllSamples(t, left[:3], tenants, now)
 }
 

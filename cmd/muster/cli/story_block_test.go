@@ -54,8 +54,8 @@ func TestBlocksReachTheBucket(t *testing.T) {
 	})
 }
 
-// bucketSamples counts the samples of tenant a by replica. It returns an error if a block's files
-// do not match its meta.json.
+// bucketSamples counts the samples of tenant "a" in the bucket, by replica label. It returns an
+// error if a block's files do not match its meta.json.
 func bucketSamples(bucket string) (map[string]uint64, error) {
 	metas, err := filepath.Glob(filepath.Join(bucket, "*", "meta.json"))
 	if err != nil {

@@ -17,12 +17,13 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAViewerSignsIn enters a viewer token on the sign-in page that the operator door serves.
+// TestAViewerSignsIn enters a viewer token on the web console's sign-in page, served on the
+// operator port.
 func TestAViewerSignsIn(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, 1, 1)
 	w := browse(t, "https://"+b.nodes[0].cfg.HTTP+"/")
-	w.write("token", `"`+strings.TrimSpace(b.cli(0, "token", "create", "--role", "viewer"))+`" `) // with quotes and a space, as after copy and paste
+	w.write("token", `"`+strings.TrimSpace(b.cli(0, "token", "create", "--role", "viewer"))+`" `) // enter the token with quotes and a space, as after copy and paste
 	w.click("sign-in")
 	w.sees("cluster", "test")
 	w.sees("who", "viewer")
@@ -51,7 +52,7 @@ func TestAnOperatorWatchesTheCluster(t *testing.T) {
 	w.sees("holder-n1", "256")
 	_, err = f.Add(ctx, f.Nodes[0])
 	require.NoError(t, err)
-	w.sees("holder-n4", "192") // a quarter of 3 × 256 slot replicas
+	w.sees("holder-n4", "192") // each of the four nodes holds a quarter of the 3 × 256 slot replicas
 	w.sees("holder-n1", "192")
 	require.NoError(t, f.Settle(ctx))
 

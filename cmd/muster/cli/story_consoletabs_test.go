@@ -16,7 +16,8 @@ import (
 	"github.com/muster-metrics/muster/api/console/consoletest"
 )
 
-// serveFakeConsole serves the console for a fake cluster. While frozen is set, API requests hang.
+// serveFakeConsole serves the web console for a fake cluster. While the `frozen` flag is set, API
+// requests hang.
 func serveFakeConsole(t *testing.T, c consoletest.Cluster, frozen *atomic.Bool) string {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -35,7 +36,8 @@ func serveFakeConsole(t *testing.T, c consoletest.Cluster, frozen *atomic.Bool) 
 	return s.URL
 }
 
-// A node that hangs returns no error, so the page must notice that its last status is stale.
+// A node that hangs returns no error, so the web console must notice that the last status it
+// received is stale.
 func TestTheConsoleDoesNotCallAFrozenNodeWell(t *testing.T) {
 	t.Parallel()
 	var frozen atomic.Bool
@@ -70,13 +72,13 @@ func TestTabsOfMusterConsole(t *testing.T) {
 	expression("vector(1)")
 	b.sees("answer", "complete")
 
-	second := b.tab("/#/nodes") // like opening a bookmark or middle-clicking a link
+	second := b.tab("/#/nodes") // open a second tab, as a bookmark or a middle-click on a link would
 	second.sees("node-n1", "ready")
 	second.click("sign-out")
 	b.until("the first tab has signed out, too", func() bool { return strings.Contains(evaluate[string](b, `document.body.innerText`), "signed out") })
 }
 
-// A gap in the data is a gap in the graph: the line does not cross it.
+// A time range without samples must interrupt the line in the console's graph.
 func TestGraphsBreakWhereThereIsNoData(t *testing.T) {
 	t.Parallel()
 	b := browse(t, serveFakeConsole(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, nil)+"/#once=made-up")

@@ -72,7 +72,7 @@ func foreignBlock(t *testing.T, bucket, tenant, replica string) string {
 	return id.String()
 }
 
-// purged waits until all blocks of a deleted tenant are marked for deletion.
+// The purged method waits until all blocks of a deleted tenant are marked for deletion.
 func (b *bed) purged(i int, tenant string) *clusterpb.Purge {
 	b.t.Helper()
 	testkit.Eventually(b.t, "the deleted tenant's blocks are marked", func() error {
@@ -135,8 +135,8 @@ func TestAnUndeletedTenantIsWhole(t *testing.T) {
 }
 
 // TestADeletedTenantLeavesTheBucket checks that a deleted tenant's blocks are marked for deletion,
-// including blocks uploaded by a node that is gone, and that foreign blocks with the same labels
-// are not marked.
+// including blocks uploaded by a node that is gone, and that blocks with the same labels from
+// another uploader are not marked.
 func TestADeletedTenantLeavesTheBucket(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b, bucket := deletionBed(t)

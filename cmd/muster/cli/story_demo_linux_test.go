@@ -19,7 +19,8 @@ func TestDemoAndSelftestNeedOnlyOneLoopbackAddress(t *testing.T) {
 	t.Parallel()
 	bin, err := built()
 	require.NoError(t, err)
-	// The thread stays locked, so it exits with the test and no other goroutine enters the namespace.
+	// The OS thread is never unlocked, so it exits with the test and no other goroutine runs in its
+	// new network namespace.
 	runtime.LockOSThread()
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		testkit.Missing(t, "a network namespace: "+err.Error())

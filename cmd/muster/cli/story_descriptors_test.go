@@ -76,8 +76,8 @@ func TestClusterLivesWithMoreBlocksThanDescriptors(t *testing.T) {
 	client.CloseIdleConnections()
 	check := func() {
 		for _, n := range f.Nodes {
-			// Writing all blocks can take long on a busy machine, so fail only if there is no
-			// progress.
+			// Writing all blocks can take long on a busy machine, so fail only if the number of
+			// blocks stops growing.
 			for have := blocksOn(t, n); have < tenants*windows && n.Running(); have = blocksOn(t, n) {
 				require.Eventually(t, func() bool { return blocksOn(t, n) > have || !n.Running() }, testkit.Patience, 100*time.Millisecond, "%s stays at %d blocks", n.Name, have)
 			}

@@ -20,7 +20,7 @@ func TestDrainUnderWrites(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *bed) {
 		drained := len(b.nodes) - 1
 		name := b.nodes[drained].cfg.Name
-		_, _, _ = b.try(0, "cluster", "transfer-leader", name) // fails if the node is not a voter
+		_, _, _ = b.try(0, "cluster", "transfer-leader", name) // try to make the node the leader; this fails if it is not a voter
 		p := b.writeInBackground("a", 20, 0, 1)
 		defer p.stop()
 		p.awaitWrites(5)
@@ -35,7 +35,7 @@ func TestDrainUnderWrites(t *testing.T) {
 		leader, _ := b.nodes[0].node.Cluster.Leader()
 		require.NotEqual(t, name, leader)
 		testkit.Eventually(b.t, "the status tells of the drain", func() error {
-			out, msg, code := b.try(1, "cluster", "status") // a new leader first needs a heartbeat from every node
+			out, msg, code := b.try(1, "cluster", "status") // retry, because a new leader needs a heartbeat from every node before the status is healthy
 			if code != exitOK || !strings.Contains(out, name+" is draining since ") {
 				return fmt.Errorf("exit %d: %s%s", code, out, msg)
 			}

@@ -27,8 +27,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// prometheus sends a request to the Prometheus HTTP API of node i. It uses the write door for a
-// tenant, and the Unix socket for all tenants (tenant "").
+// The prometheus method sends a request to the Prometheus HTTP API of node i. It uses the write
+// port to query one tenant, and the Unix socket to query all tenants (tenant "").
 func (b *bed) prometheus(i int, tenant, path string, form url.Values) (data json.RawMessage, err error) {
 	transport := &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}
 	host := b.nodes[i].cfg.Write
@@ -124,7 +124,7 @@ func (b *bed) sameExemplars(tenant string, want []string) {
 	}
 }
 
-// describes writes the metadata of a metric family through node i.
+// The describes method writes the metadata of a metric family through node i.
 func (b *bed) describes(i int, tenant string, m prompb.MetricMetadata) {
 	b.t.Helper()
 	raw, err := (&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{m}}).Marshal()
@@ -148,7 +148,7 @@ func (b *bed) knows(i int, tenant, want string) {
 	})
 }
 
-// sameAtStoreDoors queries each node's store door as a Thanos Querier would, and requires three
+// sameAtStoreDoors queries each node's StoreAPI port as a Thanos Querier would, and requires three
 // replicas of each exemplar, all with external labels.
 func (b *bed) sameAtStoreDoors(exemplars int, first bool) {
 	b.t.Helper()

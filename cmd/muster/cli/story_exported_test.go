@@ -25,7 +25,7 @@ import (
 
 // TestATenantsOwnTenantLabel writes series that have their own tenant_id label: the tenant "shop"
 // counts orders by customer. The series must remain distinct in tenant queries, in operator
-// queries, at the store doors and in the bucket.
+// queries, in the StoreAPI and in the bucket.
 func TestATenantsOwnTenantLabel(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -93,7 +93,7 @@ func (b *bed) storeDoor(i int, metric string) map[string]float64 {
 	}
 }
 
-// newest returns the value of the last sample.
+// newest returns the value of the last sample of a chunk iterator.
 func newest(it chunkenc.Iterator) (v float64) {
 	for it.Next() == chunkenc.ValFloat {
 		_, v = it.At()

@@ -34,7 +34,7 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	down := b.writers("team", "solo")
 	down.awaitWrites()
 	change(2)
-	down.awaitWrites() // keep writing while the third replicas are removed
+	down.awaitWrites() // keep writing while the replication factor drops from three to two
 	b.copies(2, rings...)
 	require.Contains(t, b.cli(1, "ring", "show", "hard"), "With two replicas, one is enough")
 	down.awaitWrites()
@@ -66,7 +66,8 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	down.complete()
 }
 
-// requireEachReplicaNeeded stops a node, and expects the queries of its rings to fail.
+// requireEachReplicaNeeded stops a node, and expects queries to fail for the tenants whose rings
+// include that node.
 func requireEachReplicaNeeded(t *testing.T, b *bed) {
 	t.Helper()
 	spare := b.spares()[0]
@@ -94,7 +95,7 @@ func (b *bed) writers(tenants ...string) (w writers) {
 	return w
 }
 
-// all returns the indexes of all nodes.
+// The all method returns the indexes of all nodes.
 func (b *bed) all() (nodes []int) {
 	for i := range b.nodes {
 		nodes = append(nodes, i)
@@ -124,8 +125,8 @@ func (w writers) complete() {
 	}
 }
 
-// copies waits until, on every node, each slot of the given rings has rf replicas and no former
-// epoch is still open for writes.
+// The copies method waits until, on every node, each slot of the given rings has the given number
+// of replicas and no former epoch is still open for writes.
 func (b *bed) copies(rf int, rings ...string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, fmt.Sprintf("each slot has %d replicas", rf), func() error {

@@ -16,19 +16,21 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// formerRing is a cluster with a tenant that has moved from ring a to ring b. The tenant's old
-// samples are only on the nodes of ring a, and its new samples only on the nodes of ring b.
+// formerRing is a cluster with a tenant that has moved from ring "a" to ring "b". The tenant's old
+// samples are only on the nodes of the first ring, and its new samples only on the nodes of the
+// second.
 type formerRing struct {
 	*bed
-	old    []int // nodes of ring a that are not in ring b; they may be stopped
-	before int   // number of series written before the move
+	old    []int // nodes that are only in the tenant's previous ring; they may be stopped
+	before int   // number of series written before the tenant moved to the new ring
 	after  int
 }
 
 const formerTenant = "mover"
 
-// beginFormerRing creates both rings with rf nodes each. The nodes that are only in ring a can all
-// be stopped without losing the leader.
+// beginFormerRing creates a tenant's previous and current ring, each with as many nodes as the
+// replication factor. The nodes that are only in the previous ring can all be stopped without
+// losing the leader.
 func beginFormerRing(t *testing.T, rf int) *formerRing {
 	f := &formerRing{bed: slottedBed(t, 5, 3, fewSlots)}
 	f.old = f.spares()[:2]
@@ -84,8 +86,8 @@ func (f *formerRing) requireCompleteEverywhere(series int) {
 	}
 }
 
-// requireIncompleteEverywhere requires every running node to report that its query result is incomplete because
-// the given nodes of ring a are down.
+// requireIncompleteEverywhere requires every running node to report that its query result is
+// incomplete because the given nodes of the tenant's previous ring are down.
 func (f *formerRing) requireIncompleteEverywhere(nodes ...string) {
 	f.t.Helper()
 	for i, n := range f.nodes {
@@ -147,9 +149,9 @@ func TestAStoppedNodeOfATenantsFormerRing(t *testing.T) {
 	}
 }
 
-// formerRingEnds checks that a query does not need the nodes of the former ring if no write through
-// that ring can fall into its time range, and that no query needs them once the former route has
-// expired.
+// formerRingEnds checks when queries stop needing the nodes of a tenant's previous ring: if no
+// sample written to that ring can fall into the query's time range, and for all queries once the
+// record of the tenant's old ring assignment has expired.
 func formerRingEnds(t *testing.T, f *formerRing) {
 	f.cli(0, "ring", "delete", "a")
 	testkit.Eventually(f.t, "no write can begin in the deleted ring", func() error {
@@ -175,7 +177,8 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 	require.NoError(t, since(past.Add(10*time.Second)))
 	require.Contains(t, incompleteReason(t, since(past.Add(-10*time.Second))), `ring "a"`)
 
-	// The leader normally expires a former route one day after the longest retention has passed.
+	// Expire the record of the tenant's previous ring now. The leader normally does so one day
+	// after the longest retention has passed.
 	f.expire(asked)
 	gone := f.nodes[asked].node.Cluster.State()
 	require.Empty(t, gone.Tenant(formerTenant).GetPastRoutes())
@@ -190,7 +193,8 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 	f.requireCompleteEverywhere(f.after)
 }
 
-// expire removes all closed epochs and former routes from the control state.
+// expire removes all closed epochs and all records of tenants' previous rings from the control
+// state.
 func (b *bed) expire(i int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "what is over is forgotten", func() error {

@@ -24,12 +24,12 @@ import (
 )
 
 // freeze blocks node i from applying control state changes after the next one, as if its process
-// were suspended. Calling thaw unblocks it.
+// were suspended. Calling the returned function unblocks it.
 func (b *bed) freeze(i int) (thaw func()) {
 	b.t.Helper()
 	gate, seen := make(chan struct{}), atomic.Bool{}
 	b.nodes[i].node.Cluster.OnChange(func(consensus.Change) {
-		if seen.Swap(true) { // the first call reports the current state and must not block
+		if seen.Swap(true) { // the first callback delivers the current control state and must not block
 			<-gate
 		}
 	})
@@ -45,7 +45,8 @@ func (b *bed) freeze(i int) (thaw func()) {
 	return thaw
 }
 
-// change proposes a command through node i, and retries until it is applied.
+// The change method proposes a control state change through node i, and retries until it is
+// applied.
 func (b *bed) change(i int, cmd *clusterpb.Command) {
 	b.t.Helper()
 	id := ulid.Make() // a fixed request ID makes retries idempotent if a response is lost
@@ -66,12 +67,12 @@ func (b *bed) deleteTenant(i int, id string) {
 	b.change(i, &clusterpb.Command{Change: &clusterpb.Command_DeleteTenant{DeleteTenant: &clusterpb.DeleteTenant{Id: id, Now: true}}})
 }
 
-// keyOf returns the TSDB key of the tenant's current incarnation.
+// keyOf returns the TSDB key of the tenant that currently has the given ID, according to node i.
 func (b *bed) keyOf(i int, id string) tsdb.Key {
 	return tsdb.Key{Tenant: id, Incarnation: b.nodes[i].node.Cluster.State().Tenant(id).GetIncarnation()}
 }
 
-// gone waits until no running node has the deleted tenant's directory, and checks that a
+// The gone method waits until no running node has the deleted tenant's directory, and checks that a
 // new tenant of that name is empty.
 func (b *bed) gone(t *testing.T, dead tsdb.Key, now int64) {
 	t.Helper()
@@ -174,7 +175,7 @@ func TestARestartWithoutALeaderBringsNoDeletedTenantBack(t *testing.T) {
 		require.NoError(t, os.Rename(kept, dir))
 		b.start(last)
 		status, text := b.post(last, "a", snappy.Encode(nil, body(batch("m", 50, now+1)...)))
-		require.Equal(t, 503, status, text) // retryable, because the tenant may have been recreated since
+		require.Equal(t, 503, status, text) // the sender must retry, because the tenant may have been recreated while this node had no leader
 		require.Contains(t, text, "tenant a was deleted, but")
 		testkit.Eventually(b.t, "it is ready without a leader", b.nodes[last].node.Ready.Err)
 		require.NotContains(t, b.nodes[last].node.TSDB.Keys(), dead, "it is not opened")
@@ -201,7 +202,7 @@ func tenantLabelOf(t *testing.T, raw []byte) string {
 // either after a restart or after being suspended.
 func TestTheShipperBringsNoDeletedTenantBack(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		b := slottedBed(t, 3, 3, fewSlots) // each node has all series
+		b := slottedBed(t, 3, 3, fewSlots) // with three nodes and three replicas, each node has all series
 		bucket := t.TempDir()
 		now := time.Now().UnixMilli()
 		for _, tenant := range []string{"a", "b", "lives"} {

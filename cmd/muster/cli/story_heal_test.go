@@ -43,7 +43,8 @@ func TestAReturningNodeGetsWhatItMissed(t *testing.T) {
 	}, func(c *server.Config) { c.RepairSettle = time.Second })
 }
 
-// missedWrites writes samples and records them for comparison.
+// missedWrites writes samples while a node is down, and records them to check that the node repairs
+// them.
 type missedWrites struct {
 	b    *bed
 	at   int64
@@ -96,7 +97,8 @@ func (w *missedWrites) add(s sample, value string) {
 	w.want[name][s.t] = value
 }
 
-// stored waits until each series is in three stores with all its samples and no duplicates.
+// The stored method waits until each series is in three stores with all its samples and no
+// duplicates.
 func (w *missedWrites) stored() {
 	w.b.t.Helper()
 	testkit.Eventually(w.b.t, "three stores have all samples", func() error {

@@ -28,7 +28,7 @@ func TestAnOperatorCancelsAHeavyQuery(t *testing.T) {
 		err  error
 	}
 	answered := make(chan answer, 1)
-	go func() { // the query sorts 7,200 values 11,000 times for each series
+	go func() { // run a slow query, which sorts 7,200 values 11,000 times for each series
 		form := url.Values{
 			"query": {fmt.Sprintf("quantile_over_time(0.9, (up @ %d * time())[2h:1s])", now.Unix())},
 			"start": {fmt.Sprint(now.Unix() - 10_999)}, "end": {fmt.Sprint(now.Unix())}, "step": {"1"},

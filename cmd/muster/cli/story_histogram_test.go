@@ -24,7 +24,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// native is an integer or float native histogram sample.
+// The native type is a native histogram sample, with integer or float counts.
 type native struct {
 	labels labels.Labels
 	t      int64
@@ -243,7 +243,7 @@ func nativeHistogramsAreReadBack(t *testing.T, b *bed) {
 	require.Contains(t, out, `latency{instance="host-0001", job="test"}  {count:`)
 }
 
-// repeatsNatives sends each round again as a retried request.
+// repeatsNatives sends each batch of native histograms again as a retried request.
 func (b *bed) repeatsNatives(tenant string, rounds [][]native) {
 	b.t.Helper()
 	for k, round := range rounds {

@@ -192,7 +192,7 @@ func TestANodeThatIsRemovedWhileItRunsLearnsOfIt(t *testing.T) {
 		b.settle()
 		door := b.nodes[last].node.Door
 		credentials := door.Credentials()
-		door.SetIdentity(nil) // without an identity, all inbound and outbound peer connections fail
+		door.SetIdentity(nil) // without its TLS identity, all of the node's inbound and outbound peer connections fail
 		testkit.Eventually(b.t, name+" is removed", func() error {
 			_, msg, code := b.try(0, "cluster", "remove", name, "--force")
 			if code != 0 {

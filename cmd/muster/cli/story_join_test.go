@@ -8,8 +8,9 @@ import (
 )
 
 // TestNodesJoinAndLeaveUnderWrites checks that no write is refused, the new node gets its share of
-// the slots, and no acknowledged sample is missing. Fences may refuse only series whose slots are
-// moving, which the coordinator then resends. They must not refuse other series or entire requests.
+// the slots, and no acknowledged sample is missing. A replica's fence may refuse only series whose
+// slots are moving, which the node that received the write then resends. It must not refuse other
+// series or entire requests.
 func TestNodesJoinAndLeaveUnderWrites(t *testing.T) {
 	t.Parallel()
 	onCluster(t, nodesJoinAndLeaveUnderWrites)
@@ -17,7 +18,7 @@ func TestNodesJoinAndLeaveUnderWrites(t *testing.T) {
 
 func nodesJoinAndLeaveUnderWrites(t *testing.T, b *bed) {
 	leaves := len(b.nodes) - 1
-	b.cli(0, "settings", "set", "move_series_per_second=150") // a low rate splits the move into many steps, each with a fence
+	b.cli(0, "settings", "set", "move_series_per_second=150") // a low rate splits the slot move into many steps, each with a fence
 	writers := []*backgroundWriter{b.writeInBackground("a", 100, 0), b.writeInBackground("b", 100, 1)}
 	wrote := func() {
 		for _, p := range writers {

@@ -26,9 +26,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// leaving is a cluster whose last node is to be removed. Two tenants have in-order, out-of-order
-// and slightly future samples: tenant a with three replicas, and tenant solo with one replica on a
-// ring of the last two nodes.
+// The leaving type is a test cluster whose last node is to be removed. Two tenants have in-order,
+// out-of-order and slightly future samples: "a" with three replicas, and "solo" with one replica on
+// a ring of the last two nodes.
 type leaving struct {
 	*bed
 	t    *testing.T
@@ -60,7 +60,7 @@ func (l *leaving) remove(bucketIsEnough bool) {
 	require.Nil(l.t, answer.GetRefusal())
 }
 
-// gone waits until the last node is no longer a member.
+// The gone method waits until the last node is no longer a member.
 func (l *leaving) gone() {
 	l.t.Helper()
 	testkit.Eventually(l.t, "the last node has left", func() error {
@@ -81,7 +81,7 @@ func (l *leaving) count(i int, tenant string) (map[string]float64, error) {
 	return l.ask(i, "-t", tenant, fmt.Sprintf("sum(count_over_time(m[2h] @ %d))", l.now/1000+120))
 }
 
-// all checks that a query on every remaining node returns all samples.
+// The all method checks that a query on every remaining node returns all samples.
 func (l *leaving) all(tenants ...string) {
 	l.t.Helper()
 	for i := range l.last {
@@ -104,7 +104,8 @@ func storeIDOf(t *testing.T, c server.Config) []byte {
 	return id[:]
 }
 
-// streamed counts the series with the given replica label that the store door of node i returns.
+// The streamed method counts the series with the given replica label that the StoreAPI of node i
+// returns.
 func (l *leaving) streamed(i int, tenant, replica string) int {
 	l.t.Helper()
 	conn, err := dialGRPC(l.nodes[i].cfg.GRPC, insecure.NewCredentials())
@@ -134,12 +135,12 @@ func (l *leaving) streamed(i int, tenant, replica string) int {
 }
 
 // TestANodeThatLeavesTakesNothingWithIt removes a node that has the only replica of some series.
-// The other nodes must return all samples, also after the backfill target has restarted and after
-// it has been removed too.
+// The other nodes must return all samples, also after the node that received them by backfill has
+// restarted and after it has been removed too.
 func TestANodeThatLeavesTakesNothingWithIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := beginLeaving(t, 5)
-		const target = 3 // the other node in the ring of tenant solo
+		const target = 3 // the node that receives the backfill: the only other node in the ring of tenant "solo"
 		require.Less(t, l.streamed(target, "solo", "n4"), 100)
 		l.remove(false)
 		l.gone()
@@ -172,7 +173,8 @@ func matches(t *testing.T, pattern string) []string {
 	return found
 }
 
-// TestARemovalSurvivesARestartAtEachStep restarts one participant of a removal after each of its steps.
+// TestARemovalSurvivesARestartAtEachStep restarts one of the nodes involved in a node's removal
+// after each step of the removal.
 func TestARemovalSurvivesARestartAtEachStep(t *testing.T) {
 	t.Parallel()
 	const leaver, target = ring.Store(4), ring.Store(3)
@@ -204,7 +206,7 @@ func TestARemovalSurvivesARestartAtEachStep(t *testing.T) {
 				l.stop(l.last)
 				l.all("a", "solo")
 				l.settle()
-				l.stop(1) // tenant a has three replicas again, so one node may stop
+				l.stop(1) // tenant "a" has three replicas again, so one node may stop
 				testkit.Eventually(t, "a complete answer without n2", func() error {
 					got, err := l.count(0, "a")
 					if err == nil {
@@ -230,10 +232,10 @@ func (l *leaving) leader() (i int) {
 	return i
 }
 
-// TestBlocksInTheBucketAreShippedOnce removes two nodes. The first uploads its blocks, and the
-// backfill targets must not upload their copies. The second is removed with --bucket-is-enough:
-// queries must report the data that is only in the bucket, and must be complete for tenants that
-// have other replicas.
+// TestBlocksInTheBucketAreShippedOnce removes two nodes. The first uploads its blocks, so the nodes
+// that backfill its samples must not upload their copies. The second is removed with
+// --bucket-is-enough: queries must report that some data is only in the bucket, and must be
+// complete for tenants that have other replicas.
 func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -265,8 +267,8 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 	})
 }
 
-// lacks waits until a query for the tenant fails as incomplete, with an error that contains the
-// given text.
+// The lacks method waits until a query for the tenant fails as incomplete, with an error that
+// contains the given text.
 func (l *leaving) lacks(tenant, what string) {
 	l.t.Helper()
 	testkit.Eventually(l.t, "the lack is named", func() error {

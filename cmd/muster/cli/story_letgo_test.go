@@ -109,7 +109,7 @@ func whatWasLetGoStaysSo(t *testing.T, b *bed, now int64) {
 	b.requireAllTenantSamples(now, 3*movedSeries)
 }
 
-// requireAllTenantSamples requires a query on every node to return all samples of tenant a.
+// requireAllTenantSamples requires a query on every node to return all samples of tenant "a".
 func (b *bed) requireAllTenantSamples(now int64, samples int) {
 	b.t.Helper()
 	at := fmt.Sprint(now/1000 + 5)

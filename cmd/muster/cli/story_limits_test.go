@@ -43,8 +43,8 @@ func limitsHold(t *testing.T, b *bed) {
 	burstsPass(t, b)
 }
 
-// over writes one sample to each series of the tenant "over", through all nodes in turn, and
-// returns the number of accepted samples.
+// The over method writes one sample to each series of the tenant "over", through all nodes in turn,
+// and returns the number of accepted samples.
 func (b *bed) over(round, series, each int) (accepted int) {
 	b.t.Helper()
 	all := batch("over", series, time.Now().UnixMilli())
@@ -103,7 +103,7 @@ func ratesHold(t *testing.T, b *bed) {
 		for i := range 2 {
 			status, text := statuses[i], texts[i]
 			if status == 204 {
-				return fmt.Errorf("n%d took it", i+1) // the request far exceeds the burst, so the limiter is now in debt
+				return fmt.Errorf("n%d took it", i+1) // the accepted request far exceeds the burst size, so the rate limiter will refuse the next attempt
 			}
 			require.Equal(t, 429, status, text)
 			require.True(t, strings.HasPrefix(text, `tenant "fast" exceeds its rate limit samples_per_second: the limit is 10,`), text)
@@ -138,10 +138,10 @@ func burstsPass(t *testing.T, b *bed) {
 		require.Contains(t, []int{204, 429}, status, text)
 		return status
 	}
-	for range 5 { // 15 seconds' worth of samples through one node
+	for range 5 { // send 15 seconds' worth of the rate limit through one node
 		require.Equal(t, 204, send(1))
 	}
-	for range 15 { // the remaining 45 seconds' worth through another node
+	for range 15 { // send the remaining 45 seconds' worth of the one-minute burst through another node
 		require.Equal(t, 204, send(2))
 	}
 	testkit.Eventually(b.t, "every node refuses what is beyond that", func() error {

@@ -32,8 +32,9 @@ var balancerArgs = map[string][]string{
 	"nginx":   {"-e", "stderr", "-p", "./", "-c", "conf"},
 }
 
-// balancerConfigs wrap the example from docs/send.md, which replaces EXAMPLE, in the settings that
-// the test needs. Each response gets a header that lists the nodes that the balancer tried.
+// balancerConfigs holds load balancer configurations with the settings that the test needs. EXAMPLE
+// is a placeholder for the example from docs/send.md. Each response gets a header that lists the
+// nodes that the balancer tried.
 var balancerConfigs = map[string]string{
 	"haproxy": `EXAMPLE
   stats uri /balancer
@@ -62,9 +63,9 @@ func needBalancers(t *testing.T) {
 	}
 }
 
-// TestOneTenantsErrorsTakeNoNodeFromALoadBalancer sends writes from a waiting HA standby and
-// queries that cannot be complete. Every node responds to both with 503, which must not make the
-// load balancer mark it as down.
+// TestOneTenantsErrorsTakeNoNodeFromALoadBalancer sends writes from the standby Prometheus of an HA
+// pair, which must wait for the preferred one, and queries whose results cannot be complete. Every
+// node responds to both with 503, which must not make the load balancer mark it as down.
 func TestOneTenantsErrorsTakeNoNodeFromALoadBalancer(t *testing.T) {
 	t.Parallel()
 	needBalancers(t)
@@ -178,7 +179,8 @@ func (b *bed) balancedBy(program string) *balancer {
 	}
 }
 
-// readdressed rewrites an example to listen on address and forward to the bed's nodes.
+// readdressed rewrites a load balancer example to listen on the given address and forward to the
+// test's nodes.
 func (b *bed) readdressed(example, address string) string {
 	var out strings.Builder
 	for line := range strings.Lines(example) {
@@ -222,7 +224,8 @@ func (lb *balancer) writesTo(i int) {
 	})
 }
 
-// finds waits until HAProxy's health checks report a node in the given state, UP or DOWN.
+// The finds method waits until HAProxy's health checks report a node in the given state, UP or
+// DOWN.
 func (lb *balancer) finds(node, state string) {
 	lb.t.Helper()
 	testkit.Eventually(lb.t, "haproxy finds "+node+" "+state, func() error {

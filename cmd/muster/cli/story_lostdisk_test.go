@@ -28,7 +28,7 @@ const lastNode = 2 // index of n3
 
 // loseDisk writes samples to blocks and to the heads, then rejoins n3 with an empty disk.
 func loseDisk(t *testing.T, nodes int, change ...func(*server.Config)) *lostDisk {
-	now := time.Now().Truncate(time.Minute).UnixMilli() - 1 // align the end of the head compaction below with a minute boundary, like a block window
+	now := time.Now().Truncate(time.Minute).UnixMilli() - 1 // end the samples just before a minute boundary, so that the blocks compacted from them end on one, as regular blocks do
 	l := &lostDisk{bed: slottedBed(t, nodes, 3, fewSlots, append(change, func(c *server.Config) { c.RepairSettle = 500 * time.Millisecond })...), now: now}
 	l.put(90)
 	l.put(30)
@@ -56,7 +56,7 @@ func (l *lostDisk) put(minutes int64) {
 	l.samples += 200
 }
 
-// backfilled waits until n3 has finished its backfill.
+// The backfilled method waits until n3 has finished its backfill.
 func (l *lostDisk) backfilled() {
 	l.t.Helper()
 	testkit.Until(l.t, "n3 has backfilled", func() bool {
@@ -65,7 +65,8 @@ func (l *lostDisk) backfilled() {
 	l.settle()
 }
 
-// complete checks that a query without --partial returns all samples on each of the given nodes.
+// The complete method checks that a query without --partial returns all samples on each of the
+// given nodes.
 func (l *lostDisk) complete(nodes ...int) {
 	l.t.Helper()
 	for _, i := range nodes {
@@ -90,7 +91,7 @@ func (l *lostDisk) removeForGood(i int) {
 	})
 }
 
-// samplesOfReplica counts the samples of a node in the bucket.
+// samplesOfReplica counts the samples in the bucket's blocks that have a node's replica label.
 func samplesOfReplica(t *testing.T, bucket, node string) (n int) {
 	t.Helper()
 	metas, err := filepath.Glob(filepath.Join(bucket, "*", "meta.json"))
@@ -116,7 +117,7 @@ func TestALostDiskComesBack(t *testing.T) {
 		bucket := t.TempDir()
 		l := loseDisk(t, 3, func(c *server.Config) {
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
-			c.BlockDuration = 10 * time.Minute // keeps the samples in blocks and in heads in separate block windows
+			c.BlockDuration = 10 * time.Minute // a short block duration puts the compacted samples and the samples still in the head into separate block ranges
 		})
 		l.backfilled()
 		l.complete(0, 1, 2)
@@ -191,9 +192,9 @@ func (l *lostDisk) awaitBackfill(i int, state string) (repair *admin.Repair) {
 	return repair
 }
 
-// The disk of n4 is replaced while n5 is drained and stopped, so the move of n4's slots cannot
-// finish. Slots that n5 never held are still backfilled, and the status shows why the remaining
-// slots are blocked.
+// The disk of n4 is replaced while n5 is drained and stopped, so n4's slots cannot all be handed
+// over to its new store. Slots that n5 never held are still backfilled, and the status shows why
+// the remaining slots are blocked.
 func TestABackfillThatWaitsForANodeIsShown(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := &lostDisk{bed: slottedBed(t, 5, 3, fewSlots), now: time.Now().UnixMilli()}

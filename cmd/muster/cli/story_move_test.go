@@ -15,13 +15,13 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// moving returns the slot move in progress in the default ring, according to node i.
+// The moving method returns the slot move in progress in the default ring, according to node i.
 func (b *bed) moving(i int) *clusterpb.Move {
 	return b.nodes[i].node.Cluster.State().Ring("default").Spec.GetMove()
 }
 
-// movedOn waits until the move has progressed beyond the given count. It fails the test if the move
-// finishes first.
+// movedOn waits until the slot move in progress has moved more than the given number of replicas.
+// It fails the test if the move finishes first.
 func (b *bed) movedOn(i int, before uint64) uint64 {
 	b.t.Helper()
 	testkit.Eventually(b.t, fmt.Sprintf("slots move, beyond %d", before), func() error {
@@ -36,8 +36,8 @@ func (b *bed) movedOn(i int, before uint64) uint64 {
 	return b.moving(i).GetMoved()
 }
 
-// moveSlowly limits moves to a few slots per second, so that they outlast the test's commands even
-// on a busy machine.
+// moveSlowly limits slot moves to a few slots per second, so that they outlast the test's commands
+// even on a busy machine.
 func (b *bed) moveSlowly() {
 	b.t.Helper()
 	b.write(0, "bulk", batch("m", 400, time.Now().UnixMilli())...)
@@ -57,7 +57,8 @@ func (b *bed) leadBy(i int) {
 	})
 }
 
-// rests waits until no slot has moved for several rounds of the leader.
+// The rests method waits until no slot has moved for several iterations of the leader's control
+// loop.
 func (b *bed) rests(i int) {
 	b.t.Helper()
 	table := func() string {
@@ -116,7 +117,7 @@ func moveInManyBatches(t *testing.T, b *bed) {
 	out := b.cli(0, "ring", "show")
 	require.Contains(t, out, "cancelled: ")
 	require.Contains(t, out, "go on:  muster ring rebalance default")
-	b.settle() // no slot is moving or under-replicated
+	b.settle() // wait until no slot is moving or under-replicated
 	look()
 
 	b.cli(1, "ring", "rebalance", "--no-wait")
@@ -141,8 +142,8 @@ func moveInManyBatches(t *testing.T, b *bed) {
 	p.complete(0, leader, last+1)
 }
 
-// balanced returns an error unless the slots of the default ring are spread over the given number
-// of nodes, with counts that differ by at most one.
+// The balanced method returns an error unless the slots of the default ring are spread over the
+// given number of nodes, with counts that differ by at most one.
 func (b *bed) balanced(nodes int) error {
 	var show struct {
 		Slots []struct {

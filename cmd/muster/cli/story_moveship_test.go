@@ -20,10 +20,10 @@ import (
 )
 
 // TestBlocksLeaveWhileTheirTenantMoves moves a tenant back and forth between two rings under
-// writes. Each former owner writes its series to blocks and uploads them under its own replica
-// label, while new samples go to it again or to other nodes. No write is refused and every node
-// returns all acknowledged samples. For each node that has evicted all series, the bucket holds
-// exactly that node's samples.
+// writes. Each node that loses the tenant's series writes them to blocks and uploads them under its
+// own replica label, while new samples go to it again or to other nodes. No write is refused and
+// every node returns all acknowledged samples. For each node that has evicted all series, the
+// bucket holds exactly that node's samples.
 func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -55,7 +55,7 @@ func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
 		p.complete(0, 1, 2, 3, 4)
 		b.ship()
 		shipped := samplesInBucket(t, bucket, "team")
-		for _, i := range []int{0, 1} { // the nodes that are not in ring b
+		for _, i := range []int{0, 1} { // the nodes that are not in the tenant's final ring
 			held := b.held(i, "team")
 			require.NotEmpty(t, held)
 			require.Equal(t, held, shipped[b.nodes[i].cfg.Name], "n%d", i+1)

@@ -29,8 +29,8 @@ type requestKind struct {
 }
 
 // TestANodeWithAnOldStateRefusesNothingForGood creates tenants and tokens and reactivates tenants
-// while a node is down. The node then starts alone. For requests that its stale state would refuse,
-// it must return a retryable error, and it must accept them once the other nodes are back.
+// while a node is down. The node then starts alone. For requests that its stale control state would
+// refuse, it must return a retryable error, and it must accept them once the other nodes are back.
 func TestANodeWithAnOldStateRefusesNothingForGood(t *testing.T) {
 	t.Parallel()
 	onCluster(t, aNodeWithAnOldStateRefusesNothingForGood)
@@ -100,7 +100,7 @@ func aNodeWithAnOldStateRefusesNothingForGood(t *testing.T, b *bed) {
 	}
 }
 
-// tenantQuery sends a tenant's query to the write door of node i.
+// tenantQuery sends a tenant's query to the write port of node i.
 func (b *bed) tenantQuery(i int, expr string, header ...string) (int, string) {
 	b.t.Helper()
 	req, err := http.NewRequest(http.MethodGet, "http://"+b.nodes[i].cfg.Write+"/api/v1/query?query="+url.QueryEscape(expr), nil)

@@ -62,8 +62,8 @@ func (e *exporter) export(t *testing.T, r sdk.Reader) {
 	}
 }
 
-// expected returns the samples that the exported data points should become. It follows the OTLP
-// translation specification and is independent of the code under test.
+// The expected method returns the samples that the exported data points should become. It follows
+// the OTLP translation specification and is independent of the code under test.
 func (e *exporter) expected() [][]sample {
 	var rounds [][]sample
 	for _, rm := range e.sent {
@@ -141,7 +141,7 @@ func whatTheOpenTelemetrySDKSendsIsReadBack(t *testing.T, b *bed) {
 			requests.Add(t.Context(), int64(route+round), at)
 			length.Add(t.Context(), int64(route-round), at)
 			latency.Record(t.Context(), float64(route*round)/3, at)
-			temperature.Record(t.Context(), math.Sqrt(float64(route-round)), at) // negative arguments produce NaN values
+			temperature.Record(t.Context(), math.Sqrt(float64(route-round)), at) // the square root of a negative number puts NaN values into the test data
 		}
 		if round%2 == 0 {
 			first.export(t, reader)

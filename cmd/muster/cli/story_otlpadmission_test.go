@@ -28,8 +28,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The client announces a gRPC message but never sends it, so any response proves that the node
-// refused the call without reading the message.
+// The client starts a gRPC call but never sends the message body, so any response proves that the
+// node refused the call without reading the message.
 func TestAnExportIsRefusedBeforeItsMessageIsRead(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.OTLP, c.MaxDecodedBytes = c.Advertise+":0", 1<<20 })

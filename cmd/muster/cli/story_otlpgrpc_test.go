@@ -29,7 +29,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// visitors returns an OTLP export request with one gauge.
+// The visitors function returns an OTLP export request with one gauge, named "visitors".
 func visitors(at time.Time, v float64) pmetricotlp.ExportRequest {
 	md := pmetric.NewMetrics()
 	m := md.ResourceMetrics().AppendEmpty().ScopeMetrics().AppendEmpty().Metrics().AppendEmpty()
@@ -87,9 +87,9 @@ func TestCollectorsExportOverGRPC(t *testing.T) {
 	})
 }
 
-// The size limit for compressed requests does not apply to uncompressed messages. The status of a
-// response must make exporters drop a message that is too large, and wait for the delay that a rate
-// limit specifies.
+// The size limit for compressed requests does not apply to uncompressed gRPC messages. The gRPC
+// status in a response must make OTLP exporters drop a message that is too large, and wait for the
+// given delay when they are rate-limited.
 func TestLimitsOfExportsOverGRPC(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {

@@ -17,7 +17,7 @@ import (
 func TestTheBacklogOfANightIsTaken(t *testing.T) {
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
-		const steps, each = 144, 4 // the steps are five minutes apart
+		const steps, each = 144, 4 // 144 timestamps five minutes apart, sent four per request
 		now := time.Now()
 		at := func(step int) int64 { return now.Add(time.Duration(step-steps) * 5 * time.Minute).UnixMilli() }
 		b.write(0, "night", batch("live", 3, now.UnixMilli())...)

@@ -25,8 +25,8 @@ import (
 const (
 	pairInterval = time.Second
 	pairTargets  = 4
-	// pairFault is the minimum duration of a fault. It exceeds the HA failover timeout of two
-	// seconds.
+	// pairFault is the minimum duration of a fault injected into an HA pair of Prometheus servers.
+	// It exceeds the HA failover timeout of two seconds.
 	pairFault = 4 * time.Second
 )
 
@@ -84,7 +84,7 @@ type pair struct {
 	a, b *pairServer
 }
 
-// roles returns the preferred server and the standby.
+// roles returns the Prometheus server of the HA pair whose samples are preferred, and the standby.
 func (p pair) roles() (preferred, standby *pairServer) {
 	p.t.Helper()
 	var status admin.Status
@@ -97,7 +97,8 @@ func (p pair) roles() (preferred, standby *pairServer) {
 	return p.b, p.a
 }
 
-// disturbServers injects each fault into the preferred server and into the standby.
+// disturbServers injects each fault into the preferred Prometheus server of the HA pair and into
+// the standby.
 func (p pair) disturbServers() {
 	backlog, _ := time.ParseDuration(testOptions["MUSTER_BACKLOG"])
 	for _, fault := range []struct {
@@ -152,7 +153,7 @@ func (p pair) recover(undo func()) {
 	p.b.awaitSent(now)
 }
 
-// ask runs a query against a Prometheus API and returns the samples by target.
+// ask runs a query against a Prometheus API and returns the samples by scrape target.
 func (p pair) ask(api, expr string, at time.Time) map[string]map[int64]float64 {
 	p.t.Helper()
 	all := map[string]map[int64]float64{}
@@ -183,8 +184,8 @@ func (p pair) check(api string, from, to time.Time) {
 		times, widest := slices.Sorted(maps.Keys(samples)), int64(0)
 		for k := 1; k < len(times); k++ {
 			widest = max(widest, times[k]-times[k-1])
-			// A busy machine delays scrapes, so a gap counts only if one of the servers has samples
-			// in it.
+			// A busy machine delays scrapes, so a time range without stored samples is an error
+			// only if one of the Prometheus servers has samples in it.
 			require.Less(p.t, max(p.a.sentBetween(ofA[target], times[k-1], times[k]), p.b.sentBetween(ofB[target], times[k-1], times[k])), 3,
 				"scrapes of %s are missing between %d and %d at %s", target, times[k-1], times[k], api)
 		}
@@ -199,7 +200,8 @@ func (p pair) check(api string, from, to time.Time) {
 	}
 }
 
-// sentBetween counts the samples between two times that the server could send.
+// sentBetween counts a Prometheus server's samples between two times, except those from periods in
+// which it was killed or starting.
 func (p *pairServer) sentBetween(samples map[int64]float64, from, to int64) (n int) {
 	for t := range samples {
 		if from < t && t < to && !slices.ContainsFunc(p.unsendable, func(span [2]int64) bool { return span[0] <= t && t <= span[1] }) {
@@ -220,7 +222,8 @@ func isMonotonic(a, b map[int64]float64) bool {
 	return slices.IsSorted(values)
 }
 
-// startQuerier starts a Thanos Querier over the nodes, and returns its address; "" if there is no thanos.
+// startQuerier starts a Thanos Querier over the nodes and returns its address, or "" if thanos is
+// not on the PATH.
 func startQuerier(t *testing.T, f *fleet.Fleet) string {
 	t.Helper()
 	thanos, err := exec.LookPath("thanos")
@@ -230,7 +233,7 @@ func startQuerier(t *testing.T, f *fleet.Fleet) string {
 	}
 	require.NoError(t, fleet.AwaitWithin(t.Context(), 3*testkit.Patience, time.Second, func(ctx context.Context) error {
 		out, err := f.Nodes[0].CLI(ctx, "cluster", "status", "-o", "json")
-		if err != nil || strings.Contains(string(out), `"repair"`) { // wait for repairs: the Querier's deduplication skips samples next to a gap in one replica
+		if err != nil || strings.Contains(string(out), `"repair"`) { // wait for repairs, because the Querier's deduplication skips samples next to a time range that one replica is missing
 			return fmt.Errorf("a node lacks samples: %s: %w", out, err)
 		}
 		return nil

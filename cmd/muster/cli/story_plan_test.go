@@ -35,7 +35,7 @@ func planForetellsSeries(t *testing.T, b *bed) {
 	}
 	joins := fmt.Sprintf("n%d", len(b.nodes)+1)
 	testkit.Eventually(b.t, "the members have told of their series", func() error {
-		told := 0 // a new leader has no reports from the nodes yet
+		told := 0 // sum the series counts from the nodes' heartbeats, which a new leader may not have received yet
 		for _, h := range b.nodes[0].node.Cluster.Health() {
 			told += int(h.GetReport().GetSeries())
 		}

@@ -85,8 +85,8 @@ func (s *sender) run(ctx context.Context, start int64) {
 				<-time.After(writerPause)
 				break
 			}
-			// The round is retried even if only its acknowledgement was lost, so that the stored
-			// samples match the acknowledged ones.
+			// The write request is retried even if only its acknowledgement was lost, so that the
+			// stored samples match the acknowledged ones.
 			<-time.After(100 * time.Millisecond)
 		}
 	}
@@ -102,8 +102,8 @@ func (s *sender) rounds() int {
 	return s.acked
 }
 
-// sendThroughEach starts one sender per node. The senders run until ctx is cancelled, and done
-// waits for them to exit.
+// sendThroughEach starts one sender per node. The senders run until ctx is cancelled, and the
+// returned function waits for them to exit.
 func sendThroughEach(ctx context.Context, f *fleet.Fleet, start int64) (senders []*sender, done func()) {
 	var wg sync.WaitGroup
 	for i, n := range f.Nodes {
@@ -115,8 +115,8 @@ func sendThroughEach(ctx context.Context, f *fleet.Fleet, start int64) (senders 
 }
 
 // TestKilledNodeUnderLoad kills the leader with SIGKILL while every node receives writes. The other
-// nodes refuse nothing, the killed node's sender has no gap after its retries, and the restarted
-// node rejoins without intervention.
+// nodes refuse nothing, the killed node's sender loses no samples because it retries, and the
+// restarted node rejoins without intervention.
 func TestKilledNodeUnderLoad(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
@@ -143,7 +143,7 @@ func TestKilledNodeUnderLoad(t *testing.T) {
 	}
 }
 
-// moreRounds waits until each sender has had n more rounds acknowledged.
+// moreRounds waits until each sender has had n more write requests acknowledged.
 func moreRounds(t *testing.T, senders []*sender, n int) {
 	t.Helper()
 	want := make([]int, len(senders))

@@ -48,7 +48,7 @@ func TestStoriesOnOneRealCluster(t *testing.T) {
 }
 
 // TestExemplarsAndMetadataAreReadBack sends exemplars with Prometheus' client, using remote write
-// 1.0 and 2.0, and queries them at each door of each node.
+// 1.0 and 2.0, and queries them through each query API of each node.
 func TestExemplarsAndMetadataAreReadBack(t *testing.T) {
 	t.Parallel()
 	onRealCluster(t, func(t *testing.T, b *bed) {
@@ -93,7 +93,7 @@ func TestSeriesWereZeroWhenTheyBegan(t *testing.T) {
 	onRealCluster(t, func(t *testing.T, b *bed) {
 		b.cli(0, "settings", "set", "tenant_defaults.start_timestamps=zero_samples")
 		b.cli(1, "tenant", "create", "ignores", "--start-timestamps", "ignore")
-		at := time.Now().Add(time.Minute).UnixMilli() // an agent sends no samples from before its own start
+		at := time.Now().Add(time.Minute).UnixMilli() // use future timestamps, because a Prometheus agent sends no samples from before its own start
 		floats := lives("requests_total", 40, at, func(s *dated, seen int) { s.v = float64(seen) })
 		histograms := lives("latency", 30, at, func(s *dated, seen int) {
 			switch seen := int64(seen); s.labels.Hash() % 4 {

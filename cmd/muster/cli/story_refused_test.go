@@ -13,8 +13,9 @@ import (
 
 // TestAReplicaAtItsLimitGetsWhatTheOthersTook checks that repair delivers a sample that one replica
 // refused. After outages of n1 and n2, n3 has twice as many series in memory as they do, so only n3
-// refuses a new series. The sample belongs to a closed window; n3 compares those once per window
-// and after a restart.
+// reaches the series limit and refuses a new series. The sample belongs to a block range that has
+// already ended. n3 compares such ranges with the other replicas once per block duration and after
+// a restart.
 func TestAReplicaAtItsLimitGetsWhatTheOthersTook(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 3, 3, func(c *server.Config) { c.RepairSettle = time.Second })

@@ -87,7 +87,7 @@ func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 	})
 }
 
-// TestACertificateNamesTheTenant uses a real TLS connection. The write door requires a client
+// TestACertificateNamesTheTenant uses a real TLS connection. The write port requires a client
 // certificate and takes the tenant from one of its fields.
 func TestACertificateNamesTheTenant(t *testing.T) {
 	inBubble(t, func(t *testing.T) {

@@ -26,7 +26,7 @@ func TestRemoveUnderWrites(t *testing.T) {
 func removeUnderWrites(t *testing.T, b *bed) {
 	last := len(b.nodes) - 1
 	name := b.nodes[last].cfg.Name
-	_, _, _ = b.try(0, "cluster", "transfer-leader", name) // fails if the node is not a voter
+	_, _, _ = b.try(0, "cluster", "transfer-leader", name) // try to make the node the leader; this fails if it is not a voter
 	p := b.writeInBackground("a", 30, 0, 1, 2)
 	defer p.stop()
 	p.awaitWrites(10)
@@ -40,7 +40,7 @@ func removeUnderWrites(t *testing.T, b *bed) {
 		if now := b.member(0, name); now.State != "" {
 			require.Equal(t, "removing", now.State)
 		}
-		_, _, _ = b.try(0, "cluster", "transfer-leader") // fails if no voter is eligible or a transfer is in progress
+		_, _, _ = b.try(0, "cluster", "transfer-leader") // try to change the leader; this fails if no voter is eligible or a transfer is in progress
 		at := 2
 		if last == 3 {
 			at = last // run the command on the node that is being removed
@@ -67,8 +67,8 @@ func removeUnderWrites(t *testing.T, b *bed) {
 	}
 }
 
-// member returns the named member's state according to node i, or the zero value if there is no
-// such member.
+// The member method returns the named member's state according to node i, or the zero value if
+// there is no such member.
 func (b *bed) member(i int, name string) admin.Member {
 	b.t.Helper()
 	var m admin.Member
@@ -85,7 +85,7 @@ func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 4, 3, fewSlots)
 		b.write(0, "a", batch("m", 100, time.Now().UnixMilli())...)
-		b.stop(2) // n3 would have to take over slots
+		b.stop(2) // stop n3, which would have to take over slots from the node being removed
 		testkit.Eventually(b.t, "a removal is refused for want of n3", func() error {
 			_, msg, code := b.try(0, "cluster", "remove", "n4", "--dry-run")
 			// A leader that was elected after n3 stopped has never had contact with it.
@@ -127,8 +127,8 @@ func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
 	})
 }
 
-// TestAQuerierReadsANodeThatLeaves checks that a node's store door keeps serving the series that
-// only it holds while its removal is blocked.
+// TestAQuerierReadsANodeThatLeaves checks that, while a node's removal is blocked, its StoreAPI
+// keeps serving the series that only this node holds.
 func TestAQuerierReadsANodeThatLeaves(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 2, 1, fewSlots)

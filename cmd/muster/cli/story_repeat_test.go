@@ -77,9 +77,9 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 	}
 }
 
-// checkThreeReplicas returns nil if three nodes have the wanted number of samples of each series and no node
-// has more. A node that held the slot until shortly before the writes may also have repaired some
-// of the samples.
+// checkThreeReplicas returns nil if three nodes have the wanted number of samples of each series
+// and no node has more. A fourth node that held the series' slot until shortly before the writes
+// may also have some of the samples, fetched by repair.
 func (b *bed) checkThreeReplicas(tenant string, want map[string]int) error {
 	b.t.Helper()
 	total, part := map[string]int{}, ""
@@ -129,7 +129,7 @@ func (b *bed) reachesAll(i int) {
 	b.t.Fatalf("n%d does not reach all replicas", i+1)
 }
 
-// ladder returns a write request with n series of k samples each, one second apart.
+// The ladder function returns a write request with n series of k samples each, one second apart.
 func ladder(n, k int, at int64) []byte {
 	var req prompb.WriteRequest
 	for _, s := range batch("m", n, at) {
@@ -161,8 +161,8 @@ func (b *bed) sendAgain(tenant string, raw []byte, attempt int) {
 	})
 }
 
-// inOrder checks that the only out-of-order samples of a tenant on node i are the given number of
-// samples in the series `late`.
+// inOrder checks that a tenant's only out-of-order samples on node i are in the named series, and
+// that there are as many as expected.
 func (b *bed) inOrder(i int, tenant, late string, samples int) {
 	b.t.Helper()
 	n := b.nodes[i].node
@@ -193,7 +193,7 @@ func (b *bed) inOrder(i int, tenant, late string, samples int) {
 	}
 	require.Equal(b.t, uint64(samples), others.NumSamples, "n%d, %s: samples out of order", i+1, tenant)
 	require.Equal(b.t, uint64(all-samples), ordered.NumSamples, "n%d, %s: samples in order", i+1, tenant)
-	// A window boundary may split a series into one more chunk.
+	// A block boundary may split a series into one more chunk.
 	require.LessOrEqual(b.t, ordered.NumChunks, uint64(windows*len(held)), "n%d, %s: chunks of %d series", i+1, tenant, len(held))
 }
 

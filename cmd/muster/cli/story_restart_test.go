@@ -122,7 +122,8 @@ func withoutALeaderSamplesAreStillTakenAndRead(t *testing.T, b *bed) {
 	// reason.
 	status, _ := b.post(last, "unknown", snappy.Encode(nil, body(batch("m", 1, now)...)))
 	require.Equal(t, 503, status)
-	// The voters have stopped only a moment ago, so the first refusal may not name all of them.
+	// The voters have stopped only a moment ago, so the first "no leader" error may not list all of
+	// them as missing.
 	testkit.Eventually(t, "the refusal names each other voter", func() error {
 		_, msg, code := b.try(last, "tenant", "create", "new")
 		require.Equal(t, exitNoLeader, code, msg)

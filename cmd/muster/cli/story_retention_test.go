@@ -43,8 +43,8 @@ func (b *bed) hasBlocks(tenant string, want int) error {
 	return nil
 }
 
-// The tenant `hurried` is a control: it proves that the nodes have applied retention while tenant
-// `a` keeps its blocks.
+// The tenant "hurried" is a control: the deletion of its blocks proves that the nodes have applied
+// retention, while tenant "a" must keep its blocks.
 func TestAShorterRetentionCanBeUndone(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots, shortBlocks)
@@ -103,7 +103,7 @@ func TestAClockThatIsAheadAfterABootDeletesNothing(t *testing.T) {
 		b.cli(0, "tenant", "set", "recent", "--retention", "2d", "--now")
 		b.cli(0, "tenant", "set", "old", "--retention", "2d", "--now")
 		testkit.Eventually(b.t, "the old block is deleted", func() error { return b.hasBlocks("old", 0) })
-		b.stop(0) // stopping waits for the retention pass over all tenants
+		b.stop(0) // stopping the node waits until retention has been applied to all tenants
 		require.NoError(t, b.hasBlocks("recent", 1))
 	})
 }

@@ -36,7 +36,7 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *bed) {
 		last := len(b.nodes) - 1
 		old := b.cli(0, "token", "create", "--role", "admin")
-		b.cli(0, "tenant", "create", "a") // querying a tenant that does not exist is an error
+		b.cli(0, "tenant", "create", "a") // create the tenant first, because querying a tenant that does not exist is an error
 		stop := b.writing(t)
 		reading := b.reading(t)
 		defer stop()
@@ -92,8 +92,9 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 	})
 }
 
-// writing sends sequential writes through every node until stop is called. stop returns the number
-// of acknowledged writes per node. Any response other than 2xx fails the test.
+// The writing method sends sequential writes through every node until the returned function is
+// called, which returns the number of acknowledged writes per node. Any response other than 2xx
+// fails the test.
 func (b *bed) writing(t *testing.T) (stop func() []int) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -128,9 +129,9 @@ func (b *bed) writing(t *testing.T) (stop func() []int) {
 // detector.
 const readerPause = 500 * time.Millisecond
 
-// reading queries every node until stop is called. stop returns the number of complete results. An
-// incomplete result fails the test, unless the cluster briefly has no leader because the machine is
-// busy.
+// The reading method queries every node until the returned function is called, which returns the
+// number of complete results. An incomplete result fails the test, unless the cluster briefly has
+// no leader because the machine is busy.
 func (b *bed) reading(t *testing.T) (stop func() int) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup

@@ -21,8 +21,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// routed encodes samples as a Thanos router does. The series use the remote-write encoding, both in
-// the request's own field and in its per-tenant tuples.
+// The routed function encodes samples as a Thanos router does. A router uses the remote-write
+// encoding for series both in the request's single-tenant field and in its list of per-tenant
+// series.
 func routed(t *testing.T, samples ...sample) []*storepb.WrittenSeries {
 	t.Helper()
 	var wr prompb.WriteRequest
@@ -38,7 +39,7 @@ func routed(t *testing.T, samples ...sample) []*storepb.WrittenSeries {
 	return out
 }
 
-// routerTo returns a client that acts as a Thanos router for node i, whose store door must not
+// routerTo returns a client that acts as a Thanos router for node i, whose StoreAPI port must not
 // require a certificate.
 func (b *bed) routerTo(i int) storepb.WriteableStoreClient {
 	b.t.Helper()
@@ -80,8 +81,8 @@ func thanosRoutersForwardInBothForms(t *testing.T, b *bed) {
 	got := b.query(0, "-t", "newer-too", `count(n)`)
 	require.Equal(t, map[string]float64{"{}": 3}, got)
 
-	// Histograms and exemplars are fields that our message type does not declare. They must still
-	// be decoded as in remote write.
+	// muster's protobuf definition of a forwarded series has no fields for histograms and
+	// exemplars. They must still be decoded as in remote write.
 	h := &prompb.Histogram{Count: &prompb.Histogram_CountInt{CountInt: 3}, Sum: 6, Schema: 1, ZeroThreshold: 0.001, ZeroCount: &prompb.Histogram_ZeroCountInt{ZeroCountInt: 3}, Timestamp: at}
 	raw, err := h.Marshal()
 	require.NoError(t, err)
@@ -92,11 +93,12 @@ func thanosRoutersForwardInBothForms(t *testing.T, b *bed) {
 	require.Equal(t, map[string]float64{"{}": 6}, b.query(0, "-t", "routed-histogram", `sum(histogram_sum(h))`))
 }
 
-// TestOnlyAWriterForwards checks which store door certificates may write, and to which tenants.
+// TestOnlyAWriterForwards checks which client certificates may write through the StoreAPI port, and
+// to which tenants.
 func TestOnlyAWriterForwards(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.StoreTLS.Mode = "on" })
-		b.cli(0, "settings", "set", "tenant_auth=token") // a writer certificate replaces the tenant's token
+		b.cli(0, "settings", "set", "tenant_auth=token") // a router with a writer certificate needs no tenant token even in this mode
 		b.cli(0, "tenant", "create", "a")
 		b.cli(0, "tenant", "create", "b")
 		any, serial := b.issue(0, "--role", "writer", "router")

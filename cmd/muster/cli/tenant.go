@@ -70,8 +70,8 @@ func (s stdio) tenants(tenants []admin.Tenant) {
 	s.table([]string{"TENANT", "STATE", "RING", "VERSION", "CHANGED", "BY"}, rows)
 }
 
-// printPages fetches all pages of a list and prints them like sendAndPrint. field is the list's
-// JSON field in the response.
+// printPages fetches all pages of a list and prints them like sendAndPrint. The `field` argument
+// names the JSON field that holds the list in each response.
 func printPages[T any](c *cli.Context, std stdio, path, field string, print func([]T)) error {
 	objects, err := allPages[json.RawMessage](c, path, field, url.Values{})
 	if err != nil {
@@ -84,7 +84,8 @@ func printPages[T any](c *cli.Context, std stdio, path, field string, print func
 	return printResponse(c, std, raw, func(all map[string][]T) { print(all[field]) })
 }
 
-// allPages fetches every page of a list. field is the list's JSON field in the response.
+// allPages fetches every page of a list. The `field` argument names the JSON field that holds the
+// list in each response.
 func allPages[T any](c *cli.Context, path, field string, query url.Values) ([]T, error) {
 	cl, err := newClient(c)
 	if err != nil {

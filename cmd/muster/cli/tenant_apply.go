@@ -37,7 +37,7 @@ func tenantApply(std stdio) *cli.Command {
 			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "tenant file; - reads stdin"},
 			&cli.BoolFlag{Name: "prune", Usage: "delete tenants that are not in the file, with their samples"},
 			retentionNowFlag(),
-			dryRunFlag(), // no --if-version: each tenant has its own version
+			dryRunFlag(), // this command has no --if-version flag, because each tenant has its own version
 		},
 		Action: func(c *cli.Context) error {
 			file := c.String("file")
@@ -172,9 +172,9 @@ func (p *tenantPlan) execute(c *cli.Context, std stdio, cl *client) error {
 // apply it, and the cluster commits concurrent changes as a batch.
 const maxConcurrentChanges = 16
 
-// forEachTenant calls do for each change, concurrently if there are many, and calls done in order
-// for each change that succeeded. It starts no new changes after a failure. It returns the first
-// failed change and the number of successful changes.
+// forEachTenant runs the `do` callback for each tenant change, concurrently if there are many, and
+// the `done` callback in order for each change that succeeded. It starts no new changes after a
+// failure. It returns the first failed change and the number of successful changes.
 func forEachTenant(changes []tenantChange, do func(*tenantChange) error, done func(*tenantChange)) (failed *tenantChange, applied int, err error) {
 	for batch := range slices.Chunk(changes, min(1+len(changes)/maxConcurrentChanges, maxConcurrentChanges)) {
 		errs := make([]error, len(batch))
@@ -199,8 +199,8 @@ func forEachTenant(changes []tenantChange, do func(*tenantChange) error, done fu
 	return failed, applied, err
 }
 
-// tenantError adds the tenant ID to an error, along with a description of what was applied before
-// the error.
+// tenantError adds the tenant ID to an error, along with a description of the changes that were
+// applied before the error.
 func tenantError(id, before string, err error) error {
 	var f *failure
 	if !errors.As(err, &f) {

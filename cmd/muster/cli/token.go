@@ -28,7 +28,7 @@ func tokenCommand(std stdio) *cli.Command {
 					&cli.StringFlag{Name: "role", Usage: "node, viewer, operator or admin"},
 					ttlFlag("1h for join tokens, otherwise no limit"),
 					&cli.UintFlag{Name: "uses", Usage: "with --role node: number of nodes that may join", DefaultText: "1"},
-					dryRunFlag(), requestIDFlag(), // no --if-version: a new token has no version
+					dryRunFlag(), requestIDFlag(), // this command has no --if-version flag, because a new token has no version
 				},
 				Action: func(c *cli.Context) error {
 					if c.String("role") == "" {
@@ -86,8 +86,8 @@ func revokeToken(c *cli.Context, std stdio, path, id string) error {
 	return sendChange(c, std, "revoked token "+id, request{method: http.MethodDelete, path: path + "/" + url.PathEscape(id)})
 }
 
-// listTokens prints the tokens at an admin API path. create is the command to suggest if there are
-// no tokens.
+// listTokens prints the tokens at an admin API path. The `create` argument is the command to
+// suggest if there are no tokens.
 func listTokens(c *cli.Context, std stdio, path, create string) error {
 	return sendAndPrint(c, std, getRequest(path), func(a struct{ Tokens []admin.Token }) {
 		if len(a.Tokens) == 0 {

@@ -58,7 +58,7 @@ func liveTop(c *cli.Context, out *os.File) error {
 // interrupt is the byte that Ctrl-C produces on a terminal in raw mode.
 const interrupt = 3
 
-// awaitQuit calls end when the user types q or Ctrl-C.
+// awaitQuit calls the given function when the user types q or Ctrl-C.
 func awaitQuit(in io.Reader, end func()) {
 	defer end()
 	var key [1]byte
@@ -101,7 +101,7 @@ func topScreen(c *cli.Context, out *os.File) (string, error) {
 	if err != nil || width == 0 || height == 0 {
 		width, height = 80, 24
 	}
-	const reservedLines = 5 // screen lines that are not tenant rows
+	const reservedLines = 5 // number of screen lines reserved for everything but the tenant rows
 	r := usageRequest(c)
 	if !c.IsSet("limit") {
 		r.query.Set("limit", fmt.Sprint(min(max(height-reservedLines, 1), 1000)))
@@ -178,7 +178,7 @@ func shortName(name string, width int) string {
 	return name[:(width-1)/2] + "…" + name[len(name)-width/2:]
 }
 
-// truncateLines truncates text to height lines of at most width characters each.
+// truncateLines truncates text to fit a screen with the given width and height in characters.
 func truncateLines(text string, width, height int) string {
 	lines := strings.SplitAfter(text, "\n")
 	for i, line := range lines {

@@ -24,8 +24,8 @@ type progress struct {
 }
 
 // wait polls until an operation is done and prints its progress. It keeps polling while there is no
-// leader or the server restarts. limit is the maximum time to wait; 0 means no limit. unfinished
-// builds the error to return if the wait ends before the operation does.
+// leader or the server restarts. The limit argument is the maximum time to wait; 0 means no limit.
+// The `unfinished` callback builds the error to return if the wait ends before the operation does.
 func (s stdio) wait(ctx context.Context, limit time.Duration, poll func(context.Context) (progress, error), unfinished func(last string) *failure) error {
 	if limit > 0 {
 		var cancel context.CancelFunc
@@ -65,7 +65,8 @@ func (s stdio) wait(ctx context.Context, limit time.Duration, poll func(context.
 }
 
 // stillRunning builds the error for a command that stops waiting before an operation has finished.
-// work describes the operation, and command is the subcommand that starts, resumes or cancels it.
+// The `work` argument describes the operation, and `command` is the subcommand that starts, resumes
+// or cancels it.
 func stillRunning(work, command string) func(last string) *failure {
 	return func(last string) *failure {
 		return &failure{

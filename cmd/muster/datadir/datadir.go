@@ -115,6 +115,6 @@ func (d *Dir) DiskUsage() (used, free int64, err error) {
 	if err := unix.Statfs(d.path, &st); err != nil {
 		return 0, 0, err
 	}
-	size := uint64(st.Bsize) // the field's type differs between systems
+	size := uint64(st.Bsize) // the type of Bsize differs between operating systems
 	return int64((st.Blocks - st.Bfree) * size), int64(st.Bavail * size), nil
 }

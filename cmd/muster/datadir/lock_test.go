@@ -39,7 +39,8 @@ func TestALockedDataDirNamesItsOwner(t *testing.T) {
 	require.False(t, strings.Contains(commandName([]string{"muster", "--objstore.config=secret"}), "secret"))
 }
 
-// Between fork and exec, a child process has a copy of each descriptor.
+// Between fork and exec, a child process has a copy of each file descriptor, including that of the
+// lock file. Close must release the lock anyway.
 func TestCloseReleasesTheLockWhileAChildProcessStarts(t *testing.T) {
 	path := t.TempDir()
 	d, err := openDir(path)

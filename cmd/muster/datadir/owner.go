@@ -19,7 +19,7 @@ func checkOwner(dir string) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	uid, used := ownerOf(filepath.Join(dir, "addresses.json")) // rewritten on every start
+	uid, used := ownerOf(filepath.Join(dir, "addresses.json")) // the node rewrites this file on every start, so its owner is the user that last ran the node
 	if !used {
 		uid, _ = ownerOf(dir)
 	}
@@ -30,7 +30,8 @@ func checkOwner(dir string) error {
 	if uid == "0" || !used && name != serviceUser {
 		return nil
 	}
-	// Some file systems assign all files to one user, including files created by root.
+	// Create a file to see who owns it: some file systems assign all files to one user, even files
+	// created by root, and then running as root is harmless.
 	probe, err := os.CreateTemp(dir, "owner")
 	if err != nil {
 		return fmt.Errorf("data directory: %w", err)

@@ -39,7 +39,8 @@ func deviceOf(path string) (uint64, error) {
 	return uint64(stat.Dev), nil //nolint:unconvert // Dev has a different type on some systems
 }
 
-// file returns the path of the record for a disk that is mounted at mount.
+// file returns the path of the file that keeps a copy of the store ID, given the mount point of the
+// data disk.
 func (r storeRecord) file(mount string) string {
 	rest := strings.TrimPrefix(strings.TrimPrefix(r.dir, mount), "/")
 	if rest == "" {
@@ -57,7 +58,7 @@ func (r storeRecord) CheckMounted() error {
 	}
 	for at := r.dir; at != filepath.Dir(at); at = filepath.Dir(at) {
 		wanted, err := os.ReadFile(r.file(at))
-		if err != nil || string(wanted) == string(has) || r.isMount(at) { // a mounted disk with another store is a replacement
+		if err != nil || string(wanted) == string(has) || r.isMount(at) { // a mounted disk with a different store ID has replaced the old disk, which is allowed
 			continue
 		}
 		return fmt.Errorf("store %s is missing from %s: is the disk mounted at %s? If the disk is permanently lost, remove %s and start again",
@@ -73,7 +74,8 @@ func (r storeRecord) isMount(dir string) bool {
 	return err == nil && aboveErr == nil && here != above
 }
 
-// Save writes the record if the data directory is not on the root file system.
+// Save writes a copy of the store ID outside the data disk, unless the data directory is on the
+// root file system.
 func (r storeRecord) Save(id [16]byte) error {
 	at := r.dir
 	for at != filepath.Dir(at) && !r.isMount(at) {

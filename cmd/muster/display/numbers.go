@@ -25,7 +25,7 @@ func Count(n float64) string {
 		size float64
 		name string
 	}{{1e9, "G"}, {1e6, "M"}, {1e3, "k"}} {
-		if n >= unit.size*0.99995 { // values from 0.99995 of a unit round up to that unit at four digits
+		if n >= unit.size*0.99995 { // a value just below a unit, such as 999,960, rounds up to it and is shown as 1M
 			return fmt.Sprintf("%.4g%s", n/unit.size, unit.name)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// Vector prints the result of an instant query to out. If the result is empty, it prints a message
-// to notes.
+// Vector prints the result of an instant query to the out writer. If the result is empty, it prints
+// "no series" to the notes writer instead.
 func Vector(out, notes io.Writer, raw json.RawMessage) error {
 	var v model.Vector
 	if err := json.Unmarshal(raw, &v); err != nil {

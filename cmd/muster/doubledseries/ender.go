@@ -27,9 +27,10 @@ import (
 const (
 	// lookback is how long queries show a series after its last sample, unless a stale marker ends it.
 	lookback = 5 * time.Minute
-	// firstPassDelay is the delay of the first pass, which lets the other nodes apply the change.
-	// secondPassDelay is the delay of the second pass, which covers in-flight writes and nodes that
-	// applied the change late.
+	// Stale markers are written in two passes after HA deduplication is enabled. The first pass
+	// waits for firstPassDelay, which lets the other nodes apply the new setting. The second
+	// follows after secondPassDelay, and covers in-flight writes and nodes that applied the setting
+	// late.
 	firstPassDelay, secondPassDelay = 2 * time.Second, 30 * time.Second
 	// markersPerWrite is the maximum number of stale markers in one write.
 	markersPerWrite = 2000
@@ -64,12 +65,12 @@ type Ender struct {
 	switches map[tsdb.Key]haSwitch
 }
 
-// haSwitch records when a tenant's HA deduplication was enabled and when the next pass over its
-// series is due.
+// haSwitch records when a tenant's HA deduplication was enabled and when the next pass that writes
+// stale markers for its series is due.
 type haSwitch struct {
-	at         int64 // time of the change in the control state, in Unix milliseconds
+	at         int64 // when HA deduplication was enabled according to the control state, in Unix milliseconds
 	due        time.Time
-	secondPass bool // whether the next pass is the second and last
+	secondPass bool // whether the next pass of stale markers is the second and last
 }
 
 // New returns an Ender. Observe must be called with every control state change.
@@ -77,8 +78,8 @@ func New(cfg Config) *Ender {
 	return &Ender{cfg: cfg, switches: map[tsdb.Key]haSwitch{}}
 }
 
-// Observe schedules the tenants whose HA deduplication was enabled, or whose HA labels were changed,
-// by a control state change.
+// Observe schedules stale markers for each tenant whose HA deduplication was enabled, or whose HA
+// labels were changed, by a control state change.
 func (e *Ender) Observe(c consensus.Change) {
 	schedule := func(t *clusterpb.Tenant) bool {
 		if t == nil || c.New.HA(t) == nil || c.Old != nil && sameLabels(c.Old.HA(c.Old.Tenant(t.GetId())), c.New.HA(t)) {
@@ -116,7 +117,8 @@ func (e *Ender) Run(ctx context.Context) error {
 	return nil
 }
 
-// takeDue returns the tenants whose pass is due. It schedules the second pass after the first.
+// takeDue returns the tenants for which stale markers must be written now. A tenant that is
+// returned for the first time is scheduled for a second pass.
 func (e *Ender) takeDue() map[tsdb.Key]haSwitch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -133,9 +135,9 @@ func (e *Ender) takeDue() map[tsdb.Key]haSwitch {
 	return due
 }
 
-// end writes a stale marker for each series that has the replica and cluster labels and is still
-// visible to queries. The marker gets the time of the HA change, or follows the series' last sample
-// if that is later.
+// end writes a stale marker for each series that has the HA replica and cluster labels and is still
+// visible to queries. The marker's timestamp is the time at which HA deduplication was enabled, or
+// just after the series' last sample if that is later.
 func (e *Ender) end(ctx context.Context, key tsdb.Key, at int64) (err error) {
 	st := e.cfg.State()
 	t, since := st.Tenant(key.Tenant), e.cfg.Now().Add(-lookback).UnixMilli()

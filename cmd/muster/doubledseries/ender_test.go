@@ -31,8 +31,8 @@ type fixture struct {
 	ender *Ender
 
 	mu      sync.Mutex
-	markers map[string]int64 // timestamps by metric name
-	largest int              // most markers in one write
+	markers map[string]int64 // timestamps of the written stale markers, by metric name
+	largest int              // largest number of stale markers in one write
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -72,7 +72,8 @@ func (f *fixture) write(name string, v float64, ls ...string) {
 	})
 }
 
-// markersDuring waits for d and returns the markers written since the previous call.
+// markersDuring waits for the duration d and returns the stale markers written since the previous
+// call.
 func (f *fixture) markersDuring(d time.Duration) map[string]int64 {
 	time.Sleep(d)
 	synctest.Wait()
@@ -97,7 +98,8 @@ func TestOnlyVisibleSeriesWithTheHALabelsAreEnded(t *testing.T) {
 		require.Empty(t, f.markersDuring(firstPassDelay/2))
 		require.Equal(t, map[string]int64{"doubled": at}, f.markersDuring(firstPassDelay))
 
-		// The second pass ends the series that a lagging node wrote after the change.
+		// The second pass writes a stale marker for a series that a lagging node wrote after HA
+		// deduplication was enabled.
 		f.write("late", 1, haLabels...)
 		written := time.Now().UnixMilli()
 		require.Equal(t, written+1, f.markersDuring(secondPassDelay + time.Second)["late"])

@@ -23,7 +23,7 @@ type fixture struct {
 	t       *testing.T
 	now     time.Time
 	key     tsdb.Key
-	err     error   // returned by EvictMoved
+	err     error   // error that the fake EvictMoved returns
 	calls   [][]int // the moved slots of each EvictMoved call
 }
 
@@ -58,7 +58,8 @@ func (f *fixture) EvictMoved(_ context.Context, key tsdb.Key, minSeries int, mov
 	return tsdb.Evicted{}, f.err
 }
 
-// evictions checks for moves now and again after d, and returns the resulting EvictMoved calls.
+// evictions runs the evictor's check now and again after the duration d. It returns the slots
+// evicted by each resulting EvictMoved call.
 func (f *fixture) evictions(d time.Duration) [][]int {
 	f.calls = nil
 	f.evictor.check(f.t.Context(), f.now)

@@ -18,10 +18,11 @@ import (
 // Schedule controls when series whose slots have moved to other nodes are evicted from
 // memory ahead of the next head compaction. Production uses the zero values.
 type Schedule struct {
-	// MinSeries is the minimum number of a tenant's series that must have moved. Fewer series stay
-	// until the next head compaction. The default is 5000; a negative value means no minimum.
+	// MinSeries is the minimum number of a tenant's series that must have moved to other nodes for
+	// an eviction to run. Fewer series stay in memory until the next head compaction. The default
+	// is 5000; a negative value means no minimum.
 	MinSeries int
-	// Interval is the time between two checks. Default 5s.
+	// Interval is the time between two checks for slots that have moved away. Default 5s.
 	Interval time.Duration
 	// QuietTime is how long a tenant's slots must not have moved before an eviction. Slots move in
 	// many steps, and the series are evicted once, after the last step. Default 30s.
@@ -49,8 +50,8 @@ type Config struct {
 	Schedule
 	Store [16]byte // ID of this node's store
 	State func() *state.State
-	// Announced returns the revision that this node has announced: no write that uses an older slot
-	// table is still in flight here.
+	// Announced returns the control state revision that this node reports in its heartbeats. No
+	// write that uses the slot assignment of an older revision is still in flight on this node.
 	Announced func() uint64
 	// Replayed reports whether the tenants' WALs have been replayed.
 	Replayed func() bool
@@ -60,8 +61,9 @@ type Config struct {
 }
 
 // Evictor writes series whose slots have moved away to blocks and drops them from memory, one
-// tenant at a time. It watches the control state and the revision that this node has announced, and
-// scans a tenant's series only if that tenant's slots have moved since the last eviction.
+// tenant at a time. It watches the control state and the revision that this node's writes have
+// caught up to, and scans a tenant's series only if that tenant's slots have moved since the last
+// eviction.
 //
 // After a restart it checks every tenant once, because evictions are not recorded on disk.
 type Evictor struct {
@@ -69,7 +71,7 @@ type Evictor struct {
 
 	// The remaining fields are used only by the goroutine that calls Run.
 	seenState    *state.State
-	seenRevision uint64 // announced revision at the last check
+	seenRevision uint64 // result of Config.Announced at the last check
 	movedAway    *state.MovedAway
 	self         ring.Store
 	moves        moveTracker
@@ -140,7 +142,7 @@ func (e *Evictor) observe(st *state.State, announced uint64, now time.Time) {
 	e.moves.keepOnly(keys)
 }
 
-// evict drops a tenant's moved series from memory.
+// evict drops from memory a tenant's series whose slots have moved to other nodes.
 func (e *Evictor) evict(ctx context.Context, key tsdb.Key, now time.Time) {
 	t := e.seenState.Tenant(key.Tenant)
 	if t.GetIncarnation() != key.Incarnation {
@@ -161,7 +163,8 @@ func (e *Evictor) evict(ctx context.Context, key tsdb.Key, now time.Time) {
 	}
 }
 
-// movePosition identifies a slot move by its ring and generation. It changes with every move.
+// movePosition identifies the latest move of slots away from this store. It consists of the ring ID
+// and a counter that grows whenever more slots have moved away.
 type movePosition struct{ ring, generation uint64 }
 
 // moveTracker records, per tenant, the last slot move whose series were evicted and when slots last
@@ -173,7 +176,7 @@ type moveTracker struct {
 
 type tenantMoves struct {
 	evicted, seen movePosition
-	first         time.Time // when the first move after the last eviction was seen
+	first         time.Time // when the first slot move after the last eviction was seen
 	latest        time.Time
 	retryAt       time.Time // earliest next attempt after a failed eviction
 }
@@ -217,7 +220,7 @@ func (t *moveTracker) failed(key tsdb.Key, now time.Time) {
 	t.tenants[key].retryAt = now.Add(retryDelay)
 }
 
-// keepOnly forgets all tenants that are not in keys.
+// keepOnly drops the recorded slot moves of all tenants except the given ones.
 func (t *moveTracker) keepOnly(keys map[tsdb.Key]bool) {
 	maps.DeleteFunc(t.tenants, func(key tsdb.Key, _ *tenantMoves) bool { return !keys[key] })
 }

@@ -21,7 +21,7 @@ func TestMovedSeriesAreEvictedWhenSlotsStopMoving(t *testing.T) {
 	}
 	m.moved(key, movePosition{1, 1}, at(0))
 	due(29*time.Second, false)
-	m.moved(key, movePosition{1, 1}, at(29*time.Second)) // the same position is not a new move
+	m.moved(key, movePosition{1, 1}, at(29*time.Second)) // reporting the same slot move again does not postpone the eviction
 	due(30*time.Second, true)
 	m.failed(key, at(30*time.Second))
 	due(31*time.Second, false)
@@ -29,7 +29,7 @@ func TestMovedSeriesAreEvictedWhenSlotsStopMoving(t *testing.T) {
 	m.evicted(key)
 	due(time.Hour, false)
 
-	// Continuous moves delay the eviction by at most maxDelay.
+	// Slots that keep moving delay the eviction by at most maxDelay.
 	for n := range uint64(61) {
 		d := time.Hour + time.Duration(n)*10*time.Second
 		m.moved(key, movePosition{1, 2 + n}, at(d))
@@ -37,7 +37,7 @@ func TestMovedSeriesAreEvictedWhenSlotsStopMoving(t *testing.T) {
 	}
 	m.evicted(key)
 	due(3*time.Hour, false)
-	m.moved(key, movePosition{9, 1}, at(4*time.Hour)) // a move in another ring
+	m.moved(key, movePosition{9, 1}, at(4*time.Hour)) // a slot move in another ring also leads to an eviction
 	due(4*time.Hour, false)
 	due(5*time.Hour, true)
 	m.keepOnly(map[tsdb.Key]bool{key: true})

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// Each message may be logged burst times in a row, and then once per interval.
+	// Each log message may be logged `burst` times in a row, and then once per `interval`.
 	burst    = 10
 	interval = 10 * time.Second
 	// maxMessages is the maximum number of messages with their own rate limit. Additional messages

@@ -91,8 +91,8 @@ func musterPrefers(a, b tenantPattern) bool {
 }
 
 // The functions below compare patterns by the tenant IDs that they match. They search for an ID by
-// simulating a nondeterministic finite automaton: a position is the set of all pattern offsets
-// reachable with the characters read so far.
+// simulating a nondeterministic finite automaton. Its state, called a position, is the set of all
+// pattern offsets reachable with the characters read so far.
 
 // element is one element of a glob pattern: a star, or a matcher for a single character.
 type element struct {
@@ -119,12 +119,13 @@ func elementsOf(pattern string) []element {
 const (
 	firstLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 	otherLetters = firstLetters + "-._:@=+"
-	// maxPlaces limits the number of pattern offsets that a search visits, which amounts to about
-	// ten seconds. The limit is reached if many patterns overlap.
+	// maxPlaces limits the number of glob pattern offsets that the search for a matching tenant ID
+	// visits, which amounts to about ten seconds. The limit is reached if many patterns overlap.
 	maxPlaces = 20_000_000
 )
 
-// position is a state of the automaton: a sorted list of (pattern index, element index) pairs.
+// position is a state of the automaton that matches all glob patterns at once: a sorted list of
+// (pattern index, element index) pairs.
 type position [][2]int
 
 func (p position) key() string {
@@ -138,9 +139,9 @@ func (p position) key() string {
 	return string(b)
 }
 
-// findTenant searches for the shortest tenant ID for which wanted returns true. wanted receives the
-// ascending indexes of the patterns that match the ID. complete is false if the search hit
-// maxPlaces.
+// findTenant searches for the shortest tenant ID that the `wanted` callback accepts. The callback
+// receives the ascending indexes of the patterns that match the ID. The `complete` result is false
+// if the search stopped at the maxPlaces limit.
 func findTenant(patterns []tenantPattern, wanted func(matching []int) bool) (id string, found, complete bool) {
 	elements := make([][]element, len(patterns))
 	var start position
@@ -181,8 +182,8 @@ func findTenant(patterns []tenantPattern, wanted func(matching []int) bool) (id 
 	return "", false, true
 }
 
-// enter adds an offset in pattern i to the position, along with the following offsets that are
-// reachable without consuming a character.
+// enter adds an offset in glob pattern i to the automaton's state p, along with the later offsets
+// that are reachable by skipping stars.
 func enter(p position, of []element, i, at int) position {
 	for {
 		if slices.Contains(p, [2]int{i, at}) {
@@ -196,10 +197,10 @@ func enter(p position, of []element, i, at int) position {
 	}
 }
 
-// advance returns the automaton's position after consuming the character c.
+// advance returns the state of the glob matching automaton after it consumes the character c.
 func advance(p position, elements [][]element, c byte) position {
 	var next position
-	from := 0 // index in next at which the current pattern's entries start; enter handles one pattern at a time
+	from := 0 // index in the new state at which the entries of the current glob pattern start
 	for k, at := range p {
 		if k > 0 && p[k-1][0] != at[0] {
 			from = len(next)
@@ -217,7 +218,8 @@ func advance(p position, elements [][]element, c byte) position {
 	return next
 }
 
-// matchingAt returns the indexes of the patterns that are fully matched at a position.
+// matchingAt returns the indexes of the glob patterns that are fully matched in the automaton's
+// state p.
 func matchingAt(p position, elements [][]element) []int {
 	var out []int
 	for _, at := range p {
@@ -228,8 +230,8 @@ func matchingAt(p position, elements [][]element) []int {
 	return out
 }
 
-// distinctLetters returns one representative from each class of characters that no pattern
-// distinguishes.
+// distinctLetters groups the characters that all glob patterns treat alike and returns one
+// character per group, so that the search for a tenant ID tries fewer characters.
 func distinctLetters(elements [][]element, alphabet string) string {
 	var out strings.Builder
 	seen := map[string]bool{}

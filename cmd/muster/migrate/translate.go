@@ -82,7 +82,8 @@ type Translator struct {
 	NodeOf map[string]string // maps an endpoint to the node that the operator chose to replace it
 	Rings  []Ring            // existing rings
 	Factor int               // replication factor of new rings
-	// ForceFactor also applies Factor to existing rings.
+	// ForceFactor applies the replication factor in Factor to existing rings too, not only to new
+	// rings.
 	ForceFactor bool
 }
 
@@ -190,8 +191,8 @@ func (tr *Translator) noteOtherRings(t *Translation) {
 	}
 }
 
-// tenants returns a hashring's tenants, except those already matched by earlier hashrings, and adds
-// them to patterns.
+// tenants returns a hashring's tenants, except those already matched by earlier hashrings, and
+// records them in the set of known patterns.
 func (t *Translation) tenants(names []string, at int, h Hashring, patterns *knownPatterns) ([]string, error) {
 	name, glob := names[at], h.Matcher == "glob"
 	if !glob && h.Matcher != "" && h.Matcher != "exact" {
@@ -234,13 +235,13 @@ func (k *knownPatterns) add(p tenantPattern) {
 	}
 }
 
-// coverOf reports whether earlier hashrings match every tenant that p matches, in which case Thanos
-// never uses p. If so, it returns the first overlapping pattern.
+// coverOf reports whether earlier hashrings match every tenant that the pattern p matches, in which
+// case Thanos never uses p. If so, it returns the first earlier pattern that overlaps p.
 func (k *knownPatterns) coverOf(p tenantPattern) (tenantPattern, bool) {
 	if same, found := k.byText[p.text]; found {
 		return same, true
 	}
-	var globs []tenantPattern // consider only globs: plain names never cover a whole pattern
+	var globs []tenantPattern // consider only earlier globs: plain tenant names never match everything that a glob matches
 	for _, e := range k.globs {
 		if e.hashring < p.hashring && e.overlaps(p) {
 			if globs = append(globs, e); p.isName() {

@@ -24,7 +24,7 @@ func threeNodes() []admin.Member {
 }
 
 // TestTranslate checks that each field of a hashrings.json is either translated or mentioned in a
-// note.
+// note to the operator.
 func TestTranslate(t *testing.T) {
 	rings, err := Parse([]byte(`[
 		{"hashring": "hard", "tenants": ["a", "b"], "endpoints": ["10.0.0.1:10901", {"address": "n2:10901", "capnproto_address": "n2:19391", "az": "z"}]},
@@ -103,7 +103,8 @@ func thanosRing(file []Hashring, tenant string) int {
 	return -1
 }
 
-// musterRing returns the ring that claims a tenant, or rest if none does.
+// musterRing returns the name of the ring to which muster routes a tenant. The rest parameter names
+// the ring for tenants that match no pattern.
 func musterRing(rings []Ring, tenant, rest string) string {
 	out, best := rest, tenantPattern{}
 	for _, r := range rings {

@@ -18,15 +18,17 @@ import (
 // Schedule controls how often the blocks in the bucket are counted and the blocks of deleted
 // tenants are marked for deletion. Production uses the zero values.
 type Schedule struct {
-	// Interval is the time between two checks for new purges. Default 10s.
+	// Interval is the time between two checks for newly deleted tenants whose blocks must be
+	// marked. Default 10s.
 	Interval time.Duration
 	// RecheckInterval is the time between two searches for new blocks of a deleted tenant after all
 	// its known blocks are marked. Default 15m.
 	RecheckInterval time.Duration
-	// RecheckFor is how long the searches for new blocks continue. They are needed because a Thanos
-	// compaction that started before the purge uploads an unmarked block. Default 48h.
+	// RecheckFor is how long the bucket keeps being searched for new blocks of a deleted tenant.
+	// This is needed because a Thanos compaction that started before the blocks were marked uploads
+	// an unmarked block. Default 48h.
 	RecheckFor time.Duration
-	// CountInterval is the time between two counts of all blocks. Default 15m.
+	// CountInterval is the time between two counts of all blocks in the bucket. Default 15m.
 	CountInterval time.Duration
 }
 
@@ -38,7 +40,8 @@ func (c Schedule) withDefaults() Schedule {
 	return c
 }
 
-// reportInterval is the time between two progress reports of a purge.
+// reportInterval is the time between two progress reports while a deleted tenant's blocks are being
+// marked.
 const reportInterval = 5 * time.Second
 
 // Cluster is the part of cluster.Node that a Purger uses.
@@ -56,8 +59,8 @@ type Config struct {
 	Cluster Cluster
 	// Confirmed reports whether a leader has confirmed this node's control state since startup.
 	Confirmed func() bool
-	// DeletionTime returns the time against which RecheckFor is measured, or the zero time while
-	// nothing may be deleted.
+	// DeletionTime returns the current time for deciding whether RecheckFor has elapsed, or the
+	// zero time while nothing may be deleted.
 	DeletionTime func() time.Time
 	// Marker writes the deletion marks. It is nil if this node has no bucket.
 	Marker *ship.Purger
@@ -71,8 +74,8 @@ type Config struct {
 type Purger struct {
 	cfg Config
 
-	// checkedAt holds, for each tenant whose blocks are marked, when the bucket was last searched
-	// for new blocks.
+	// checkedAt holds, for each deleted tenant whose blocks are already marked for deletion, when
+	// the bucket was last searched for new blocks.
 	checkedAt map[string]time.Time
 	// listedAt is when the bucket was last listed for a block count. counted is true once that
 	// count is complete.
@@ -112,7 +115,8 @@ func (p *Purger) Run(ctx context.Context) error {
 	}
 }
 
-// runDue runs the purges that are due and counts the blocks, if this node is the bucket worker.
+// runDue marks the blocks of deleted tenants and counts the blocks in the bucket when these tasks
+// are due. Only the member chosen by BucketWorker does so.
 func (p *Purger) runDue(ctx context.Context, now time.Time) error {
 	if !p.cfg.Confirmed() {
 		return nil
@@ -127,7 +131,7 @@ func (p *Purger) runDue(ctx context.Context, now time.Time) error {
 	case p.cfg.Marker == nil:
 		return nil
 	case worker != p.cfg.Node:
-		p.cfg.Marker.Inventory.Clear() // only the bucket worker counts blocks
+		p.cfg.Marker.Inventory.Clear() // another member counts the bucket's blocks, so drop this node's counts
 		p.listedAt, p.counted = time.Time{}, false
 		return nil
 	}
@@ -141,7 +145,8 @@ func (p *Purger) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.
 	if len(due) == 0 {
 		return nil
 	}
-	// These tenants were deleted before this listing, so it includes all their blocks.
+	// List the bucket now, after these tenants were deleted, so that the listing includes all their
+	// blocks.
 	if err := p.cfg.Marker.Inventory.List(ctx); err != nil {
 		return errors.Join(err, p.reportProblem(ctx, due[0], err.Error()))
 	}
@@ -153,7 +158,8 @@ func (p *Purger) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.
 	return nil
 }
 
-// countTimeout is how long block counting may run before purges are checked again.
+// countTimeout is how long counting the bucket's blocks may run before it pauses to check for
+// deleted tenants.
 const countTimeout = time.Minute
 
 // count counts the blocks of all tenants if a count is due. After a timeout or an error, the next
@@ -174,8 +180,9 @@ func (p *Purger) count(ctx context.Context, now time.Time) {
 	p.counted = p.cfg.Marker.Inventory.Count(ctx) == nil
 }
 
-// due returns the purges to run now. Purges whose blocks are not marked yet come first, because the
-// uploads of a re-created tenant wait for them.
+// due returns the purges of deleted tenants to run now. Tenants whose blocks are not marked for
+// deletion yet come first, because a tenant re-created under the same name cannot upload until they
+// are.
 func (p *Purger) due(st *state.State, now time.Time) []*clusterpb.Purge {
 	var due []*clusterpb.Purge
 	pending := map[string]time.Time{}
@@ -196,7 +203,8 @@ func (p *Purger) due(st *state.State, now time.Time) []*clusterpb.Purge {
 	return due
 }
 
-// purge marks the blocks of one tenant and reports the result to the cluster.
+// purge marks the bucket blocks of one deleted tenant for deletion and records the result in the
+// control state.
 func (p *Purger) purge(ctx context.Context, job *clusterpb.Purge, now time.Time) error {
 	reported := now
 	got, err := p.cfg.Marker.Mark(ctx, ship.Purge{
@@ -219,19 +227,20 @@ func (p *Purger) purge(ctx context.Context, job *clusterpb.Purge, now time.Time)
 	case job.GetMarkedMs() == 0:
 		p.cfg.Log.Info("marked blocks of deleted tenant for deletion", "tenant", job.GetTenant(), "incarnation", job.GetThrough(), "blocks", got.Marked, "left_alone", len(got.Others))
 	case got.New == 0 && sinceMarked >= p.cfg.RecheckFor:
-		// If the bucket does not allow deletion, give up after another RecheckFor and leave the
-		// upload records.
+		// Delete the objects in the bucket that record which blocks the tenant uploaded. If the
+		// bucket does not allow deletion, retry for another RecheckFor period and then leave them.
 		if err := p.cfg.Marker.Uploads.Forget(ctx, job.GetTenant(), job.GetThrough()); err != nil && sinceMarked < 2*p.cfg.RecheckFor {
 			return err
 		}
 		r.Over = true
 	case got.New == 0:
-		return nil // nothing new to report
+		return nil // no new blocks were found, so there is nothing to report
 	}
 	return p.report(ctx, job, r)
 }
 
-// endAll ends purges when no member has a bucket.
+// endAll ends the purges of deleted tenants without marking any blocks. It is used when no member
+// has a bucket.
 func (p *Purger) endAll(ctx context.Context, due []*clusterpb.Purge) error {
 	for _, job := range due {
 		if err := p.report(ctx, job, &clusterpb.ReportPurge{Over: true}); err != nil {
@@ -261,8 +270,8 @@ func (p *Purger) report(ctx context.Context, job *clusterpb.Purge, r *clusterpb.
 	return err // a version conflict means that the tenant was deleted again, which starts a new purge
 }
 
-// maxOtherGroups is the maximum number of replica labels for which a report lists unmarked blocks.
-// The labels with the most blocks are kept.
+// maxOtherGroups limits the replica labels in a purge report, which counts per label the blocks
+// that were left unmarked. The labels with the most blocks are kept.
 const maxOtherGroups = 20
 
 func reportOf(job *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {
@@ -279,10 +288,10 @@ func reportOf(job *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {
 	return r
 }
 
-// BucketWorker chooses the member that purges and counts the bucket for the whole cluster: the
-// leader if it has a bucket, otherwise the first live member by name that has a bucket. Two members
-// may briefly both act as the worker, which is harmless. none is true if all members are live and
-// no member has a bucket.
+// BucketWorker chooses the member that marks deleted tenants' blocks and counts the bucket's blocks
+// for the whole cluster: the leader if it has a bucket, otherwise the first live member by name
+// that has a bucket. Two members may briefly both do this work, which is harmless. The `none`
+// result is true if all members are live and no member has a bucket.
 func BucketWorker(healths []*clusterpb.Health, leader string) (worker string, none bool) {
 	none = len(healths) > 0
 	for _, h := range healths {

@@ -101,7 +101,8 @@ func (f *fixture) newPurger(node string) *Purger {
 	})
 }
 
-// putBlock adds a block to the bucket without an upload record, as the Thanos Compactor does.
+// putBlock adds a block to the bucket without recording which cluster uploaded it, as the Thanos
+// Compactor does.
 func (f *fixture) putBlock(tenant, replica string, sources ...ulid.ULID) ulid.ULID {
 	f.t.Helper()
 	var m ship.Meta
@@ -125,7 +126,8 @@ func (f *fixture) uploadFrom(cluster, tenant string, incarnation uint64) ulid.UL
 	return id
 }
 
-// upload adds a block of a tenant's current incarnation, and creates the tenant if necessary.
+// upload adds a block to the bucket as if this cluster had uploaded it for the tenant that now has
+// the given ID. It creates the tenant if necessary.
 func (f *fixture) upload(tenant string) ulid.ULID {
 	f.t.Helper()
 	if f.State().Tenant(tenant) == nil {
@@ -180,8 +182,8 @@ func TestBlocksOfARecreatedTenantAreNotMarked(t *testing.T) {
 	f.Apply(&clusterpb.DeleteTenant{Id: "a", Now: true, Replicas: []string{"n1"}})
 	f.advance(time.Minute)
 	recreated := f.upload("a")
-	f.putBlock("a", "n1", old, recreated) // compacted from both incarnations
-	f.putBlock("a", "n1")                 // has no upload record, but is newer than the deletion
+	f.putBlock("a", "n1", old, recreated) // a block compacted from blocks of both the deleted and the re-created tenant
+	f.putBlock("a", "n1")                 // a block of unknown origin that is newer than the tenant's deletion
 	p := f.newPurger("n1")
 	for range 3 {
 		f.run(p)
@@ -195,7 +197,7 @@ func TestBlocksOfARecreatedTenantAreNotMarked(t *testing.T) {
 func TestBlocksOfAnotherClusterAreNotMarked(t *testing.T) {
 	f := newFixture(t)
 	own := f.upload("a")
-	f.uploadFrom("other", "a", f.State().Tenant("a").GetIncarnation()) // same tenant, incarnation and node name
+	f.uploadFrom("other", "a", f.State().Tenant("a").GetIncarnation()) // another cluster's block with the same tenant ID, tenant incarnation and node name
 	receiver := f.putBlock("a", "receive-0")
 	f.advance(time.Minute)
 	f.deleteNow("a")
@@ -208,7 +210,8 @@ func TestBlocksOfAnotherClusterAreNotMarked(t *testing.T) {
 	}
 	require.Equal(t, map[string]uint64{"n1": 1, "receive-0": 1}, others)
 
-	// An operator can declare that a replica label belongs to this cluster.
+	// An operator can declare that blocks with a given replica label belong to this cluster, so
+	// that they are marked too.
 	f.Apply(&clusterpb.DeleteTenant{Id: "a", Now: true, Replicas: []string{"receive-0"}})
 	f.run(p)
 	f.requireMarked(own, receiver)
@@ -314,7 +317,8 @@ func TestRunRetriesUntilTheBucketWorks(t *testing.T) {
 	})
 }
 
-// A compaction that started before the purge uploads an unmarked block afterwards.
+// A Thanos compaction that started before a deleted tenant's blocks were marked uploads an unmarked
+// block afterwards.
 func TestLateBlocksAreMarkedUntilThePurgeEnds(t *testing.T) {
 	f := newFixture(t)
 	block := f.upload("a")

@@ -12,7 +12,8 @@ import (
 
 func TestTenantsWithSimilarNamesAreNotMarked(t *testing.T) {
 	f := newFixture(t)
-	// These tenants are older, so their incarnations are within the range that the purge covers.
+	// These tenants are created before the deleted tenant, so their creation revisions are within
+	// the range that the purge covers, and only their names protect their blocks.
 	for _, live := range []string{"team", "team-a-1", "team-ab"} {
 		f.putBlock(live, "n1", f.upload(live))
 		f.putBlock(live, "n1")
@@ -50,7 +51,7 @@ func TestARecreatedTenantThatCanBeRestoredIsNotMarked(t *testing.T) {
 func TestTheUploadRecordsOfAnotherClusterAreKept(t *testing.T) {
 	f := newFixture(t)
 	own := f.upload("a")
-	f.putBlock("a", "n1", own, f.uploadFrom("other", "a", f.State().Tenant("a").GetIncarnation())) // compacted from both clusters
+	f.putBlock("a", "n1", own, f.uploadFrom("other", "a", f.State().Tenant("a").GetIncarnation())) // a block compacted from blocks of this cluster and of another cluster
 	f.deleteNow("a")
 	p := f.newPurger("n1")
 	f.run(p)
@@ -88,7 +89,8 @@ func TestAReportDoesNotCompleteALaterPurge(t *testing.T) {
 	f.requireMarked(first, second)
 }
 
-// The uploads of a re-created tenant wait for its purge, so a failing recheck must not delay it.
+// A re-created tenant cannot upload until its predecessor's blocks are marked for deletion. A
+// failing search for late blocks of another deleted tenant must not delay that.
 func TestNewPurgesRunBeforeRechecks(t *testing.T) {
 	f := newFixture(t)
 	a, b := f.upload("a"), f.upload("b")

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Two members that mark the same blocks do no harm, but they double the bucket requests.
+// Only one member should mark blocks for deletion. Two members would do no harm, but would double
+// the bucket requests.
 func TestOneMemberWorksInTheBucket(t *testing.T) {
 	of := func(name string, bucket bool, contact int64) *clusterpb.Health {
 		return &clusterpb.Health{Report: &clusterpb.Report{Node: name, HasBucket: bucket}, LastContactMs: contact}

@@ -15,15 +15,16 @@ import (
 // tenant's limit. By then every sender has written to the slot.
 const minTenure = time.Hour
 
-// RingKeyOf returns a function that maps the hash of a tenant's series to its ring key.
+// RingKeyOf returns a function that maps the hash of a tenant's series to its position on the ring,
+// which determines its slot.
 func RingKeyOf(tenant string) func(hash uint64) uint64 {
 	part := ring.TenantHash(tenant)
 	return func(hash uint64) uint64 { return uint64(ring.KeyOf(part, hash)) }
 }
 
-// Quotas provides each tenant's active series limit and the slots in which this store counts series
-// against it. Recently acquired slots are excluded because not all of their series have arrived
-// yet, unless the store has held them since the tenant was created.
+// Quotas provides each tenant's active series limit and the slots whose series this store counts
+// against that limit. Recently acquired slots are excluded because not all of their series have
+// arrived yet, unless the store has held them since the tenant was created.
 type Quotas struct {
 	store [16]byte
 	state func() *state.State
@@ -38,7 +39,7 @@ type ringTenure struct {
 	table *ring.Table
 	self  ring.Store
 	*ring.Tenure
-	slotSets map[int]*tsdb.SlotSet // cached slot sets, keyed by the result of Tenure.Steps
+	slotSets map[int]*tsdb.SlotSet // cached sets of slots held long enough to count toward limits, keyed by the result of Tenure.Steps
 }
 
 // New returns the quotas for the store with the given ID. now returns the cluster time.
@@ -61,7 +62,8 @@ func (q *Quotas) Of(key tsdb.Key) tsdb.Quota {
 	return tsdb.Quota{Series: limit, Slots: q.countedSlots(st, t)}
 }
 
-// countedSlots returns the slots in which this store counts a tenant's series, or nil if no slot counts.
+// countedSlots returns the slots whose series this store counts against a tenant's active series
+// limit, or nil if there are none.
 func (q *Quotas) countedSlots(st *state.State, t *clusterpb.Tenant) *tsdb.SlotSet {
 	before, ok := heldSince(t, q.now())
 	r := st.RingByID(t.GetRoute().GetRing())
@@ -88,15 +90,15 @@ func (q *Quotas) countedSlots(st *state.State, t *clusterpb.Tenant) *tsdb.SlotSe
 }
 
 // heldSince returns the time, in Unix milliseconds, since which a store must have held a slot to
-// have all of the tenant's series in that slot. ok is false if no slot counts because the tenant
-// recently moved from another ring.
+// have all of the tenant's series in that slot. The ok result is false if the tenant moved from
+// another ring so recently that no slot has all of its series.
 func heldSince(t *clusterpb.Tenant, now time.Time) (before int64, ok bool) {
 	cutoff := now.Add(-minTenure).UnixMilli()
 	routeBegin := t.GetRoute().GetBeginMs()
 	switch {
 	case routeBegin <= cutoff:
 		return cutoff, true
-	case len(t.GetPastRoutes()) > 0 && routeBegin <= now.UnixMilli(): // the route begins in the future if the clock was ahead
+	case len(t.GetPastRoutes()) > 0 && routeBegin <= now.UnixMilli(): // the tenant's assignment to its ring starts in the future if the clock was ahead when it was made
 		return 0, false
 	}
 	return routeBegin, true

@@ -27,14 +27,14 @@ func (d *svg) line(x1, y1, x2, y2 float64, class string) {
 const (
 	svgWidth  = 1040.0
 	svgLeft   = 240.0 // x position at which the bars start, after the labels
-	svgRight  = 860.0 // x position at which the longest bar ends, before its value
+	svgRight  = 860.0 // x position at which the longest bar ends, leaving space for its value label
 	svgMargin = 24.0
 	svgRow    = 26.0
 	svgGap    = 34.0 // vertical space below a panel
 )
 
-// svgStyle has colours for light and dark backgrounds. p0 to p4 are the placements; their
-// colours are safe for colour-blind readers.
+// svgStyle has colours for light and dark backgrounds. The CSS classes p0 to p4 distinguish the
+// placement strategies, with colours that are safe for colour-blind readers.
 const svgStyle = `<style>
   .ground { fill: #ffffff } text { fill: #1f2933; font: 13px system-ui, "Segoe UI", "DejaVu Sans", sans-serif }
   .head { font-size: 20px; font-weight: 600 } .title { font-size: 15px; font-weight: 600 }
@@ -52,8 +52,8 @@ const svgStyle = `<style>
 
 func placedBy(k int) string { return fmt.Sprintf("p%d", k%5) }
 
-// Drawing returns an SVG chart of the node loads, the replicas moved by each step, and the effect
-// of node failures.
+// Drawing returns an SVG chart of the node loads, the replicas moved by each added or removed node,
+// and the effect of node failures.
 func Drawing(in simulate.Input, results []simulate.Result) string {
 	var body svg
 	y := drawLoads(&body, 92, in, results)
@@ -90,7 +90,8 @@ func drawTitle(d *svg, y float64, title, note string) float64 {
 	return y + 46
 }
 
-// drawSteps draws a bar for each placement strategy, with one segment per step.
+// drawSteps draws a bar of moved replicas for each placement strategy, with one segment per added
+// or removed node.
 func drawSteps(d *svg, y float64, in simulate.Input, results []simulate.Result) float64 {
 	if len(results[0].Steps) == 0 {
 		return y
@@ -112,7 +113,7 @@ func drawSteps(d *svg, y float64, in simulate.Input, results []simulate.Result) 
 		for i, m := range r.Steps {
 			d.add(`<rect x="%.1f" y="%.1f" width="%.1f" height="18" class="%s"><title>%s: %s</title></rect>`,
 				x, y+4, m*scale, placedBy(k), stepName(in, i), percent(m/float64(in.RF)))
-			if x += m * scale; i+1 < len(r.Steps) && m*scale > 6 { // omit the separator after very narrow segments
+			if x += m * scale; i+1 < len(r.Steps) && m*scale > 6 { // omit the separator line after very narrow bar segments
 				d.line(x, y+4, x, y+22, "cut")
 			}
 		}

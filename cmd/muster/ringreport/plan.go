@@ -61,7 +61,7 @@ func (a plannedRing) replicas() int {
 	return sum
 }
 
-// formatPercent formats a percentage that the API has already rounded.
+// formatPercent formats a percentage that the admin API has already rounded.
 func formatPercent(percent float64) string { return fmt.Sprintf("%g%%", percent) }
 
 // outlooks returns a table row for each property of the ring, with its values before and after the
@@ -93,8 +93,8 @@ func (a plannedRing) outlooks() [][]string {
 	return rows
 }
 
-// ifPairs wraps a formatter for statistics on node pairs, so that it returns "-" if there is only
-// one node.
+// ifPairs wraps a formatter for statistics on the loss of two nodes, so that it returns "-" if the
+// ring has only one node.
 func ifPairs(of func(admin.PlanOutlook) string) func(admin.PlanOutlook) string {
 	return func(o admin.PlanOutlook) string {
 		if o.Two.Pairs == 0 {

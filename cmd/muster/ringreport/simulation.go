@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/ring/simulate"
 )
 
-// Simulation prints the node loads, the replicas moved by each step, and the effect of node
-// failures.
+// Simulation prints the node loads, the replicas moved by each added or removed node, and the
+// effect of node failures.
 func Simulation(w io.Writer, in simulate.Input, results []simulate.Result) {
 	fmt.Fprintf(w, "%d nodes, replication factor %d, write quorum %d, %d slots, %s series of %d tenants (Zipf %g)\n",
 		len(in.Nodes), in.RF, in.Quorum, in.Slots, display.Count(in.Series), in.Tenants, in.Zipf)

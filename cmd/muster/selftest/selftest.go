@@ -25,7 +25,7 @@ const (
 // Config configures a self-test.
 type Config struct {
 	Binary string // path of the muster binary to test
-	// Done is called after each step.
+	// Done is called after each self-test step with the step's name, duration and error.
 	Done func(step string, took time.Duration, err error)
 }
 
@@ -125,7 +125,7 @@ func (r *run) post(ctx context.Context, n *fleet.Node) error {
 	return nil
 }
 
-// countOnAll checks that each node finds every acknowledged sample.
+// countOnAll checks that a query through each node returns every acknowledged sample.
 func (r *run) countOnAll(ctx context.Context, _ Config) error {
 	for _, n := range r.fleet.Nodes {
 		found, err := n.Sum(ctx, tenant, fmt.Sprintf("sum(count_over_time(%s[1h]))", metric), time.UnixMilli(r.newest+1000))

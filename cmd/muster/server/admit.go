@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// admit returns an error if a request from tenant `from` may not write series of tenant id, which
-// may be the same tenant. ErrTenantRefused makes the sender drop its samples, so it is returned
-// only after a leader has confirmed that the control state is current.
+// admit returns an error if a request sent as the tenant `from` may not write series of the tenant
+// `id`; the two may be the same. ErrTenantRefused makes the sender drop its samples, so it is
+// returned only after a leader has confirmed that this node's control state is current.
 func (n *Node) admit(ctx context.Context, from, id string) error {
 	if from != id && hasTenantCredential(ctx) {
 		return errOtherTenant(from)
@@ -24,7 +24,7 @@ func (n *Node) admit(ctx context.Context, from, id string) error {
 		return err
 	}
 	if stale := n.tenancy.Confirm(ctx); stale != nil {
-		return fmt.Errorf("%s, but %w", err.Error(), stale) // does not wrap ErrTenantRefused, so the sender retries
+		return fmt.Errorf("%s, but %w", err.Error(), stale) // this error does not wrap ErrTenantRefused, so the sender retries
 	}
 	return checkTenant(n.Cluster.State(), from, id)
 }

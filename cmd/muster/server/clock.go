@@ -17,8 +17,9 @@ func (n *Node) now() time.Time {
 	return own
 }
 
-// deletionTime returns the time against which block expiry is checked. It returns the zero time
-// while nothing may be deleted.
+// deletionTime returns the current time for deciding whether a block has expired. It returns the
+// zero time while nothing may be deleted, for example until a leader has confirmed this node's
+// control state.
 func (n *Node) deletionTime() time.Time {
 	if !n.StateConfirmed.Load() {
 		return time.Time{}

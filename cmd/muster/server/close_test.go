@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Writes that are still in flight to other replicas when a node stops are recorded as missed, and
-// Close must save that record.
+// Writes that are still in flight to other replicas when a node stops are recorded as missed by
+// those replicas. Close must save that record, so that the samples are repaired later.
 func TestWhatOthersMissAtTheEndIsSaved(t *testing.T) {
 	any := "127.0.0.1:0"
 	n, err := New(Config{

@@ -38,24 +38,25 @@ type Config struct {
 	OTLP                    string // listen address for OTLP over gRPC; "" disables it
 
 	Bucket          []byte // Thanos objstore YAML; empty disables uploads
-	BucketSource    string // flag and file that Bucket came from, for error messages
+	BucketSource    string // names the flag and file that supplied the bucket configuration, for error messages
 	BlockDuration   time.Duration
 	QuorumTimeout   time.Duration
 	MaxRequestBytes int64
 	MaxDecodedBytes int64
-	MemoryBudget    int64 // in bytes; 0 means unlimited
+	MemoryBudget    int64 // the node's memory budget in bytes; 0 means unlimited
 	TenantHeader    string
 	WebConfig       string // path of the web configuration; "" means plain HTTP on the write port
 	StoreTLS        StoreTLS
 	Tracing         *tracing.Config // nil disables tracing
 
-	// Init creates a cluster on the first start. Join lists member addresses through which to join
-	// an existing cluster, using the token in JoinTokenFile or the secret in SecretFile.
+	// Init makes the node create a cluster on its first start. Join lists the addresses of members
+	// through which the node joins an existing cluster, using the token in JoinTokenFile or the
+	// secret in SecretFile.
 	Init                      bool
 	Join                      []string
 	JoinTokenFile, SecretFile string
-	// Expect is the number of nodes sharing the secret that together create a cluster if none
-	// exists. If it is 0, this node never creates a cluster that way.
+	// Expect is the number of nodes with the same cluster secret that must find each other before
+	// they create a new cluster. If it is 0, this node never creates a cluster that way.
 	Expect int
 
 	Version string // release version of this binary
@@ -68,10 +69,10 @@ type Config struct {
 	// The remaining fields speed up tests. Production uses their zero values.
 
 	Timing           timing.Timing // Raft and heartbeat intervals
-	PreviousViewWait time.Duration // how long writes may keep using the previous slot table after a change
-	RepairSettle     time.Duration // see repair.Config
+	PreviousViewWait time.Duration // how long writes may keep using the previous assignment of slots to stores after it changes
+	RepairSettle     time.Duration // how long repair waits after the last missed sample before fetching; see repair.Config
 	EvictMoved       EvictMovedConfig
 	Purge            PurgeConfig
-	ChunkFileBytes   int64           // see tsdb.Config
+	ChunkFileBytes   int64           // size of the chunk files of a block; see tsdb.Config
 	ProcessLimits    *oslimit.Limits // OS resource limits shared by all nodes in one process
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// newCustody builds the components that evacuate this node's data when it is removed and that read
-// adopted blocks.
+// newCustody builds two components: the evacuator, which moves this node's data elsewhere when the
+// node is removed, and the custodian, which serves the blocks that this node has adopted from
+// removed nodes.
 func (n *Node) newCustody() {
 	log := n.component("custody")
 	n.Custodian = custody.NewCustodian(n.Adopted, custody.CustodianConfig{
@@ -30,7 +31,8 @@ func (n *Node) newCustody() {
 	n.Evacuator = custody.NewEvacuator(cfg)
 }
 
-// shippedBlocks lets package custody upload blocks and check which blocks are in the bucket.
+// shippedBlocks adapts the shipper for package custody, which needs to upload blocks and to check
+// which blocks are already in the bucket.
 type shippedBlocks struct {
 	shipper *ship.Shipper
 	ledger  *ship.Ledger

@@ -24,9 +24,9 @@ type autoEntry struct {
 	cfg        Config
 	log        *slog.Logger
 	member     *cluster.Node
-	bootstrap  *bootstrap.Bootstrap   // nil without a cluster secret
-	initiator  *bootstrap.Initiator   // nil without --init
-	waitReason atomic.Pointer[string] // why the node has not entered a cluster yet
+	bootstrap  *bootstrap.Bootstrap   // creates or joins a cluster with the cluster secret; nil without a secret
+	initiator  *bootstrap.Initiator   // checks whether this node should create the cluster; nil without --init
+	waitReason atomic.Pointer[string] // why the node has not created or joined a cluster yet
 }
 
 // newEntry builds the components that create or join a cluster automatically.
@@ -109,8 +109,8 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 	return nil
 }
 
-// setWaitReason records why this node has not entered a cluster yet, and logs the reason if it has
-// changed.
+// setWaitReason records why this node has not created or joined a cluster yet, and logs the reason
+// if it has changed.
 func (e *autoEntry) setWaitReason(reason string) {
 	if old := e.waitReason.Swap(&reason); reason != "" && (old == nil || *old != reason) {
 		e.log.Info("waiting to create or join a cluster", "because", reason)
@@ -153,8 +153,8 @@ func (e *autoEntry) tryJoin(ctx context.Context) error {
 	return err
 }
 
-// waiting returns the reason why this node has not entered a cluster automatically yet, or "" if it
-// is not waiting.
+// waiting returns the reason why this node has not automatically created or joined a cluster yet,
+// or "" if it is not waiting.
 func (e *autoEntry) waiting() string {
 	if e.bootstrap != nil {
 		return e.bootstrap.Waiting()
@@ -165,8 +165,8 @@ func (e *autoEntry) waiting() string {
 	return ""
 }
 
-// joinHint returns a hint on how to bring this node into a cluster, or what the node is waiting for if
-// it enters automatically.
+// joinHint returns a message for operators of a node that belongs to no cluster: the commands that
+// create or join one or, if the node does so automatically, what it is waiting for.
 func (e *autoEntry) joinHint() string {
 	if e.bootstrap == nil {
 		return cmp.Or(e.waiting(), "run `muster cluster init` here, or `muster cluster join`")

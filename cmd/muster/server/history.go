@@ -23,8 +23,9 @@ func (n *Node) newHistory() *history.History {
 	})
 }
 
-// historyMeter collects this node's readings for the cluster history. Only replicasPerSeries may iterate
-// over all tenants.
+// historyMeter collects this node's write, query and resource statistics for the cluster's history
+// of recent activity. Iterating over all tenants is slow, so only the replicasPerSeries method may
+// do it.
 type historyMeter struct {
 	state   func() *state.State
 	dir     *datadir.Dir
@@ -33,7 +34,7 @@ type historyMeter struct {
 	queries *prom.API
 
 	copies   float64
-	weighted time.Time // when the replica count was last weighted by each tenant's series
+	weighted time.Time // when the cached average number of replicas per series was computed
 }
 
 func (m *historyMeter) read() history.Reading {
@@ -68,7 +69,7 @@ func (m *historyMeter) replicasPerSeries() float64 {
 		return max(most, 1)
 	}
 	if m.copies >= least && m.copies <= most && time.Since(m.weighted) < time.Minute {
-		return m.copies // cached, because iterating over all tenants takes several milliseconds
+		return m.copies // use the cached average, because iterating over all tenants takes several milliseconds
 	}
 	var held, distinct float64
 	for _, key := range m.db.Keys() {

@@ -17,7 +17,7 @@ import (
 type readiness struct {
 	name     string
 	cluster  *cluster.Node
-	joinHint func() string // how to bring this node into a cluster
+	joinHint func() string // returns advice for operators on how to make this node create or join a cluster
 	// storageRefusal returns why the TSDB refuses samples, and whether it refuses them for all tenants.
 	storageRefusal func() (reason string, all bool)
 
@@ -66,8 +66,9 @@ func (r *readiness) clock() string {
 		r.name, off.Round(time.Second), roster.MaxClockOffset)
 }
 
-// mayRepair reports whether the healer may run. The healer needs open tenants and a correct clock,
-// because it records local times.
+// mayRepair reports whether this node may start repairing missing samples from other replicas.
+// Repair needs the tenants' WALs to be replayed, and a correct clock because it records local
+// timestamps.
 func (r *readiness) mayRepair() bool { return r.replayed.Load() && r.clock() == "" }
 
 // refusesWrites returns the reason why this node refuses writes, or "" if it accepts them. Writes
@@ -86,7 +87,7 @@ func (r *readiness) refusesWrites() string {
 		return "the control state is being refetched from the leader: " + why
 	}
 	if why := r.cluster.Outdated(); why != "" {
-		return why // the node may have missed tenant deletions and token revocations
+		return why // a node with an outdated control state may have missed tenant deletions and token revocations
 	}
 	return r.clock()
 }
@@ -109,7 +110,7 @@ func (r *readiness) Err() error {
 func (r *readiness) refusesReads() error {
 	switch {
 	case r.cluster.Dismissal() != nil:
-		return errors.New(admin.DismissedText(r.cluster.Dismissal())) // other nodes serve its samples
+		return errors.New(admin.DismissedText(r.cluster.Dismissal())) // this node was removed from the cluster, and other nodes serve its samples
 	case r.cluster.State().Member(r.name) == nil:
 		return errors.New("is not a member yet")
 	case !r.replayed.Load():
@@ -138,7 +139,7 @@ func (r *readiness) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	lines := r.Failed()
 	trouble, all := r.storageRefusal()
 	if all {
-		lines = append(lines, trouble) // refusing samples makes the node unready, but the store port keeps serving reads
+		lines = append(lines, trouble) // a node whose TSDB refuses all samples is not ready, although its store port keeps serving reads
 	}
 	if len(lines) == 0 {
 		fmt.Fprintln(w, "ready")

@@ -23,12 +23,12 @@ type compiledRules struct {
 	problem string // why the rules failed to compile; "" on success
 }
 
-// relabelCacheSize is the number of entries at which the cache is cleared. By then many entries
-// belong to rules that are no longer in use.
+// relabelCacheSize is the number of entries at which the cache of compiled relabeling rules is
+// cleared. By then many entries belong to rules that are no longer in use.
 const relabelCacheSize = 10_000
 
-// get returns the rules as Prometheus relabel configs, or the reason why they do not compile.
-// Compilation can fail if a different release accepted the rules.
+// get returns a tenant's relabeling rules as Prometheus relabel configs, or the reason why they do
+// not compile. Compilation can fail if the rules were validated by a different muster release.
 func (c *relabelCache) get(rules *clusterpb.RelabelRules) (configs []*relabel.Config, problem string) {
 	if len(rules.GetRules()) == 0 {
 		return nil, ""

@@ -20,7 +20,7 @@ import (
 )
 
 // localReport provides this node's health report for heartbeats to the leader. On the leader it
-// also leases rate limit tokens to the nodes.
+// also grants the nodes tokens for the tenants' cluster-wide rate limits.
 type localReport struct {
 	state  func() *state.State
 	ready  *readiness
@@ -31,7 +31,7 @@ type localReport struct {
 	limits  *oslimit.Limits
 	db      *tsdb.DB
 	adopted *adopted.Stores
-	bucket  *ship.MonitoredBucket // nil without a bucket, as is shipper
+	bucket  *ship.MonitoredBucket // the bucket and shipper fields are nil if no bucket is configured
 	shipper *ship.Shipper
 
 	custodian  *custody.Custodian
@@ -42,8 +42,9 @@ type localReport struct {
 	watermarks *repair.Watermarks
 }
 
-// connectReport gives the health report its sources. Most of them are built after the cluster, which
-// already holds the report but does not use it before Open.
+// connectReport points this node's health report at the components that it reports on. This is a
+// separate step because most of them are built after cluster.Node, which needs the report at
+// construction but does not use it before Open.
 func (n *Node) connectReport() {
 	*n.report = localReport{
 		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{},

@@ -45,8 +45,8 @@ func (n *Node) writeRoutes() http.Handler {
 	return toleratePathSlashes(mux, ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf))
 }
 
-// toleratePathSlashes also serves paths with redundant slashes. Requests for paths that do not exist go to
-// unknown.
+// toleratePathSlashes wraps mux so that it also serves paths with redundant slashes. Requests for
+// paths that do not exist are passed to the `unknown` handler.
 func toleratePathSlashes(mux *http.ServeMux, unknown http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if clean := path.Clean("/" + r.URL.Path); clean != r.URL.Path && r.URL.RawPath == "" {
@@ -126,7 +126,8 @@ func (n *Node) newReports() map[string]admin.Report {
 	}
 }
 
-// newRelabelTrial prepares a relabeling trial for a tenant that exists in the control state.
+// newRelabelTrial prepares a dry run of relabeling rules for a tenant that exists in the control
+// state.
 func (n *Node) newRelabelTrial(tenant string, rules []*relabel.Config) (reports.Trial, error) {
 	trial, err := n.ingest.RelabelTrial(tenant, rules)
 	if errors.Is(err, ingest.ErrNoTenant) {
@@ -138,7 +139,7 @@ func (n *Node) newRelabelTrial(tenant string, rules []*relabel.Config) (reports.
 	return trial, nil
 }
 
-// compressed wraps a handler to gzip large JSON responses for clients that accept it.
+// compressed wraps a handler to gzip large JSON responses for clients that accept gzip.
 var compressed = must(gzhttp.NewWrapper(gzhttp.MinSize(16<<10), gzhttp.ContentTypes([]string{"application/json"})))
 
 func must[T any](v T, err error) T {

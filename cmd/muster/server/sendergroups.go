@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// chooseSenders commits the preferred sender of HA groups to the control state.
+// chooseSenders commits to the control state which sender is preferred in each group of HA
+// Prometheus replicas.
 func (n *Node) chooseSenders(ctx context.Context, choices []*clusterpb.SenderChoice) error {
 	answer, err := n.Cluster.Propose(ctx, &clusterpb.Command{
 		Actor: n.cfg.Name, Source: "write", Change: &clusterpb.Command_ChooseSenders{ChooseSenders: &clusterpb.ChooseSenders{Choices: choices}},
@@ -26,7 +27,8 @@ var preferredSince = prometheus.NewDesc("muster_ha_preferred_since_timestamp_sec
 	"Time since which the sender has been preferred in its HA group. The reason is first (it was the first to send), or lag or missing_series of the previous sender. All nodes export the same value.",
 	[]string{"tenant", "group", "sender", "reason"}, nil)
 
-// preferredSenders exports one metric per HA group with its preferred sender.
+// preferredSenders exports one metric per group of HA Prometheus replicas, labeled with the sender
+// whose samples are preferred.
 type preferredSenders struct{ cluster *cluster.Node }
 
 func (preferredSenders) Describe(to chan<- *prometheus.Desc) { to <- preferredSince }

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// mustShip reports whether this node must upload a tenant's blocks from an adopted store. That is
-// the case unless the store's original node has uploaded them, or is still a member and will upload
-// them.
+// mustShip reports whether this node must upload a tenant's blocks that it has adopted from another
+// node's store. That is the case unless the original node has uploaded them, or is still a member
+// and will upload them.
 func (n *Node) mustShip(id adopted.StoreID, key tsdb.Key) bool {
 	st := n.Cluster.State()
 	s := st.StoreByID(id[:])
@@ -27,14 +27,14 @@ func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 	if n.bucket == nil {
 		return ""
 	}
-	bucket := n.bucket.ID() // while the ID is empty, the ledger may belong to another bucket
+	bucket := n.bucket.ID() // the ID is empty until the bucket is identified; until then the upload ledger may describe another bucket
 	if bucket == "" || !n.TSDB.Uploaded(key, bucket, mint, maxt) {
 		return ""
 	}
 	safe := func(block ulid.ULID) bool { return n.ledger.Safe(key.Tenant, key.Incarnation, block) }
 	for _, id := range n.Adopted.StoreIDs() {
-		// The control state does not record which bucket a departed node uploaded to, so only the
-		// ledger counts.
+		// The control state does not record which bucket a removed node uploaded its blocks to, so
+		// an adopted block counts as uploaded only if this node's own upload ledger lists it.
 		if !n.Adopted.Uploaded(id, key, mint, maxt, safe) {
 			return ""
 		}
@@ -42,8 +42,8 @@ func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 	return bucket
 }
 
-// shippedTenants returns the tenants whose blocks are uploaded. It returns nil after startup until a
-// leader has confirmed which tenants still exist.
+// shippedTenants returns the tenants whose blocks this node should upload. It returns nil after
+// startup until a leader has confirmed which tenants still exist.
 func (n *Node) shippedTenants() []ship.Source {
 	if !n.StateConfirmed.Load() {
 		return nil
@@ -51,7 +51,8 @@ func (n *Node) shippedTenants() []ship.Source {
 	return tenantdata.Sources(n.Cluster.State(), n.cfg.Name, n.TSDB, n.Adopted)
 }
 
-// confirmUpload reads n.Cluster when it is called, because the shipper is built before the cluster.
+// confirmUpload checks with the leader that a tenant's blocks may be uploaded. It is a method so
+// that n.Cluster is read at call time, because the shipper is built before n.Cluster is set.
 func (n *Node) confirmUpload(ctx context.Context, s ship.Source) error {
 	return tenantdata.ConfirmUpload(ctx, n.Cluster, s)
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/muster-metrics/muster/ship"
 )
 
-// Thanos ignores these prefixes, because it treats a top-level directory of the bucket as a block
-// only if its name is a ULID.
+// Prefixes of the objects other than blocks that nodes write to the bucket. Thanos ignores them,
+// because it treats a top-level directory of the bucket as a block only if its name is a ULID.
 const (
 	snapshotPrefix = ship.SnapshotPrefix
-	probePrefix    = "muster/probe/" // nodes write here to test the bucket
+	probePrefix    = "muster/probe/" // prefix of the objects that nodes write to test the bucket
 )
 
 // warnBucketFails logs that the bucket failed its check at startup.

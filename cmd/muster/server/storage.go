@@ -29,7 +29,7 @@ func (s storage) Append(ctx context.Context, tenant string, incarnation uint64, 
 	got := (*buf)[:len(out)]
 	opening, born, err = s.db.Append(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, share, repeat, replicated, got)
 	for i, o := range got {
-		out[i] = peerpb.Outcome(o) // a test checks that both enums have the same values
+		out[i] = peerpb.Outcome(o) // a test checks that tsdb.Outcome and peerpb.Outcome have the same values
 	}
 	return opening, born, err
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// viewBuilder converts each control state into the view that the write path uses. It reuses rings
-// that have not changed.
+// viewBuilder converts each control state into a view.View, the snapshot of tenants and rings that
+// the write path uses. It reuses rings that have not changed.
 type viewBuilder struct {
 	storeID  [16]byte
 	clock    func() time.Duration // how far this node's clock is ahead of the cluster time
@@ -26,7 +26,7 @@ func newViewBuilder(storeID [16]byte, clock func() time.Duration, notReady func(
 	return &viewBuilder{storeID: storeID, clock: clock, notReady: notReady, rings: map[uint64]*view.Ring{}}
 }
 
-// build returns the view of a control state. It must be called in revision order.
+// build returns the write path's snapshot of a control state. It must be called in revision order.
 func (v *viewBuilder) build(st *state.State) *view.View {
 	rings := make(map[uint64]*view.Ring, len(st.Rings()))
 	var moved uint64
@@ -37,7 +37,7 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 		if old == nil || old.Table != r.Table || old.Name != r.Spec.GetName() {
 			rings[id] = view.NewRing(id, r.Spec.GetName(), r.Table)
 		}
-		if old != nil { // a new ring has no older table that writes could still use
+		if old != nil { // a new ring has no earlier slot assignment that in-flight writes could still use
 			moved = max(moved, rings[id].Moved())
 		}
 	}
@@ -65,8 +65,9 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 	}
 	if st.Supports(state.LateSamples) {
 		out.MaxSampleAge = func(at time.Time) time.Duration {
-			// A period of late samples starts at the leader's cluster time, which this node's clock
-			// may reach slightly later, so look one second ahead. Reads allow a larger margin.
+			// A period in which older samples are accepted starts at a time on the leader's clock,
+			// which this node's clock may reach slightly later, so look one second ahead. Reads
+			// allow a larger margin.
 			return time.Duration(st.Lateness(at.UnixMilli(), at.Add(time.Second).UnixMilli())) * time.Millisecond
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Package cluster reports how far the local clock is ahead, while the view must return the offset
-// to add to the local clock.
+// Package cluster reports how far the local clock is ahead, while the write path needs the offset
+// to add to the local clock, which has the opposite sign.
 func TestViewCorrectsTheClock(t *testing.T) {
 	ahead := func() time.Duration { return 20 * time.Second }
 	if d := newViewBuilder([16]byte{1}, ahead, nil).build(state.EmptyState()).ClockOffset(); d != -20*time.Second {
@@ -56,8 +56,8 @@ func TestBacklogsAreTakenOnceAllNodesCan(t *testing.T) {
 	}
 }
 
-// Members at cluster version 1 cannot decode histogram frames, so the view allows only float
-// samples.
+// Members at cluster version 1 cannot decode replicated histograms, so the write path must accept
+// only float samples.
 func TestViewOfAnOldClusterIsOfFloatsOnly(t *testing.T) {
 	now := func() time.Duration { return 0 }
 	st := state.EmptyState()

@@ -55,7 +55,7 @@ func Report(ctx context.Context, socket string, log *slog.Logger) {
 				warn.Do(func() { log.Warn("failed to notify the service manager", "err", err) })
 			}
 		},
-		interval: cmp.Or(watchdog/3, statusInterval), // tolerates two failed liveness checks
+		interval: cmp.Or(watchdog/3, statusInterval), // a third of the watchdog timeout, so that two liveness checks may fail
 	}
 	r.run(ctx)
 }

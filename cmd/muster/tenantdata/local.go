@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// Changes translates a control state change for the TSDB. It returns the settings of tenants
-// that exist or can be restored, and the keys of permanently deleted tenants.
+// Changes converts a control state change into updates for the TSDB. It returns the settings of
+// tenants that exist or can be restored, and the keys of permanently deleted tenants.
 func Changes(c consensus.Change) (set []tsdb.Settings, gone []tsdb.Key) {
 	if c.Keys.AllTenants || c.Keys.Settings || c.Old == nil {
 		c.New.WalkTenantsWithData(func(t *clusterpb.Tenant) { set = append(set, settingsOf(c.New, t)) })
@@ -30,8 +30,9 @@ func Changes(c consensus.Change) (set []tsdb.Settings, gone []tsdb.Key) {
 	return set, gone
 }
 
-// appendDeleted appends the key of old if that tenant was permanently deleted. A tenant that is
-// missing because a recovery lost its creation does not count as deleted, so its directory is kept.
+// appendDeleted appends the TSDB key of a tenant from the previous control state if the tenant has
+// been permanently deleted. A tenant that is missing because a cluster recovery lost the record of
+// its creation does not count as deleted, so its directory is kept.
 func appendDeleted(gone []tsdb.Key, now *state.State, old *clusterpb.Tenant) []tsdb.Key {
 	if old == nil || now.TenantWithData(old.GetId()).GetIncarnation() == old.GetIncarnation() || now.LostHistory(old.GetIncarnation()) {
 		return gone
@@ -45,8 +46,8 @@ type Directories interface {
 	SetTenants(set []tsdb.Settings, gone []tsdb.Key)
 }
 
-// RemoveDeleted removes the directories of deleted tenants that remained because the node
-// was stopped. Directories of tenants that are unknown to the control state are kept.
+// RemoveDeleted removes the directories of tenants that were deleted while this node was stopped.
+// Directories of tenants that are unknown to the control state are kept.
 func RemoveDeleted(db Directories, current func() *state.State, log *slog.Logger) {
 	keys, err := db.OnDisk()
 	if err != nil {

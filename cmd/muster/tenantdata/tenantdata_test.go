@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// fakeData stands in for the TSDB and the adopted stores.
+// fakeData stands in for the TSDB and for the storage of blocks adopted from removed nodes.
 type fakeData struct {
 	keys, removed []tsdb.Key
 	folders       []adopted.Folder
@@ -33,7 +33,7 @@ func (d *fakeData) SetTenants(_ []tsdb.Settings, gone []tsdb.Key) {
 func (d *fakeData) FoldersToShip() []adopted.Folder                             { return d.folders }
 func (d *fakeData) CheckBlock(context.Context, adopted.Folder, ulid.ULID) error { return nil }
 
-// fakeCluster is a control state whose Barrier runs a hook.
+// fakeCluster wraps a test control state and runs a test-supplied function when Barrier is called.
 type fakeCluster struct {
 	*statetest.Cluster
 	leader  string
@@ -123,7 +123,7 @@ func TestAnUploadNeedsACurrentControlState(t *testing.T) {
 	require.ErrorIs(t, ConfirmUpload(t.Context(), c, source), consensus.ErrNoLeader)
 	c.leader, c.barrier = "n1", func() error { return context.DeadlineExceeded }
 	require.ErrorIs(t, ConfirmUpload(t.Context(), c, source), context.DeadlineExceeded)
-	c.barrier = func() error { c.deleteNow("a"); return nil } // a deletion that this node had missed
+	c.barrier = func() error { c.deleteNow("a"); return nil } // catching up with the leader reveals a tenant deletion that this node had missed
 	require.ErrorContains(t, ConfirmUpload(t.Context(), c, source), "the tenant was deleted")
 }
 

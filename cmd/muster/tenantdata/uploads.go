@@ -36,8 +36,8 @@ func ConfirmUpload(ctx context.Context, c Cluster, s ship.Source) error {
 	if st.TenantWithData(s.Tenant).GetIncarnation() != s.Incarnation {
 		return errors.New("the tenant was deleted")
 	}
-	// Wait for the purge, or the Thanos Compactor would merge the blocks of the deleted and the
-	// re-created tenant.
+	// Do not upload until the blocks of an earlier tenant with the same name are marked for
+	// deletion, or the Thanos Compactor would merge the blocks of both tenants.
 	if p := st.Purge(s.Tenant); p != nil && p.GetMarkedMs() == 0 && p.GetThrough() < s.Incarnation {
 		return errors.New("the blocks of a deleted tenant with the same name must be marked in the bucket first")
 	}
@@ -56,9 +56,10 @@ type AdoptedStores interface {
 	CheckBlock(context.Context, adopted.Folder, ulid.ULID) error
 }
 
-// Sources returns the tenants whose blocks the node named self uploads, with their external labels.
-// Deleted tenants that can still be restored are included. Adopted blocks get the replica label of
-// their original node, because they complete that node's replica in the bucket.
+// Sources returns the tenants whose blocks this node uploads, with their external labels; self is
+// the node's name. Deleted tenants that can still be restored are included. Blocks adopted from a
+// removed node get that node's replica label, because they complete its copy of the data in the
+// bucket.
 func Sources(st *state.State, self string, db OpenTenants, stores AdoptedStores) []ship.Source {
 	settings := st.Settings()
 	labelsOf := func(key tsdb.Key, node string) labels.Labels {

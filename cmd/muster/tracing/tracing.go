@@ -35,18 +35,18 @@ type Config struct {
 }
 
 type otlpConfig struct {
-	ClientType  string            `yaml:"client_type"` // grpc or http
-	Endpoint    string            `yaml:"endpoint"`    // HOST:PORT
-	URLPath     string            `yaml:"url_path"`    // for the http client; default /v1/traces
+	ClientType  string            `yaml:"client_type"` // OTLP transport: grpc or http
+	Endpoint    string            `yaml:"endpoint"`    // address of the trace collector, as HOST:PORT
+	URLPath     string            `yaml:"url_path"`    // used only by the http transport; default /v1/traces
 	Insecure    bool              `yaml:"insecure"`    // disables TLS
-	Compression string            `yaml:"compression"` // gzip or none
+	Compression string            `yaml:"compression"` // compression of exported traces: gzip or none
 	Timeout     time.Duration     `yaml:"timeout"`     // timeout of one export; default 10s
 	Headers     map[string]string `yaml:"headers"`
 	// ReconnectionPeriod is the time between two connection attempts of the grpc client.
 	ReconnectionPeriod time.Duration        `yaml:"reconnection_period"`
 	Retry              retryConfig          `yaml:"retry_config"`
 	TLS                promconfig.TLSConfig `yaml:"tls_config"`
-	ServiceName        string               `yaml:"service_name"` // default muster
+	ServiceName        string               `yaml:"service_name"` // service name in traces; default "muster"
 	ResourceAttributes map[string]string    `yaml:"resource_attributes"`
 	SamplerType        string               `yaml:"sampler_type"`
 	SamplerParam       string               `yaml:"sampler_param"`
