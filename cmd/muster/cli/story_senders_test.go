@@ -35,8 +35,9 @@ var oddValues = []uint64{
 	1, math.Float64bits(math.MaxFloat64), 0, math.Float64bits(-1),
 }
 
-// scrapes returns several rounds of samples for n series. Each series includes one of oddValues,
-// and every fourth series ends with a stale marker.
+// The scrapes function returns the samples of several simulated scrapes of n series. Each series
+// includes one special float value from oddValues, and every fourth series ends with a stale
+// marker.
 func scrapes(name string, n, times int, at int64) [][]sample {
 	rounds := make([][]sample, times)
 	for k := range rounds {
@@ -57,14 +58,14 @@ func scrapes(name string, n, times int, at int64) [][]sample {
 	return rounds
 }
 
-// kept is a stored sample: its timestamp and the bits of its value.
+// The kept type is a stored sample: its timestamp and the bits of its value.
 type kept struct {
 	t    int64
 	bits uint64
 }
 
-// stored returns a tenant's raw samples from the TSDB of node i, including stale markers, which
-// queries do not return.
+// The stored method returns a tenant's raw samples from the TSDB of node i, including stale
+// markers, which queries do not return.
 func (b *bed) stored(i int, tenant string) map[string][]kept {
 	b.t.Helper()
 	all := map[string][]kept{}
@@ -94,7 +95,7 @@ func (b *bed) stored(i int, tenant string) map[string][]kept {
 	return all
 }
 
-// identical waits until three nodes hold a bit-identical copy of each series.
+// The identical method waits until three nodes hold a bit-identical copy of each series.
 func (b *bed) identical(tenant string, rounds [][]sample) {
 	b.t.Helper()
 	want := map[string][]kept{}
@@ -155,8 +156,9 @@ func (b *bed) prometheusSends(i int, tenant, message string, rounds [][]sample) 
 	})
 }
 
-// prometheusAppends calls add for each of n rounds with an appender of a Prometheus agent. It waits
-// until the agent has sent as many items of the given kind as add returned in total.
+// prometheusAppends calls the `add` callback n times with an appender of a Prometheus agent. The
+// callback returns how many items of the given kind (samples, histograms or exemplars) it appended,
+// and prometheusAppends waits until the agent has sent them all.
 func (b *bed) prometheusAppends(i int, tenant, message, kind string, n int, add func(app promstorage.Appender, round int) int) {
 	b.t.Helper()
 	b.prometheusLogs(i, tenant, message, kind, n, func(db *agent.DB, round int) int {
@@ -167,8 +169,8 @@ func (b *bed) prometheusAppends(i int, tenant, message, kind string, n int, add 
 	})
 }
 
-// prometheusLogs calls add n times to write to a Prometheus agent's WAL, and waits until everything
-// has been sent.
+// prometheusLogs calls the `add` callback n times to write to a Prometheus agent's WAL, and waits
+// until the agent has sent everything.
 func (b *bed) prometheusLogs(i int, tenant, message, kind string, n int, add func(db *agent.DB, round int) (sent int)) {
 	b.t.Helper()
 	conf, err := config.Load(fmt.Sprintf(`
@@ -208,8 +210,8 @@ remote_write:
 	require.NoError(b.t, errors.Join(db.Close(), sender.Close()))
 }
 
-// counted returns the sum of all series of a metric. If a value is given, only series that have a
-// label with that value count.
+// The counted function returns the sum of all series of a metric. If a label value is given, only
+// series that have a label with that value count.
 func counted(b *bed, reg *prometheus.Registry, name string, value ...string) float64 {
 	families, err := reg.Gather()
 	require.NoError(b.t, err)

@@ -20,15 +20,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// dated is a float or histogram sample with the start timestamp of its series.
+// The dated type is a float or histogram sample with the start timestamp of its series.
 type dated struct {
 	native
 	v     float64
 	start int64
 }
 
-// lives returns six rounds of samples for n series. The simulated process restarts after the third
-// round.
+// The lives function returns six scrapes of n series from a simulated process that restarts after
+// the third scrape, which gives its series a new start timestamp.
 func lives(name string, n int, at int64, of func(s *dated, seen int)) [][]dated {
 	rounds := make([][]dated, 6)
 	for k := range rounds {
@@ -45,7 +45,7 @@ func lives(name string, n int, at int64, of func(s *dated, seen int)) [][]dated 
 	return rounds
 }
 
-// withZeroes adds a zero sample at the start time of each process.
+// withZeroes adds the expected zero sample at each start timestamp of the given series.
 func withZeroes(rounds [][]dated) [][]dated {
 	var out [][]dated
 	for k, round := range rounds {
@@ -102,7 +102,8 @@ func (b *bed) prometheusSendsDated(i int, tenant, kind string, rounds [][]dated)
 	})
 }
 
-// repeatsDated sends each round again as a retry, rotating through the nodes.
+// repeatsDated sends each batch of samples with start timestamps again as a retry, rotating through
+// the nodes.
 func (b *bed) repeatsDated(tenant string, rounds [][]dated) {
 	b.t.Helper()
 	for k, round := range rounds {
@@ -135,7 +136,7 @@ func (b *bed) repeatsDated(tenant string, rounds [][]dated) {
 }
 
 // openTelemetryCountersWereZeroWhenTheyBegan checks the zero samples that are derived from the
-// SDK's start timestamps. The SDK sends start timestamps for gauges too.
+// OpenTelemetry SDK's start timestamps. The SDK sends start timestamps for gauges too.
 func openTelemetryCountersWereZeroWhenTheyBegan(t *testing.T, b *bed) {
 	b.cli(0, "tenant", "create", "counters", "--start-timestamps", "zero_samples")
 	e := b.exporter(0, "counters")

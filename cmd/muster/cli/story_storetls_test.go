@@ -29,14 +29,14 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// querier is a gRPC client of a store door.
+// querier is a gRPC client of a node's StoreAPI port.
 type querier struct {
 	conn  *grpc.ClientConn
 	store storepb.StoreClient
 	info  infopb.InfoClient
 }
 
-// atStore connects to the store door of node i. Without pairs, it presents no client certificate.
+// atStore connects to the StoreAPI port of node i with the given client certificates, if any.
 func (b *bed) atStore(i int, pairs ...tls.Certificate) *querier {
 	b.t.Helper()
 	roots := b.nodes[i].node.Door.Credentials().CAs.Pool()
@@ -48,7 +48,7 @@ func (b *bed) atStore(i int, pairs ...tls.Certificate) *querier {
 	return &querier{conn, storepb.NewStoreClient(conn), infopb.NewInfoClient(conn)}
 }
 
-// tenants returns the tenants that are visible through any of the store door's RPCs.
+// tenants returns the tenants that are visible through any RPC on the StoreAPI port.
 func (q *querier) tenants(ctx context.Context) ([]string, error) {
 	info, err := q.info.Info(ctx, &infopb.InfoRequest{})
 	if err != nil {
@@ -92,7 +92,7 @@ func (q *querier) tenants(ctx context.Context) ([]string, error) {
 	return out, nil
 }
 
-// refused requires the store door to return an error, rather than an empty result.
+// The refused method requires the StoreAPI to return an error, rather than an empty result.
 func (q *querier) refused(t *testing.T, why string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -102,7 +102,7 @@ func (q *querier) refused(t *testing.T, why string) {
 	require.NotErrorIs(t, err, context.DeadlineExceeded, why)
 }
 
-// issue runs `cert issue` and loads the files that it writes.
+// The issue method runs `muster cert issue` and loads the files that it writes.
 func (b *bed) issue(i int, args ...string) (tls.Certificate, string) {
 	b.t.Helper()
 	var made struct {
@@ -145,7 +145,7 @@ func TestTheStoreDoorOpensForReadersAndShowsThemTheirTenants(t *testing.T) {
 		sees(b.nodes[0].node.Door.Credentials().Certificate, "a", "b") // a member's certificate sees all tenants
 
 		b.strangersAtTheStoreDoor(t)
-		// The member door refuses a reader certificate.
+		// The port for traffic between members refuses a certificate with the reader role.
 		for _, protocol := range []string{door.ProtocolRaft, door.ProtocolGRPC} {
 			conn, err := dialTLS(t.Context(), b.nodes[0].node.Door.Addr().String(), &tls.Config{
 				MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, Certificates: []tls.Certificate{everything},
@@ -186,7 +186,7 @@ func (b *bed) strangersAtTheStoreDoor(t *testing.T) {
 	writer, _ := b.issue(0, "--role", "writer", "agent")
 	reader := pki.Identity{Cluster: creds.Identity.Cluster, Role: pki.RoleReader, Name: "thanos"}
 	gone := pki.Identity{Cluster: creds.Identity.Cluster, Role: pki.RoleNode, Name: "gone", Incarnation: 3}
-	twin := creds.Identity // n1's name and incarnation with a different key
+	twin := creds.Identity // an impostor's identity: the same as n1's, but certified for a different key
 	for name, pair := range map[string][]tls.Certificate{
 		"no certificate":               nil,
 		"a writer":                     {writer},
@@ -200,7 +200,7 @@ func (b *bed) strangersAtTheStoreDoor(t *testing.T) {
 	}
 }
 
-// signed generates a key and returns a certificate for it, signed by ca.
+// The signed method generates a key and returns a certificate for it, signed by the given CA.
 func (b *bed) signed(ca *pki.CA, id pki.Identity, at time.Time) tls.Certificate {
 	b.t.Helper()
 	key, err := pki.NewKey()
@@ -269,7 +269,7 @@ func newOwnCA(t *testing.T) *pki.CA {
 	return ca
 }
 
-// ownPair returns a PEM-encoded certificate and key.
+// ownPair returns a PEM-encoded certificate and key, signed by an operator-provided CA.
 func ownPair(t *testing.T, ca *pki.CA, name string) [2][]byte {
 	t.Helper()
 	key, err := pki.NewKey()

@@ -76,8 +76,8 @@ func TestTheSurvivorServesByTheLatestState(t *testing.T) {
 	require.Equal(t, map[string]string{"{}": "3"}, vectorOf(out), "%s", out)
 }
 
-// TestAStoppedNodeIsPending suspends one node's process. A change still succeeds, and its response
-// lists that node as pending.
+// TestAStoppedNodeIsPending suspends one node's process. A control state change still succeeds, and
+// its response lists that node as not having applied it yet.
 func TestAStoppedNodeIsPending(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
@@ -119,7 +119,7 @@ func adminGet(t *testing.T, n *fleet.Node, path string) (int, string) {
 	return resp.StatusCode, string(text)
 }
 
-// write posts a body to a node's write door.
+// write posts a remote-write request body to a node's write port.
 func write(t *testing.T, n *fleet.Node, tenant string, raw []byte) (int, string) {
 	t.Helper()
 	status, text := n.Post(t.Context(), http.DefaultClient, tenant, raw, 0)

@@ -54,7 +54,7 @@ func TestPrometheusLeavesADrainedNodeBehindATCPBalancer(t *testing.T) {
 	s.reload(b.tcpBalancer())
 	s.reached(b)
 	b.cli(0, "cluster", "drain", "n3")
-	for range 5 { // each of Prometheus' shards has its own connection
+	for range 5 { // repeat, because each of Prometheus' remote-write shards has its own connection
 		s.reached(b)
 	}
 	require.Zero(t, s.total("prometheus_remote_storage_samples_failed_total"))

@@ -17,8 +17,8 @@ import (
 
 // TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen runs real processes. The leader is
 // killed while a tenant moves to another ring. Another node is suspended while the tenant moves
-// back, and then keeps writing with its stale route. Running nodes refuse no write, and every node
-// returns all acknowledged samples.
+// back, and then keeps writing to the ring that the tenant has just left. Running nodes refuse no
+// write, and every node returns all acknowledged samples.
 func TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 5)
@@ -39,7 +39,7 @@ func TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen(t *testing.T) {
 	leader := slices.IndexFunc(f.Nodes, func(n *fleet.Node) bool { return n.Name == leaderOf(t, f.Nodes[0]) })
 	asked, others := f.Nodes[(leader+1)%5], slices.Delete(slices.Clone(senders), leader, leader+1)
 	moved := make(chan error, 1)
-	go func() { // the command retries until it learns the outcome
+	go func() { // the command retries until it learns whether the tenant was moved
 		_, err := asked.CLI(ctx, "tenant", "set", "load", "--ring", "b")
 		moved <- err
 	}()
@@ -75,7 +75,7 @@ func TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen(t *testing.T) {
 	}
 }
 
-// forgive clears the refusals that the sender has recorded so far.
+// forgive clears the refused writes that the sender has recorded so far.
 func (s *sender) forgive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// stream writes current samples through one node. It never retries, so any response other than 2xx
-// counts as a refusal.
+// A stream is a test writer that sends current samples through one node. It never retries, so any
+// response other than 2xx counts as a refusal.
 type stream struct {
 	b      *bed
 	flow   string
@@ -31,8 +31,8 @@ type stream struct {
 
 const (
 	streamSeries = 20
-	// streamPause is the interval between writes. It leaves CPU time for the cluster, since up to
-	// ten streams run at once.
+	// streamPause is the interval between the writes of one test writer. It leaves CPU time for the
+	// cluster, since up to ten writers run at once.
 	streamPause = 100 * time.Millisecond
 )
 
@@ -66,7 +66,7 @@ func (s *stream) rounds() (acked, refused int) {
 	return s.acked, len(s.refused)
 }
 
-// streams holds one stream for each combination of tenant and node.
+// streams holds one test writer for each combination of tenant and node.
 type streams struct {
 	b   *bed
 	all []*stream
@@ -93,7 +93,7 @@ func (f *streams) stop() {
 	f.wg.Wait()
 }
 
-// more waits until each stream has had n more rounds acknowledged.
+// The more method waits until each test writer has had n more writes acknowledged.
 func (f *streams) more(n int) {
 	f.b.t.Helper()
 	want := make([]int, len(f.all))
@@ -113,8 +113,8 @@ func (f *streams) more(n int) {
 	})
 }
 
-// count stops the streams and checks that nothing was refused and that every node finds
-// all acknowledged samples.
+// The count method stops the test writers and checks that no write was refused and that every node
+// returns all acknowledged samples.
 func (f *streams) count() {
 	f.b.t.Helper()
 	f.stop()
@@ -157,8 +157,8 @@ func (b *bed) onRing(tenant, name string) {
 	})
 }
 
-// routesClosed waits until all former routes of the tenant are closed, so that no new write can use
-// them.
+// routesClosed waits until all of the tenant's earlier assignments to rings are closed, so that no
+// new write can use them.
 func (b *bed) routesClosed(tenant string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "the former routes of "+tenant+" are closed", func() error {
@@ -171,9 +171,9 @@ func (b *bed) routesClosed(tenant string) {
 	})
 }
 
-// TestTenantsMoveBetweenRingsUnderWrites moves tenants by pattern, by name, back again, while the
-// former route is still open, and by deleting their ring, and changes the write quorum. No write
-// may be refused, and every node must return all samples.
+// TestTenantsMoveBetweenRingsUnderWrites moves tenants between rings by pattern, by name, back
+// again, while writes to the previous ring may still be in flight, and by deleting their ring. It
+// also changes the write quorum. No write may be refused, and every node must return all samples.
 func TestTenantsMoveBetweenRingsUnderWrites(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -197,14 +197,14 @@ func TestTenantsMoveBetweenRingsUnderWrites(t *testing.T) {
 				f.more(5)
 				b.onRing("team-x", "a")
 
-				put("set", "b", "--tenants", "other,team-x") // an exact name takes precedence over the pattern of ring a
+				put("set", "b", "--tenants", "other,team-x") // a tenant name listed in ring "b" takes precedence over the matching pattern of ring "a"
 				f.more(5)
-				b.cli(1, "tenant", "set", "solo", "--ring", "b") // both tenants are now in ring b by name
+				b.cli(1, "tenant", "set", "solo", "--ring", "b") // ring "b" now lists both tenants by name
 				f.more(5)
 				f.count()
 
 				g := b.stream("second", "team-x", "solo")
-				for i := range 6 { // move back and forth faster than routes are closed
+				for i := range 6 { // move the tenants back and forth before writes to their previous ring have ended
 					b.cli(i%nodes, "tenant", "set", "solo", "--ring", []string{"a", "b"}[i%2])
 					b.cli(i%nodes, "tenant", "set", "team-x", "--ring", []string{"a", "b"}[i%2])
 				}
@@ -214,7 +214,7 @@ func TestTenantsMoveBetweenRingsUnderWrites(t *testing.T) {
 					put("rebalance", "b")
 					g.more(5)
 				}
-				put("delete", "b") // team-x falls back to ring a by pattern, and solo to the default ring
+				put("delete", "b") // team-x falls back to ring "a", whose pattern matches it, and tenant "solo" to the default ring
 				b.onRing("team-x", "a")
 				b.onRing("solo", "default")
 				g.more(5)

@@ -98,7 +98,7 @@ func shellWords(line string) (words []string) {
 	return words
 }
 
-// types runs one command from the migration guide.
+// The types method runs one command from the migration guide.
 func (m *thanosMigration) types(args []string) {
 	m.t.Helper()
 	for i, a := range args {
@@ -118,11 +118,11 @@ func (m *thanosMigration) types(args []string) {
 		m.inits(args)
 	case strings.HasPrefix(command, "ring import "):
 		m.imports(args)
-	case strings.HasPrefix(command, "query "): // at this step of the guide, senders write to both systems
+	case strings.HasPrefix(command, "query "): // at this step of the migration guide, senders write to both Thanos and muster
 		m.write(0, "team-x", batch("up", 30, time.Now().UnixMilli())...)
 		fallthrough
 	default:
-		testkit.Eventually(m.t, "muster "+command, func() error { // the status may need a heartbeat from every node first
+		testkit.Eventually(m.t, "muster "+command, func() error { // retry, because the status may be unhealthy until the leader has a heartbeat from every node
 			if out, msg, code := m.try(1, args...); code != 0 {
 				return fmt.Errorf("exit %d: %s%s", code, out, msg)
 			}
@@ -131,8 +131,8 @@ func (m *thanosMigration) types(args []string) {
 	}
 }
 
-// serves starts three nodes with the flags that the guide gives for one. Addresses and timing come
-// from the bed.
+// The serves method starts three nodes with the flags that the migration guide gives for one node.
+// Addresses and timing come from the test setup.
 func (m *thanosMigration) serves(args []string) {
 	if m.nodes[0].node != nil {
 		return
@@ -166,8 +166,8 @@ func (m *thanosMigration) inits(args []string) {
 	m.formed = true
 }
 
-// imports checks that a dry run changes nothing, that the real import creates the rings, and that
-// repeating it changes nothing.
+// The imports method checks that a dry run of `ring import` changes nothing, that the real import
+// creates the rings, and that repeating it changes nothing.
 func (m *thanosMigration) imports(args []string) {
 	m.t.Helper()
 	rings := func() int { return len(m.nodes[0].node.Cluster.State().Rings()) }
@@ -209,7 +209,7 @@ func (m *thanosMigration) showsItsLabels() {
 	}
 }
 
-// series returns the label sets of a metric's series from the store door of node i.
+// series returns the label sets of a metric's series from the StoreAPI of node i.
 func (m *thanosMigration) series(i int, name string) (out []map[string]string, err error) {
 	conn, err := dialGRPC(m.nodes[i].cfg.GRPC, insecure.NewCredentials())
 	if err != nil {

@@ -68,8 +68,8 @@ func vmranges(n int, at int64) []sample {
 	return out
 }
 
-// vmagentSends posts a block with vmagent's headers and retry behaviour, and returns the final
-// response.
+// vmagentSends posts an encoded write request with vmagent's headers and retry behaviour, and
+// returns the final response.
 func (b *bed) vmagentSends(i int, tenant string, block []byte) (status int, text string) {
 	b.t.Helper()
 	body := zstdOf(b.t)(block)
@@ -85,8 +85,8 @@ func (b *bed) vmagentSends(i int, tenant string, block []byte) (status int, text
 	return status, text
 }
 
-// whatVmagentSendsIsReadBack sends requests as vmagent does, split by block size rather than at
-// scrape boundaries.
+// whatVmagentSendsIsReadBack sends write requests as vmagent does, split by size rather than at
+// scrape boundaries, and checks the stored samples.
 func whatVmagentSendsIsReadBack(t *testing.T, b *bed) {
 	at := time.Now().UnixMilli()
 	rounds := scrapes("m", 60, 5, at)
@@ -103,8 +103,8 @@ func whatVmagentSendsIsReadBack(t *testing.T, b *bed) {
 	}
 	b.identical("vmagent", rounds)
 
-	// A sample that can never be stored gets a 409, so that vmagent neither retries the block nor
-	// falls back from zstd. The block's other samples are stored.
+	// A sample that can never be stored gets a 409, so that vmagent neither retries the request nor
+	// falls back from zstd to snappy. The request's other samples are stored.
 	late := batch("late", 3, at)
 	late[1].t -= (48 * time.Hour).Milliseconds()
 	status, text := b.vmagentSends(0, "late", vmagentBlock(late))
@@ -113,7 +113,7 @@ func whatVmagentSendsIsReadBack(t *testing.T, b *bed) {
 	b.identical("late", [][]sample{{late[0], late[2]}})
 
 	// A vmagent whose zstd request was once rejected, for example by a previous receiver,
-	// re-encodes its blocks with snappy. Resending stored samples must succeed.
+	// re-encodes its queued requests with snappy. Resending stored samples must succeed.
 	for k, block := range blocks {
 		testkit.Eventually(b.t, "the block comes in snappy", func() error {
 			status, text := b.post((k+1)%len(b.nodes), "vmagent", snappy.Encode(nil, block), "User-Agent", "vmagent")

@@ -22,8 +22,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Tenants must present client certificates, and operators tokens. Response headers, HTTP/2 and the
-// rate limit follow the web configuration file.
+// Tenants must present client certificates, and operators must present tokens. Response headers,
+// HTTP/2 and the rate limit follow the web configuration file.
 func TestTheWebConfigurationIsHonoured(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dir, ca := t.TempDir(), newOwnCA(t)

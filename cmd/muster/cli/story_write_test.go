@@ -39,7 +39,7 @@ func writesAreCountedOnEveryNode(t *testing.T, b *bed) {
 	b.assertPlacement("team-a", each*len(b.nodes))
 }
 
-// held returns the number of samples in each of a tenant's series on node i.
+// The held method returns the number of samples in each of a tenant's series on node i.
 func (b *bed) held(i int, tenant string) map[string]int {
 	b.t.Helper()
 	n := b.nodes[i].node
@@ -63,16 +63,16 @@ func (b *bed) held(i int, tenant string) map[string]int {
 	return out
 }
 
-// assertPlacement waits until each series is on exactly the nodes that hold its slot in the
-// committed table. It must wait because a write is acknowledged before the last replica has stored
-// it.
+// assertPlacement waits until each series is on exactly the nodes that hold its slot according to
+// the control state. It must wait because a write is acknowledged before the last replica has
+// stored it.
 func (b *bed) assertPlacement(tenant string, series int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "every replica has its series of "+tenant, func() error { return b.placed(tenant, series) })
 }
 
-// placed fails the test if a series is on a node that does not hold its slot. It returns an error
-// while a replica is missing a series.
+// The placed method fails the test if a series is on a node that does not hold its slot. It returns
+// an error while a replica is missing a series.
 func (b *bed) placed(tenant string, series int) error {
 	b.t.Helper()
 	st := b.nodes[0].node.Cluster.State()

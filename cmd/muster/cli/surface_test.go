@@ -25,7 +25,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// releasedIn is the directory with the stored files of each release; see its README.md.
+// releasedIn is the test data directory that records each release's public interface and data
+// directory; see its README.md.
 var releasedIn = filepath.Join("testdata", "released")
 
 // TestNothingThatWasReleasedIsMissing checks that the program still has the public interface of
@@ -56,7 +57,8 @@ func TestNothingThatWasReleasedIsMissing(t *testing.T) {
 	})
 }
 
-// surface returns everything that users may rely on, one line each.
+// surface returns the program's public interface, with one line for each command, flag, HTTP route,
+// field, gRPC method and metric that users may rely on.
 func surface(t *testing.T) map[string]bool {
 	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {
 		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", t.TempDir())
@@ -108,8 +110,8 @@ func (s lines) commands(words string, flags []cli.Flag, commands []*cli.Command)
 	}
 }
 
-// asked lists the routes that openapi.json does not describe, by door. They are probed: a missing
-// route returns 404, and a missing method 405.
+// The asked map lists, by port, the HTTP routes that openapi.json does not describe. The test sends
+// a request to each: a missing route returns 404, and a missing method 405.
 var asked = map[string][]string{
 	"write": {
 		"POST /api/v1/receive", "POST /api/v1/write", "POST /api/v1/push", "POST /api/v1/otlp/v1/metrics", "POST /api/v1/otlp",
@@ -125,7 +127,8 @@ var asked = map[string][]string{
 	},
 }
 
-// doors sends each request to the socket or to the write port.
+// The doors method checks which of the HTTP routes missing from openapi.json exist, by sending a
+// request to the Unix socket or the write port.
 func (s lines) doors(n *server.Node, tcp *http.Client) {
 	for door, requests := range asked {
 		client, base := socketClient(n), "http://muster"
@@ -165,7 +168,8 @@ func (s lines) services(door string, server *grpc.Server) {
 	}
 }
 
-// described matches the text of a metric description.
+// The described pattern matches the string form of a prometheus.Desc, and captures the metric name
+// and labels.
 var described = regexp.MustCompile(`^Desc\{fqName: "([^"]+)", .*variableLabels: \{(.*)\}\}$`)
 
 func (s lines) metrics(reg *prometheus.Registry) {
@@ -188,7 +192,8 @@ func (s lines) metrics(reg *prometheus.Registry) {
 	}
 }
 
-// document reads the OpenAPI document of the node.
+// The document method adds the routes and fields in the node's OpenAPI document to the recorded
+// public interface.
 func (s lines) document(t *testing.T, n *server.Node) {
 	client := socketClient(n)
 	defer client.CloseIdleConnections()
@@ -205,7 +210,8 @@ func (s lines) document(t *testing.T, n *server.Node) {
 	}
 }
 
-// openAPI writes the schemas of a document as lines.
+// openAPI converts the schemas of an OpenAPI document to text lines that can be compared between
+// releases.
 type openAPI struct {
 	lines
 
@@ -251,9 +257,10 @@ func (d openAPI) operation(name string, op map[string]any) {
 	}
 }
 
-// schema writes the types, values and fields of a schema as lines. held is the guarantee to record:
-// an optional request field stays optional, and a field that is always in a response stays there.
-// within lists the enclosing schemas, to stop recursion.
+// schema records the types, values and fields of an OpenAPI schema as text lines. The `held`
+// argument is the compatibility guarantee to record: an optional request field stays optional, and
+// a field that is always in a response stays there. The `within` argument lists the enclosing
+// schemas, to stop recursion.
 func (d openAPI) schema(where, at string, v any, held string, within []string) {
 	if ref, ok := objectOf(v)["$ref"].(string); ok {
 		if slices.Contains(within, ref) {

@@ -86,8 +86,8 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.take(&req)
 }
 
-// chain returns nil if a request span under the given parent has a descendant span for each replica
-// that stored its samples.
+// The chain method returns nil if a write request's span under the given parent span has a
+// descendant span for each replica that stored its samples.
 func (c *collector) chain(trace, parent string) error {
 	spans := c.of(trace)
 	for _, receive := range spans["n1 receive"] {
@@ -111,7 +111,7 @@ func (c *collector) chain(trace, parent string) error {
 	return fmt.Errorf("there are %v", slices.Collect(maps.Keys(spans)))
 }
 
-// of returns the spans of a trace, keyed by node and span name.
+// The `of` method returns the spans of a trace, keyed by node and span name.
 func (c *collector) of(trace string) map[string][]collected {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,7 +125,7 @@ func (c *collector) of(trace string) map[string][]collected {
 	return out
 }
 
-// traced configures all nodes to send traces to the collector.
+// The traced function returns an option that configures a node to send traces to the collector.
 func traced(t *testing.T, conf string) func(*server.Config) {
 	c, err := tracing.Parse([]byte(conf))
 	require.NoError(t, err)

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestWaitSurvivesServerRestart polls a server that first aborts a connection, then has no leader,
-// and finally reports that the node is gone.
+// TestWaitSurvivesServerRestart waits for a node's removal by polling a server that first aborts a
+// connection, then has no leader, and finally reports that the node is gone.
 func TestWaitSurvivesServerRestart(t *testing.T) {
 	t.Parallel()
 	var asked atomic.Int32

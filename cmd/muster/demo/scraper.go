@@ -30,7 +30,7 @@ const maxPending = 100
 type scraper struct {
 	targets  []target
 	url      string // remote write URL
-	tenant   string // empty for the default tenant
+	tenant   string // tenant to write as; empty for the default tenant
 	interval time.Duration
 	client   http.Client
 	log      *slog.Logger

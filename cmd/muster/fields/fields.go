@@ -27,7 +27,7 @@ func Set(object map[string]any, path string, value any) error {
 		object[path] = value
 		return nil
 	}
-	if object[outer] == nil { // the server omits unset objects
+	if object[outer] == nil { // create the nested object, which the server omits if none of its fields are set
 		object[outer] = map[string]any{}
 	}
 	inner, ok := object[outer].(map[string]any)

@@ -15,7 +15,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// compiled parses a relabel list as in a tenant file and returns the rules that a node would run.
+// The compiled function parses a list of relabel rules as in a tenant file and returns the rules
+// that a node would run.
 func compiled(list string) ([]*relabel.Config, error) {
 	all, err := ParseTenants(strings.NewReader("id: a\nrelabel:\n" + list))
 	if err != nil {
@@ -48,7 +49,7 @@ func TestRelabelRulesMeanWhatTheyMeanInPrometheus(t *testing.T) {
 				wantErr = want[0].Validate(model.UTF8Validation)
 			}
 			got, err := compiled(list)
-			if value == "[a, ~]" || field == "modulus" && value == "1.10" { // stricter than Prometheus, which accepts a null label name and truncates a fraction
+			if value == "[a, ~]" || field == "modulus" && value == "1.10" { // muster is stricter than Prometheus, which accepts a null label name and truncates a fractional modulus
 				require.Error(t, err, list)
 			} else if wantErr == nil {
 				require.NoError(t, err, list)
@@ -58,7 +59,8 @@ func TestRelabelRulesMeanWhatTheyMeanInPrometheus(t *testing.T) {
 			}
 		}
 	}
-	// In Prometheus, a merge key overrides the fields before it.
+	// In Prometheus, a YAML merge key (<<) overrides the fields before it, so muster rejects that
+	// order.
 	_, err := compiled("- &base {target_label: t, regex: a}\n- {regex: b, <<: *base}\n")
 	require.ErrorContains(t, err, "line 4")
 	got, err := compiled("- &base {target_label: t, regex: a}\n- {<<: *base, regex: b}\n")

@@ -72,7 +72,7 @@ func parseRule(n *yaml.Node) (*clusterpb.RelabelRule, error) {
 	return r, checkMergeOrder(n)
 }
 
-// checkMergeOrder rejects a field that precedes a merge key (<<) which also sets it. The YAML
+// checkMergeOrder rejects a field that precedes a YAML merge key (<<) which also sets it. The YAML
 // specification gives the field precedence, but Prometheus gives it to the merge key.
 func checkMergeOrder(n *yaml.Node) error {
 	var before []string
@@ -92,7 +92,8 @@ func checkMergeOrder(n *yaml.Node) error {
 	return nil
 }
 
-// countRules describes the number of rules in a normalized list. It returns "default" for "".
+// countRules describes the number of relabel rules in a list in canonical JSON. It returns
+// "default" for "".
 func countRules(text string) string {
 	var rules []*clusterpb.RelabelRule
 	if json.Unmarshal([]byte(text), &rules) != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// SettingValue parses the value in FIELD=VALUE according to the field's type. null selects the
-// default.
+// SettingValue parses the value of a FIELD=VALUE argument according to the field's type. The value
+// null selects the default.
 func SettingValue(path, text string) (any, error) {
 	var v any = text
 	if json.Valid([]byte(text)) {
@@ -77,8 +77,8 @@ func wholeNumbers(v any) any {
 	return v
 }
 
-// SettingsChanges describes each setting that has changed. was holds the previous values, keyed by
-// field path.
+// SettingsChanges describes each setting that has changed. The first argument holds the previous
+// values, keyed by field path.
 func SettingsChanges(was map[string]string, settings map[string]any) []string {
 	is := map[string]string{}
 	admin.Flatten("", settings, is)

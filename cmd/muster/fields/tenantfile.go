@@ -16,8 +16,8 @@ import (
 )
 
 // Tenant is a tenant definition from a file or from the cluster. Fields holds the values that an
-// operator can set, keyed by path and normalized so that equal values are equal strings:
-// limits.active_series "5", retention "30d".
+// operator can set, keyed by path, such as limits.active_series. Values are normalized strings,
+// such as "5" or "30d", so that equal values compare equal.
 type Tenant struct {
 	ID     string
 	line   int
@@ -82,7 +82,7 @@ func parseTenant(n *yaml.Node) (Tenant, error) {
 				return nil
 			}
 			if key == "ha" {
-				t.Fields["ha.enabled"] = "true" // an ha section enables HA unless it sets enabled explicitly
+				t.Fields["ha.enabled"] = "true" // an `ha` section enables HA deduplication unless it sets the `enabled` field explicitly
 			}
 			return eachField(value, key, func(field string, line int, value *yaml.Node) error {
 				return t.set(key+"."+field, line, value)
@@ -96,8 +96,8 @@ func parseTenant(n *yaml.Node) (Tenant, error) {
 	return t, err
 }
 
-// set parses and stores one field. It ignores server-computed fields, so that the output of `tenant
-// list -o json` can be applied.
+// set parses and stores one tenant field. It ignores server-computed fields, so that the output of
+// `tenant list -o json` is valid input for `tenant apply`.
 func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	f, known := fieldAt(admin.TenantFields(), path)
 	switch {
@@ -185,7 +185,7 @@ func eachField(n *yaml.Node, what string, f func(key string, line int, value *ya
 			return err
 		}
 	}
-	for _, m := range merged { // with merge keys (<<: *base), the mapping's own fields take precedence, then earlier bases
+	for _, m := range merged { // with YAML merge keys (<<: *base), the mapping's own fields take precedence, then those of the mappings merged first
 		err := eachField(m, what, func(key string, line int, value *yaml.Node) error {
 			if own[key] {
 				return nil
@@ -213,8 +213,8 @@ func (t Tenant) Body() map[string]any {
 	return out
 }
 
-// Differences describes each field that differs from the previous values in before. before is nil
-// for a new tenant.
+// Differences describes each tenant field that differs from the given previous values, which are
+// nil for a new tenant.
 func (t Tenant) Differences(before map[string]string) []string {
 	var out []string
 	for _, p := range allKeys(before, t.Fields) {

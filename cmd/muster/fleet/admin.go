@@ -43,7 +43,8 @@ func (n *Node) Admin(ctx context.Context, method, path string, header map[string
 	return Ask(ctx, n.adminClient(), method, "http://muster"+path, header, text)
 }
 
-// AdminGet decodes a resource of the node's admin API into to, and returns the response's revision.
+// AdminGet fetches a resource from the node's admin API and decodes it into the `to` argument. It
+// returns the control state revision of the response.
 func (n *Node) AdminGet(ctx context.Context, path string, to any) (revision uint64, err error) {
 	a, err := mustAsk(ctx, n.adminClient(), http.MethodGet, "http://muster"+path, nil, nil)
 	if err == nil {
@@ -100,7 +101,7 @@ func (n *Node) LocalStatus(ctx context.Context) (Status, error) {
 }
 
 func (n *Node) status(ctx context.Context, query string) (st Status, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a frozen node never responds
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // set a timeout, because a node stopped with SIGSTOP never responds
 	defer cancel()
 	_, err = n.AdminGet(ctx, "/api/v1/cluster/status"+query, &st)
 	return st, err
@@ -114,8 +115,8 @@ type Verification struct {
 	}
 }
 
-// machineChecks are checks of `cluster verify` that depend on this machine, not on the
-// cluster.
+// machineChecks lists the checks of `cluster verify` whose failures Verify ignores, because they
+// depend on the test machine, not on the cluster.
 var machineChecks = []string{"contact", "readiness", "clocks", "disks", "raft"}
 
 // Verify runs `cluster verify` on the node. The error lists the failed checks.

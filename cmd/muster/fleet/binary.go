@@ -16,7 +16,7 @@ func Binary(ctx context.Context, dir string) (string, error) {
 	}
 	bin := filepath.Join(dir, "muster")
 	build := exec.CommandContext(ctx, "go", "build", "-o", bin, "github.com/muster-metrics/muster/cmd/muster")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // a container image has no C library
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // build a static binary, because it may run in a container image without a C library
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w: %s", err, out)
 	}

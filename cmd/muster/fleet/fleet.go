@@ -32,8 +32,8 @@ type Config struct {
 	Args []string
 	// Ports are the preferred ports. A port that is in use is replaced by a free port.
 	Ports Ports
-	// Proxied puts a proxy in front of each peer port, so that Links can cut connections. It needs
-	// Linux.
+	// Proxied puts a proxy in front of each node's peer port, so that tests can simulate network
+	// partitions with Fleet.Links. It needs Linux.
 	Proxied bool
 	// Cores is each node's CPU limit, or 0 for no limit. It needs root on Linux; see CanLimitCPU.
 	Cores float64
@@ -239,7 +239,8 @@ func (f *Fleet) newNode() (*Node, error) {
 	return n, err
 }
 
-// The peer port of a proxied node i listens on a separate address, Network.(firstDoor + i).
+// If nodes are behind proxies, the real peer port of node i listens on a separate IP address whose
+// last octet is firstDoor + i.
 const (
 	firstDoor = 100
 	lastDoor  = 250

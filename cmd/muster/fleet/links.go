@@ -31,7 +31,7 @@ type link struct{ from, to string }
 // proxiedConn is a connection from one node to another, through a proxy.
 type proxiedConn struct {
 	caller, door   net.Conn
-	server, client string // names of the nodes
+	server, client string // names of the node that accepted the connection and of the node that opened it
 }
 
 func newLinks() *Links {
@@ -47,8 +47,8 @@ func (w *Links) Cut(from, to string) {
 	w.cut[link{from, to}] = true
 }
 
-// Heal restores all links except the links of the named nodes. If broken is set, it closes the
-// connections over cut links, like a firewall that has dropped their state.
+// Heal restores all cut links except the links of the named nodes. If the `broken` argument is
+// true, it closes the connections over cut links, like a firewall that has dropped their state.
 func (w *Links) Heal(broken bool, but ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -100,7 +100,7 @@ func (w *Links) serve(l net.Listener, n *Node) {
 	}
 }
 
-// join proxies one connection.
+// join forwards one incoming connection to the node's real peer port.
 func (w *Links) join(caller net.Conn, n *Node) {
 	client, err := w.callerOf(caller)
 	if err != nil { // the caller has already closed the connection
@@ -159,11 +159,13 @@ func (w *Links) carry(to io.Writer, from io.Reader, l link) {
 	}
 }
 
-// heldTime is how long a cut link withholds data before it closes the connection. By then both ends
-// have abandoned the connection, and thousands of such connections would slow the proxies.
+// heldTime is how long a simulated network partition withholds data before the proxy closes the
+// connection. By then both ends have abandoned the connection, and thousands of such connections
+// would slow the proxies.
 const heldTime = 40 * time.Second
 
-// await waits until the link works. It returns false if the connection has ended.
+// await blocks while the link between two nodes is cut. It returns false if the connection has
+// ended.
 func (w *Links) await(l link) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -27,7 +27,7 @@ type Node struct {
 	Name, Host, Dir         string
 	Write, HTTP, GRPC, Peer string
 
-	door string // listen address of the peer port; differs from Peer behind a proxy
+	door string // real listen address of the peer port; differs from the advertised Peer address behind a proxy
 
 	cfg    Config
 	mu     sync.Mutex
@@ -51,7 +51,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}, n.cfg.Args...)
 	cmd := exec.Command(n.cfg.Binary, args...) //nolint:noctx // it outlives the call; Stop ends it
 	cmd.Stdout, cmd.Stderr = log, log
-	if c := n.cfg.Cores; c > 0 { // GOMAXPROCS would default to all CPUs of the machine
+	if c := n.cfg.Cores; c > 0 { // set GOMAXPROCS, which would otherwise default to all CPUs of the machine despite the CPU limit
 		cmd.Env = append(os.Environ(), fmt.Sprintf("GOMAXPROCS=%d", int(math.Ceil(c))))
 	}
 	done := make(chan struct{})

@@ -62,7 +62,7 @@ func (n *Node) Get(ctx context.Context, path string) ([]byte, error) {
 	return a.Body, err
 }
 
-// Metrics scrapes the node and calls each for every series, with a name such as
+// Metrics scrapes the node and calls the given function for every series, with a name such as
 // `name{reason="stale"}`.
 func (n *Node) Metrics(ctx context.Context, each func(name string, value float64)) error {
 	page, err := n.Get(ctx, "/metrics")
@@ -104,9 +104,9 @@ func (n *Node) Post(ctx context.Context, client *http.Client, tenant string, bod
 	return Post(ctx, client, n.WriteURL(), tenant, body, attempt)
 }
 
-// Post sends a compressed remote write 1.0 request, and returns the response's status and body.
-// tenant may be empty; attempt is the number of earlier attempts. After a transport error it
-// returns status 0 and the error text.
+// Post sends a compressed remote write 1.0 request, and returns the response's status and body. The
+// tenant may be empty, and the attempt argument is the number of earlier attempts. After a
+// transport error it returns status 0 and the error text.
 func Post(ctx context.Context, client *http.Client, url, tenant string, body []byte, attempt int) (status int, text string) {
 	header := map[string]string{
 		"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf", "X-Prometheus-Remote-Write-Version": "0.1.0",
@@ -186,8 +186,8 @@ func (n *Node) Sum(ctx context.Context, tenant, expr string, at time.Time) (sum 
 	return sum, nil
 }
 
-// Series sends a Series request to the node's StoreAPI and calls each for every series. The
-// StoreAPI must have TLS disabled.
+// Series sends a Series request to the node's StoreAPI and calls the given function for every
+// series. The StoreAPI must have TLS disabled.
 func (n *Node) Series(ctx context.Context, req *storepb.SeriesRequest, each func(*storepb.Series) error) error {
 	conn, err := grpc.NewClient(n.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

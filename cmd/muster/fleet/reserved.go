@@ -7,11 +7,12 @@ import (
 	"strconv"
 )
 
-// reserved holds listeners on free ports until all ports of a node are chosen, so that the kernel
-// does not assign the same port twice.
+// The reserved type holds listeners on free ports until all ports of a node are chosen, so that the
+// kernel does not assign the same port twice.
 type reserved []net.Listener
 
-// take reserves a port on host and stores the address in to. It prefers the usual port.
+// take reserves a port on the host, the preferred port if it is free, and stores the resulting
+// address in *to.
 func (r *reserved) take(to *string, host string, usual int) error {
 	var lc net.ListenConfig
 	for _, port := range []int{usual, 0} {

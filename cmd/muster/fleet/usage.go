@@ -12,7 +12,7 @@ func ticks(n uint) time.Duration { return time.Duration(n) * time.Second / 100 }
 // Usage is the CPU time and resident memory of a process.
 type Usage struct {
 	User, System time.Duration
-	RSS          int64 // bytes
+	RSS          int64 // resident set size in bytes
 }
 
 // CPU returns the sum of user and system time.

@@ -16,8 +16,8 @@ func Rest(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Await calls check repeatedly, sleeping for pause between calls, until check returns nil. If ctx
-// is canceled first, Await returns the last error of check.
+// Await calls the check function repeatedly, with the given pause between calls, until it returns
+// nil. If ctx is canceled first, Await returns the check's last error.
 func Await(ctx context.Context, pause time.Duration, check func() error) error {
 	for {
 		err := check()
@@ -30,7 +30,7 @@ func Await(ctx context.Context, pause time.Duration, check func() error) error {
 	}
 }
 
-// AwaitWithin is like Await with a timeout, which also applies to the calls of check.
+// AwaitWithin is like Await with a timeout, which also applies to each call of the check function.
 func AwaitWithin(ctx context.Context, limit, pause time.Duration, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Available returns the memory available to this process in bytes, or 0 if it is unknown.
-// That is the smallest limit of its cgroup and the parent cgroups, capped at the machine's memory.
-// root is the root of the file system.
+// Available returns the memory available to this process in bytes, or 0 if it is unknown. That is
+// the smallest limit of its cgroup and the parent cgroups, capped at the machine's memory. It reads
+// /proc and /sys from the given file system.
 func Available(root fs.FS) int64 {
 	least := machineMemory(root)
 	b, err := fs.ReadFile(root, "proc/self/cgroup")

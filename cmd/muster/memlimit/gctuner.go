@@ -20,8 +20,9 @@ type gcTuner struct {
 }
 
 const (
-	// The allowed garbage is the memory budget divided by garbageDivisor, but at most
-	// maxGarbageBytes. Larger heaps are collected rarely enough with the default GOGC.
+	// The garbage that may accumulate between two collections is the memory budget divided by
+	// garbageDivisor, but at most maxGarbageBytes. Larger heaps are collected rarely enough with
+	// the default GOGC.
 	garbageDivisor   = 16
 	maxGarbageBytes  = 512 << 20
 	gcTunerInterval  = 250 * time.Millisecond
