@@ -58,7 +58,7 @@ func OpenBucket(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objst
 	case c.Type == "":
 		return nil, fmt.Errorf("%w: no type given; known are %s", ErrBucketType, knownTypes())
 	case !known && strings.EqualFold(c.Type, string(objstore.GCS)):
-		return nil, fmt.Errorf("%w GCS in this build: the packages and the image have it, and so has `make build TAGS=gcs`", ErrBucketType)
+		return nil, fmt.Errorf("%w GCS in this build: use the packages, the image or `make build TAGS=gcs`", ErrBucketType)
 	case !known:
 		return nil, fmt.Errorf("%w %q; known are %s", ErrBucketType, c.Type, knownTypes())
 	}

@@ -47,7 +47,7 @@ func (f *folder) Upload(ctx context.Context, name string, r io.Reader, _ ...objs
 	path := filepath.Join(f.root, filepath.FromSlash(name))
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make folder of object %s: %w", name, err)
+		return fmt.Errorf("create the directory of object %s: %w", name, err)
 	}
 	err := durable.Replace(path, func(w io.Writer) error {
 		_, err := io.Copy(w, reader{ctx, r})

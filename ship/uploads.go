@@ -105,7 +105,7 @@ func (u *Uploads) read(ctx context.Context, name string) (r uploadRecord, err er
 		return r, err
 	}
 	if err := json.Unmarshal(data, &r); err != nil {
-		return r, fmt.Errorf("read %s: %w: remove the object if it stays so; blocks that it named are then marked only if you name their replica", name, err)
+		return r, fmt.Errorf("read %s: %w: if the error persists, delete this upload record; `muster tenant delete` then needs --replicas to delete the blocks that it listed", name, err)
 	}
 	return r, nil
 }

@@ -32,7 +32,7 @@ func (t *tenant) writeIdleNote() error {
 	}
 	b, err := json.Marshal(idleNote{logs})
 	if err != nil {
-		return fmt.Errorf("encode idle marker: %w", err)
+		return fmt.Errorf("encode the marker file of an idle tenant: %w", err)
 	}
 	return os.WriteFile(filepath.Join(t.dir, idleNoteName), b, 0o600)
 }

@@ -140,7 +140,7 @@ func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 	select {
 	case e.writing <- struct{}{}:
 	case <-ctx.Done():
-		return fmt.Errorf("uncount: wait for the tenant's writes: %w", ctx.Err())
+		return fmt.Errorf("remove series from the series count: wait for the tenant's writes: %w", ctx.Err())
 	}
 	defer func() { <-e.writing }()
 	app := e.db.AppenderV2(ctx)

@@ -135,7 +135,7 @@ func (r *ring) after(step int64, all bool) Points {
 	return p
 }
 
-var errPoints = errors.New("lists of points differ in length")
+var errPoints = errors.New("the saved statistics have time series of different lengths")
 
 // length returns the number of recorded values per statistic.
 func (p Points) length() (n int, err error) {

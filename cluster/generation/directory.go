@@ -123,7 +123,7 @@ func (g *Directory) write(next uint64) {
 		return
 	}
 	if err := g.own.Write(next); err != nil {
-		g.cfg.Log.Warn("cannot write the generation of the data directory", "err", err)
+		g.cfg.Log.Warn("cannot write the counter that detects a rollback of the data directory", "err", err)
 		return
 	}
 	g.confirmed.Store(false)

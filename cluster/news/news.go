@@ -17,7 +17,7 @@ const (
 	// listEvery, multiplied by the number of members, is how often the leader rebuilds the health
 	// list. This keeps the cost independent of the cluster size.
 	listEvery = 250 * time.Microsecond
-	// WholeEvery, multiplied by the number of members, is how often a follower requests the full
+	// WholeEvery multiplied by the number of members is how often a follower requests the full
 	// health list instead of a delta. With up to 100 members, every heartbeat response has the full
 	// list.
 	WholeEvery = 10 * time.Millisecond

@@ -131,7 +131,7 @@ func (m *Members) Dismiss(d *clusterpb.Dismissal, by string) {
 	e := &state.DismissedError{Dismissal: d, By: by}
 	first, err := m.status.Keep(e)
 	if err != nil {
-		m.Log.Error("cannot save this node's dismissal; after a restart it must learn of it from a peer again", "err", err)
+		m.Log.Error("cannot record that this node is no longer a member; after a restart it must learn that from a peer again", "err", err)
 	}
 	if !first {
 		return

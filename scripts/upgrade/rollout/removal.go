@@ -67,7 +67,7 @@ func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
 		return err
 	}
 	if len(adoptedBlocks(u.Dir)) == 0 {
-		return errors.New("no node has adopted the blocks of n5")
+		return errors.New("no node has taken over the blocks of n5")
 	}
 	return errors.Join(u.Fleet.Remove(u.Fleet.Node("n5")), u.Fleet.Settle(ctx))
 }
@@ -124,7 +124,7 @@ func (u *removalUpgrade) finishRemoval(ctx context.Context) error {
 		u.requireSamples(ctx)
 		st, err := u.Fleet.Nodes[0].Status(ctx)
 		if kept := adoptedBlocks(u.Dir); err == nil && (len(st.Nodes) > 3 || len(kept) > 0) {
-			err = fmt.Errorf("%d members and %d adopted blocks are left; problems: %q", len(st.Nodes), len(kept), st.Problems)
+			err = fmt.Errorf("the cluster has not reached the expected state: %d members, %d blocks kept for removed nodes, problems %q", len(st.Nodes), len(kept), st.Problems)
 		}
 		return err
 	})

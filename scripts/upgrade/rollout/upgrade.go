@@ -125,7 +125,7 @@ func (u *upgrade) fill(ctx context.Context) error {
 		return err
 	}
 	if adopted, err := filepath.Glob(filepath.Join(u.Dir, "n*", "adopted", "*", "solo.*", "*", "meta.json")); err != nil || len(adopted) == 0 {
-		return fmt.Errorf("no node has adopted the blocks of %s: %w", leaver.Name, err)
+		return fmt.Errorf("no node has taken over the blocks of %s: %w", leaver.Name, err)
 	}
 	if err := u.Fleet.Remove(leaver); err != nil {
 		return err
@@ -302,7 +302,7 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	err = fleet.Await(waiting, time.Second, func() error {
 		u.unchanged(ctx, fmt.Sprintf("at cluster version %d", newest))
 		if kept := adoptedBlocks(u.Dir); len(kept) > 0 {
-			return fmt.Errorf("%d adopted blocks are left, such as %s", len(kept), kept[0])
+			return fmt.Errorf("%d blocks of removed nodes have not been deleted, such as %s", len(kept), kept[0])
 		}
 		return nil
 	})
