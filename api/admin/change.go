@@ -20,9 +20,9 @@ type change struct {
 	current func(*state.State) (object, error)
 	// The answer callback builds the response body. If it is nil, the body is just the Outcome.
 	answer func(Outcome) any
-	// The secretStored callback reports whether the control state contains the token that the
-	// response would reveal. It does not if another process already handled this request and
-	// generated a different token. The callback is nil if the response contains no secret.
+	// The secretStored callback reports whether the control state contains the token that the response
+	// would reveal. The token is absent if another process already handled this request and generated a
+	// different one. The callback is nil if the response contains no secret.
 	secretStored func(*state.State) bool
 }
 

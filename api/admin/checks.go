@@ -122,7 +122,7 @@ func (s clusterView) checkState() check {
 		case r.GetCheckRevision() < s.checked:
 			return fmt.Sprintf("%s has not reported its state at revision %d", name, s.checked)
 		case r.GetCheckRevision() > s.checked:
-			return "" // the node reported its state hash for a later revision, which the leader compares itself
+			return "" // the node reported its state hash for a later revision, and the leader compares the hashes for that revision
 		case at == "":
 			hash, at = r.GetCheckHash(), name
 		case hash != r.GetCheckHash():

@@ -108,8 +108,8 @@ func TestThreeNodes(t *testing.T) {
 	})
 }
 
-// checkWithoutQuorum checks that changes and linearizable reads fail without n2, and that the
-// status is still served.
+// checkWithoutQuorum checks that, once Raft has lost its quorum, changes and linearizable reads fail
+// but the status is still served.
 func (b *testNode) checkWithoutQuorum() {
 	t := b.t
 	t.Helper()

@@ -89,8 +89,8 @@ func percentOf(part, of int) float64 {
 	return math.Round(float64(part)/float64(of)*10_000) / 100
 }
 
-// The name method returns the name of the node that has a store, which may exist or be added by the
-// planned change.
+// The name method returns the name of a store's node, which is either an existing node or one that the
+// planned change adds.
 func (p *plannedRing) name(store ring.Store) string {
 	if name, planned := p.names[store]; planned {
 		return name

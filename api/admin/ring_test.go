@@ -89,8 +89,8 @@ func TestPlanShowsAndMovesNothing(t *testing.T) {
 		if p.Before.Nodes != 1 || p.Before.Two.Pairs != 0 || p.Steps != 132 || p.Rounds != 3 || p.MovedPercent != 68.75 || p.WriteQuorum != 2 {
 			t.Errorf("with three replicas: %+v", p)
 		}
-		// n1 and n3 each hold 60 of the 64 slots, at most 1.25 times their fair share, so 56 slots
-		// are on both nodes.
+		// n1 and n3 each hold 60 of the 64 slots, the limit of 1.25 times an even split. So 56 slots are on
+		// both nodes and span all three zones.
 		if a := p.After; a.Nodes != 4 || a.Apart != 56 || len(a.Zones) != 3 || a.Zones[0] != (ring.ZoneOutlook{Zone: "b", Nodes: 2, Replicas: 72, Below: 8}) || a.Two.Pairs != 6 || a.Two.Average != 50 || a.Two.Worst != 87.5 || !slices.Equal(a.Two.Names, []string{"n1", "n3"}) || a.ReplicaSets != 4 {
 			t.Errorf("after that: %+v", a)
 		}

@@ -17,8 +17,8 @@ const (
 	// 12/16.
 	readSixteenths    = 8
 	processSixteenths = 10
-	// guaranteedParts/64 of the budget is always available to reads, so that a node that is full of
-	// series can still be queried.
+	// guaranteedParts is the part of the budget, in 64ths, that is always available to reads, so that a
+	// node that is full of series can still be queried.
 	guaranteedParts = 2
 	// smallRead is the number of bytes that a read may reserve even if its tenant has used up its
 	// share of the memory. A heavy query therefore blocks neither the light queries of the same
@@ -107,7 +107,7 @@ func (m *Memory) fits(tenant string, n int64, small bool) bool {
 	if small {
 		processLimit += m.budget / 16
 	} else {
-		free -= m.tenants[tenant] + n // after this reservation, at least as much memory must remain free as the tenant holds
+		free -= m.tenants[tenant] + n // a tenant may reserve only as much memory in total as then remains free
 	}
 	used := m.processUse() + n
 	return n <= free && (m.charged+n <= m.budget/64*guaranteedParts || used <= processLimit)

@@ -65,7 +65,7 @@ func (p *Patterns) Add(text string) (Pattern, error) {
 	}
 	re, err := syntax.Parse(text, syntax.Perl|syntax.DotNL)
 	if err != nil {
-		return Pattern{}, nil //nolint:nilerr // the compiler reports it
+		return Pattern{}, nil //nolint:nilerr // the error is reported later, when the regular expression is compiled
 	}
 	size := measure(re)
 	if p.branches += size.branches; p.branches > maxBranches {

@@ -14,8 +14,8 @@ import (
 const (
 	scannedValueCost  = 16
 	selectedValueCost = 128
-	// freeScans is the number of matchers that may scan all values of a label in one index lookup
-	// without reserving memory. So few matchers need less memory than the series that have those
+	// freeScans is the number of matchers that may scan all values of a label in one index lookup without
+	// reserving memory. Up to this number, the scans need less memory than the series that have those
 	// values, and measuring them would slow down every query.
 	freeScans = 3
 )

@@ -178,7 +178,7 @@ func TestACancelledRemovalEndsTheCustody(t *testing.T) {
 		require.Len(t, taker.Answering(), 1)
 		b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
 		require.Empty(t, taker.Answering())
-		for _, current := range []bool{false, true} { // a control state that no leader has confirmed may be older than the handover of the blocks, so none may be removed
+		for _, current := range []bool{false, true} { // blocks received from another node may be removed only once a leader has confirmed the control state, because an unconfirmed state may predate their transfer
 			taker.cfg.Current = func() bool { return current }
 			require.NoError(t, taker.RemoveExpired(t.Context()))
 			require.Equal(t, current, len(taker.StoreIDs()) == 0)
@@ -186,8 +186,8 @@ func TestACancelledRemovalEndsTheCustody(t *testing.T) {
 	})
 }
 
-// An upgrade interrupted the handover of a leaving node's blocks before the final block list was
-// sent. The removal continues without the node that was to keep them.
+// An upgrade interrupted a leaving node while it was transferring its blocks to another node, before
+// it sent the final block list. The removal continues without the receiving node.
 func TestAnUnfinishedTransferIsGivenUp(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		n2, n3 := b.nodes["n2"], b.nodes["n3"]

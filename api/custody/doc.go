@@ -14,7 +14,7 @@
 //	leader      removes the member once health.StillNeeded reports nothing
 //
 // Up to cluster version 4, a leaving node sent its blocks to another node, its custodian, and
-// custodians also rebuilt lost stores. The Custodian serves reads from such blocks, which are in
-// adopted/, until backfill targets have copied them. It then ends its custody and deletes the
-// blocks.
+// custodians also rebuilt lost stores. The Custodian serves reads from such blocks, which are in the
+// directory adopted/, until backfill targets have copied them. It then gives up its assignment as
+// custodian and deletes the blocks.
 package custody

@@ -184,8 +184,8 @@ func (l *Evacuator) reset() {
 	l.setStatus(false, "")
 }
 
-// showResult reports this node's part of its removal as finished, once the control state records
-// the store as emptied.
+// showResult updates the removal progress to say that this node has finished its work, once the
+// control state records the store as emptied.
 func (l *Evacuator) showResult(st *state.State, own *clusterpb.Store) {
 	store := st.Store(ring.Store(own.GetNumber()))
 	if store.GetEmptied() == 0 {

@@ -41,7 +41,7 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 }
 
 // ReportGaps summarizes, for a heartbeat, the time ranges in which a store's tenants may have lost
-// samples. It omits ranges for which no node has any more samples to contribute.
+// samples. It omits ranges for which no node can supply any more of the missing samples.
 func ReportGaps(st *state.State, now time.Time, gapsOf func(tsdb.Key) []tsdb.Interval) []*clusterpb.Gap {
 	return coverage.Report(st, now.UnixMilli(), func(t *clusterpb.Tenant) (out []coverage.Gap) {
 		for _, g := range gapsOf(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}) {

@@ -88,9 +88,10 @@ func (h *History) Answer(ctx context.Context, since time.Time, nodes bool) Answe
 	return out
 }
 
-// maxLagSteps is how many 10-second steps a member's statistics may lag behind this node's, and
-// still make the merged graph end earlier to wait for them. Otherwise the newest sum would be
-// missing that member's value, and clients never request a data point twice.
+// maxLagSteps is the largest lag, in 10-second steps, for which the merged graph waits for a member.
+// If a member's statistics are at most this far behind this node's, the graph ends at that member's
+// last data point. Otherwise the newest sums would lack that member's values for good, because clients
+// never request a data point twice.
 const maxLagSteps = 2
 
 // merge sums the members' statistics for each 10-second step. The newest argument is the last step

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// AdoptedStores provides access to the copies that this node keeps of the stores of nodes that have
-// left the cluster.
+// AdoptedStores provides access to this node's copies of the stores of departed nodes, that is, nodes
+// that have left the cluster.
 type AdoptedStores interface {
 	// Answering returns the departed nodes' stores of which this node is assigned to keep a copy
 	// and has a complete one.

@@ -146,7 +146,8 @@ func TestDashboardQueriesFit(t *testing.T) {
 		code, text := post(t, h, path, form)
 		require.Equal(t, http.StatusOK, code, "%.200s: %s", expr, text)
 	}
-	// These relabelings put every series into its own group, so the queries must still be rejected.
+	// These label_replace and label_join calls give every series its own group in the sum, so the queries
+	// must still be rejected as too expensive.
 	for _, relabelled := range []string{
 		`label_replace(rate(http_seconds_bucket[5m]), "a", "$1", "pod", "(.*)")`,
 		`label_join(rate(http_seconds_bucket[5m]), "a", "/", "job", "pod")`,

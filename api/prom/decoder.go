@@ -88,7 +88,7 @@ func (d *decoder) decode(b *batch) (size int64, err error) {
 		return 0, err
 	}
 	last, copied := b.series[len(b.series)-1], 0
-	if len(b.series) == len(d.partial) { // the response only continued the previous series
+	if len(b.series) == len(d.partial) { // the response only continued the previous series, whose earlier chunks are already copied
 		copied = len(d.partial[0].chunks)
 	} else {
 		last.labels, last.chunks = last.labels.Copy(), slices.Clone(last.chunks)

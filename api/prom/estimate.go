@@ -173,9 +173,9 @@ func (m *meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
 	}
 }
 
-// rangeInput returns the memory estimate for a function's range vector argument. It counts the
-// points of the function's result, and includes the memory for buffering one series' samples in the
-// range.
+// rangeInput returns the memory estimate for a function's range vector argument. The estimate has as
+// many points as the function's result, and includes the memory for buffering one series' samples in
+// the range.
 func (m *meter) rangeInput(expr parser.Expr, w window) estimate {
 	if e, ok := expr.(*parser.MatrixSelector); ok {
 		s := m.rangeSelection(e, w)

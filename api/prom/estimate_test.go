@@ -55,7 +55,7 @@ func TestASumOfHistogramsWithDifferentBucketsStaysWithinTheBudget(t *testing.T) 
 		h := histogramOf(counts)
 		h.Schema, h.PositiveSpans[0] = 8, histogram.Span{Offset: int32(i * len(counts)), Length: uint32(len(counts))}
 		m.writeAny(key, labels.FromStrings("__name__", "h", "i", fmt.Sprint(i)), anySample{sample: at, h: h})
-		// Each of these counter resets starts a new chunk.
+		// The buckets move with every sample, so each sample is a counter reset and starts a new chunk.
 		m.writeAny(key, labels.FromStrings("__name__", "moving"), anySample{sample: sample{at.t + int64(i), 1}, h: h.Copy()})
 	}
 	runtime.GC()

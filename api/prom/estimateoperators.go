@@ -53,7 +53,7 @@ func (m *meter) aggregation(e *parser.AggregateExpr, w window) estimate {
 func (m *meter) countValues(e *parser.AggregateExpr, w window, by *grouping) estimate {
 	in, name, probed := m.compile(e.Expr, w), textOf(e.Param), w.steps > 1
 	var (
-		seen   = map[[2]uint64]struct{}{} // distinct results so far, keyed by group hash and sample value
+		seen   = map[[2]uint64]struct{}{} // distinct output series of count_values so far, keyed by group hash and sample value
 		values size
 	)
 	if probed {
@@ -208,7 +208,8 @@ type variants struct {
 	extra, mostExtra float64
 }
 
-// add records a value for a signature, and reports whether it is new.
+// add records a value for a join signature (the hash of the labels on which series are matched), and
+// reports whether the value is new for that signature.
 func (v *variants) add(signature, value uint64) bool {
 	if _, ok := v.seen[[2]uint64{signature, value}]; ok {
 		return false

@@ -109,9 +109,9 @@ func (k fingerprintSet) hasChunk(series uint64, c chunkenc.Chunk) bool {
 	return len(k) > 0 && k.has(ofChunk(series, c.Encoding(), c.Bytes()))
 }
 
-// unwanted returns a filter that lets the TSDB skip a series that the querying node already has:
-// the set contains all of its chunks or, when no chunks are read, the series itself. A few such
-// series are still passed on, so that the response loop runs and can send keepalives.
+// unwanted returns a filter that lets the TSDB skip a series that the querying node already has: the
+// set contains all of its chunks or, when no chunks are read, the series itself. The filter lets a few
+// such series through, so that the loop that builds responses still runs and can send keepalives.
 func (k fingerprintSet) unwanted() tsdb.Unwanted {
 	if len(k) == 0 {
 		return nil

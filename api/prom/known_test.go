@@ -55,7 +55,7 @@ func (b *testCluster) writeDiffering(key tsdb.Key, series int, dispute float64) 
 			b.write(key, ls, at(0, v))
 			second.write(key, ls, at(1, v))
 			third.write(key, ls, at(1, v))
-		case 2: // one replica has a value that the others refused, unless the dispute argument is 0
+		case 2: // one replica has a value that differs from the other replicas' by the dispute argument, which may be 0
 			one.write(key, ls, at(0, v), at(1, v+dispute))
 			second.write(key, ls, at(0, v), at(1, v))
 			third.write(key, ls, at(0, v), at(1, v))

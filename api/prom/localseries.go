@@ -51,7 +51,7 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	if err != nil {
 		return nil, err
 	}
-	if q.scope.all { // a query across all tenants cannot keep every tenant open until it ends
+	if q.scope.all { // a query across all tenants cannot keep every tenant's querier open until the query ends
 		defer reader.close(data, key)
 	} else {
 		q.closeLater(func() { reader.close(data, key) })

@@ -70,7 +70,7 @@ func (m *memberClient) recordOutcome(node string, alive bool, err error) {
 // selectSeries runs a select on another node and calls handle for each response, in order. An error
 // means that the result is incomplete.
 func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, handle func(*selectResponse) error) error {
-	if len(req.Known) > 0 && m.timeoutFor(node) < m.timeout { // a member that timed out recently gets too short a timeout to receive the fingerprints, so omit them
+	if len(req.Known) > 0 && m.timeoutFor(node) < m.timeout { // a member that timed out recently gets a shorter timeout, which leaves no time to transfer the fingerprints, so omit them
 		req = proto.CloneOf(req)
 		req.Known = nil
 	}
@@ -135,10 +135,11 @@ func call[T any](ctx context.Context, m *memberClient, node, method string, req 
 	return nil
 }
 
-// receive runs a gRPC call as a stream, even if it has a single response, because the generated
-// unary client would not expose the header before the response. Members send the header as soon as
-// they have received the request, and the alive result reports whether it arrived; early releases
-// send it with the first response. The timeout is paused while the handle callback runs.
+// receive runs a gRPC call as a stream, even if it has a single response, because the generated unary
+// client would not expose the header before the response. It returns true if the header arrived, which
+// shows that the member is alive. Members send the header as soon as they have received the request;
+// older releases send it with the first response. The timeout is paused while the handle callback
+// runs.
 func receive[T any](ctx context.Context, m *memberClient, node, method string, req any, timer *time.Timer, handle func(*T) error) (alive bool, err error) {
 	conn, err := m.dial(ctx, node)
 	if err != nil {

@@ -102,7 +102,7 @@ type chunkRow struct {
 	it      chunkenc.Iterator // iterator over chunks[0]; nil until that chunk is opened
 	kind    chunkenc.ValueType
 	t       int64
-	skipped bool // whether the chunk's previous sample was skipped, or this is its first sample
+	skipped bool // whether the sample before the current one in this chunk was skipped, or the current one is the chunk's first
 	err     error
 
 	fh     *histogram.FloatHistogram // histogram buffer, reused for comparisons

@@ -129,7 +129,7 @@ func (s meteredSet) Next() bool {
 		}
 		return true
 	}
-	_ = s.meter.update() // on failure, the set's Err method returns the query's error
+	_ = s.meter.update() // ignore the error here, because the set's Err method returns it
 	return false
 }
 
@@ -140,7 +140,7 @@ type hook struct {
 	parser.Expr
 	meter   *meter
 	observe func(promql.Sample) (weight float64) // callback for each sample; set only by meter.probe
-	charged float64                              // result of the observe callback when the memory estimate was last updated
+	charged float64                              // weight that the observe callback had returned when the memory estimate was last updated
 }
 
 func attach(call *parser.Call, h *hook) {

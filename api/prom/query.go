@@ -33,9 +33,9 @@ type scope struct {
 	operator bool // whether the request comes from an operator instead of the tenant
 }
 
-// query holds the state of one run of a request. It bases all decisions on one snapshot of the
-// control state, and records which members responded. It implements storage.Queryable for that run
-// only.
+// query holds the state of one attempt to answer a request; a retry gets a new query. It bases all
+// decisions on one snapshot of the control state, and records which members responded. It implements
+// storage.Queryable for that attempt only.
 type query struct {
 	api   *API
 	scope scope
@@ -43,18 +43,18 @@ type query struct {
 
 	running  sync.WaitGroup
 	bytes    atomic.Int64
-	account  *budget.Account // memory account of the run
+	account  *budget.Account // tracks the memory that this query uses
 	patterns budget.Patterns // the query's regular expressions, whose memory is charged to its account
 	votes    votes
 
 	mu            sync.Mutex
 	err           error
-	failedMembers map[string]error // members that failed a read; they are skipped for the rest of the run
+	failedMembers map[string]error // members that failed a read; this query's later reads skip them
 	localFailedAt time.Time        // time of the first failed read of this node's own store
 	reads         []*tenantRead
 	revision      uint64 // highest control state revision reported by any member
 	oldest        int64  // earliest timestamp that the query requested
-	readTenants   bool   // whether tenants were looked up, so that the result depends on the control state
+	readTenants   bool   // whether the query looked up tenants, which makes its result depend on the control state
 }
 
 func (a *API) newQuery(s scope) *query {
@@ -86,8 +86,8 @@ func (q *query) failure() error {
 	return q.err
 }
 
-// memberFailed records a failed read from a node. A remote node is then skipped for the rest of the
-// run. Errors from reads that the query itself canceled are ignored.
+// memberFailed records a failed read from a node. If the node is remote, this query's later reads skip
+// it. Errors from reads that the query itself canceled are ignored.
 func (q *query) memberFailed(ctx context.Context, node string, err error) {
 	if ctx.Err() != nil || isOwnLimit(err) {
 		return
@@ -176,16 +176,15 @@ type completeness struct {
 	outdated     bool     // whether the cluster changed during the query, so that a retry may help
 	disputed     bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
 	undecided    bool     // whether the result may contain a value whose write was refused
-	lostVotes    int      // number of replicas whose vote on a conflicting value is lost with their data; set only if values conflict
+	lostVotes    int      // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
 	state        *state.State
-	stateChanged bool // whether the control state changed after the fan-out
+	stateChanged bool // whether the control state changed after the query sent its requests to the members
 }
 
-// checkComplete waits until this node has applied the highest revision that any member reported,
-// and checks the result for completeness against that control state. The read argument holds a
-// revision that includes all changes committed before the query. If no leader confirmed such a
-// revision, slots may have moved without this node's knowledge, and the result counts as
-// incomplete.
+// checkComplete waits until this node has applied the highest revision that any member reported, and
+// checks the result for completeness against that control state. The last argument holds a revision
+// that includes all changes committed before the query. If no leader confirmed such a revision, slots
+// may have moved without this node's knowledge, and the result counts as incomplete.
 func (q *query) checkComplete(ctx context.Context, read readPointResult) completeness {
 	q.mu.Lock()
 	need, all, readTenants, failedCount := max(q.revision, read.revision), q.reads, q.readTenants, len(q.failedMembers)

@@ -103,7 +103,7 @@ func chargedSend[T interface{ SizeVT() int }](account *budget.Account, send func
 // read sends the matching series in batches, followed by a message that lists the stores they came
 // from. The bytes of a response are valid only until send returns.
 func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(*peerpb.SelectResponse) error) error {
-	borrowed := r.memory.Open(req.Tenant) // optional buffers get a separate memory account, so that the response's account stays small enough to count as a small read
+	borrowed := r.memory.Open(req.Tenant) // charge optional buffers separately, so that the response's memory account stays below the size that package budget exempts from the per-tenant limit
 	defer borrowed.Close()
 	lookups := r.memory.Open(req.Tenant)
 	defer lookups.Close()
@@ -193,7 +193,7 @@ func (r *Reader) open(ctx context.Context, key tsdb.Key, mint, maxt int64) (stor
 	if err != nil {
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
 	}
-	st := r.data.Status(key).WithGapsOf(before) // merge the lost ranges from before and after opening the tenant: opening may reveal a loss, and another may be repaired meanwhile
+	st := r.data.Status(key).WithGapsOf(before) // combine the time ranges of lost samples from before and after opening the tenant: opening may reveal one loss while another is being repaired
 	q, err = r.withAdopted(q, keptStores, key, mint, maxt)
 	if err != nil {
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)

@@ -96,8 +96,8 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 }
 
 // run computes the response and checks whether it is complete. It runs the query again if slots or
-// tenants moved in the meantime, or if replicas have conflicting values for a timestamp. The listed
-// argument is the query's entry among the running queries, and may be nil.
+// tenants moved in the meantime, or if replicas have conflicting values for a timestamp. The last
+// argument is the query's entry in the list of running queries, and may be nil.
 func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
 	leave, err := a.gate.Start(ctx, s.tenant)
 	if err != nil {

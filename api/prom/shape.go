@@ -13,10 +13,10 @@ import (
 // one series. Estimates are floats, because their products can overflow integers.
 type size struct{ sum, max float64 }
 
-// each returns the size of n series with the same number of bytes each.
+// The each function returns the size of n series that all have the given number of bytes.
 func each(n, bytes float64) size { return size{n * bytes, bytes} }
 
-// plus returns the per-series byte count when every series needs the bytes of both s and o.
+// plus returns the size of a result in which every series has both the bytes in s and the bytes in o.
 func (s size) plus(o size) size { return size{s.sum + o.sum, s.max + o.max} }
 
 // union returns the size of the combined series of two results.
@@ -24,7 +24,8 @@ func (s size) union(o size) size { return size{s.sum + o.sum, max(s.max, o.max)}
 
 func (s size) times(n float64) size { return size{s.sum * n, s.max * n} }
 
-// resized returns an upper bound on the size after the number of series has changed.
+// resized returns an upper bound on the size when the number of series changes from the first argument
+// to the second.
 func (s size) resized(from, to float64) size {
 	return size{min(s.sum+max(to-from, 0)*s.max, to*s.max), s.max}
 }
@@ -33,7 +34,7 @@ func (s size) resized(from, to float64) size {
 type shape struct {
 	series, points float64
 	labels         size    // size of each series' label set
-	histograms     size    // bytes of the histogram that results from summing each series' histograms; 0 for float series
+	histograms     size    // per series, the bytes of one histogram that is the sum of all its samples; 0 for float series
 	buckets        float64 // bytes for the union of the histogram buckets of all series
 
 	held float64 // bytes retained by the result
@@ -152,7 +153,8 @@ func (g *grouping) uses(name string) bool {
 	return named != g.without
 }
 
-// keeps reports whether an aggregation by g keeps all labels that o uses.
+// keeps reports whether an aggregation with grouping g preserves every label that determines the
+// groups of o.
 func (g *grouping) keeps(o *grouping) bool {
 	if o.without {
 		return g.without && !slices.ContainsFunc(g.names, o.uses)
@@ -212,7 +214,8 @@ func (s *selection) add(r *replica) {
 	} else if !s.window.fixed {
 		points = min(points, (span+s.lookback)/s.window.step+1)
 	}
-	// Allow for samples being locally twice as dense as on average.
+	// Estimate the memory for the samples in one lookback window, which may be twice as dense as the
+	// series' average.
 	s.windowBytes = max(s.windowBytes, samples*min(1, 2*s.lookback/span)*(windowPointCost+2*bytes))
 	if bytes > 0 { // a range function can sum the histograms of several chunks
 		bytes = max(bytes, histogramCost+s.seriesBuckets.bytes)
@@ -243,8 +246,9 @@ func (s *selection) addHistograms(c chunk) float64 {
 // samples returns the chunk's sample count, which every encoding stores in its first two bytes.
 func (c chunk) samples() float64 { return float64(binary.BigEndian.Uint16(c.data)) }
 
-// longestRow estimates the number of samples in a series whose replicas may have overlapping
-// chunks.
+// longestRow estimates the number of samples in a series. Chunks from different replicas may overlap,
+// so it splits them into non-overlapping sequences and returns the largest sample count of any
+// sequence.
 func longestRow(all []chunk) (most float64) {
 	rows := [][]chunk{all}
 	if !disjoint(all) {

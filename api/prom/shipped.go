@@ -23,7 +23,7 @@ func (r *Reader) markShipped(req *peerpb.SelectRequest, send func(*peerpb.Select
 		return send
 	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	bucket := r.shippedTo(key, req.MinTime, req.MaxTime) // also check before the read: a block that is set aside as damaged during the read stays readable
+	bucket := r.shippedTo(key, req.MinTime, req.MaxTime) // also look up the bucket before the read, because a block that is quarantined as damaged during the read can still supply samples
 	return func(resp *peerpb.SelectResponse) error {
 		if bucket != "" && bucket != r.shippedTo(key, req.MinTime, req.MaxTime) {
 			bucket = ""
@@ -33,8 +33,8 @@ func (r *Reader) markShipped(req *peerpb.SelectRequest, send func(*peerpb.Select
 	}
 }
 
-// SharedBucket returns the ID of a bucket that holds all samples the sets have received so far, or
-// "" if there is no such bucket. Older releases never report a bucket.
+// SharedBucket returns the ID of a bucket that holds all samples that the given series streams have
+// received so far, or "" if there is no such bucket. Older releases never report a bucket.
 func SharedBucket(sets []*RemoteSeries) (id string) {
 	for i, r := range sets {
 		if i > 0 && r.shippedTo != id {

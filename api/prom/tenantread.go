@@ -51,9 +51,9 @@ func (i *tenantRead) markUsed() {
 	i.used = true
 }
 
-// copies describes how complete each copy of store s is, based on the responses. A response counts
-// only if it came from the store's own node, or from a node that is currently assigned to keep a
-// copy of the store.
+// The copies method describes how complete each copy of store s is, based on the responses. A response
+// counts only if it came from the store's own node, or from a node that is currently assigned to keep
+// a copy of the store.
 func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (out []coverage.Copy) {
 	for _, a := range i.answers[s] {
 		if since, ok := st.Custody(s, a.by); a.by != s && (!ok || a.GetCustody() != since) {
@@ -65,8 +65,8 @@ func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (ou
 		out = append(out, coverage.Copy{Node: s, Silent: true})
 	}
 	for _, c := range st.Store(s).GetCustodians() {
-		// If a node that is assigned to keep the store responded without mentioning it, the node
-		// has no copy yet.
+		// A node that is assigned to keep a copy of the store counts as unresponsive only if it sent no
+		// response. If it responded without mentioning the store, it has no copy yet.
 		if node := ring.Store(c); len(i.answers[node]) == 0 {
 			out = append(out, coverage.Copy{Node: node, Silent: true})
 		}

@@ -16,9 +16,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestACustodianCountsOnlyForItsStores checks that a response for another node's store counts only
-// if the control state has assigned the sender to keep that store, since the revision given in the
-// response.
+// TestACustodianCountsOnlyForItsStores checks that a response for another node's store counts only if
+// the control state assigns the sender to keep that store, and the response gives the revision at
+// which that assignment began.
 func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -133,8 +133,8 @@ func powerCutAt(from, to int64) []*peerpb.Interval {
 	return []*peerpb.Interval{{MinTime: from, MaxTime: to, PowerCut: true}}
 }
 
-// TestForgottenPlacementsMakeAnswersIncomplete checks that discarded slot history makes results
-// incomplete only for tenants with unlimited retention.
+// TestForgottenPlacementsMakeAnswersIncomplete checks that discarding old epochs from the control
+// state makes results incomplete only for tenants with unlimited retention.
 func TestForgottenPlacementsMakeAnswersIncomplete(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -85,7 +85,7 @@ func (l *chunkRow) valueID() valueID {
 }
 
 // lead returns how many more members have the value c than the value o, and whether a majority vote
-// decides between the two. It does not if some member has both, because replicas accept several
+// applies to the two values. No vote applies if some member has both, because replicas accept several
 // values for an out-of-order timestamp.
 func (c candidate) lead(o candidate) (n int, rivals bool) {
 	return bits.OnesCount32(c.members) - bits.OnesCount32(o.members), c.members&o.members == 0
