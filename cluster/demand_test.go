@@ -24,9 +24,9 @@ func (lender) Lease(_ string, requests []*clusterpb.TokenRequest) []*clusterpb.T
 
 func (lender) SetLeases([]*clusterpb.TokenRequest, []*clusterpb.TokenLease, time.Time) {}
 
-// Rate limit tokens are leased only once all members support them. An older leader would relay the
-// requests to every node with each heartbeat, and an older node that enforces its fraction of a
-// limit has no fraction left when other nodes lease the entire limit.
+// Nodes lease rate limit tokens from the leader only once all members support leasing. An older leader
+// would relay the token requests to every node with each heartbeat. An older node enforces its own
+// fraction of a tenant's limit, and would have nothing left if other nodes leased the entire limit.
 func TestTokensAreLeasedOnceAllMembersSupportThem(t *testing.T) {
 	for _, version := range []uint32{2, 3} {
 		t.Run(fmt.Sprint(version), func(t *testing.T) {

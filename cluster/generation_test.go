@@ -261,7 +261,8 @@ func TestACopyGivesWayToItsOriginal(t *testing.T) {
 	})
 }
 
-// The only voter is rolled back. It learns this from the non-voter and then commits no changes.
+// The only voter's data directory is replaced by an older copy. The voter learns of the rollback from
+// the non-voter and then commits no changes.
 func TestAnOnlyVoterThatWentBackDoesNotLead(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Stable, b.timing.StableFew = time.Hour, time.Hour // keep n2 a non-voter

@@ -65,7 +65,7 @@ func (n *Node) Health() []*clusterpb.Health {
 
 // run sends heartbeats until ctx ends.
 func (h *heartbeats) run(ctx context.Context, e *consensus.Engine) {
-	h.askVoters(ctx, e) // ask before Raft starts talking: the voters may know that this node's data directory was rolled back
+	h.askVoters(ctx, e) // contact the voters before Raft may send messages: they may know that this node's data directory was rolled back
 	h.raft.AllowTalk()
 	tick := time.NewTicker(h.cfg.Timing.Report)
 	defer tick.Stop()

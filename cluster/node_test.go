@@ -129,7 +129,7 @@ func TestABarrierSeesChangesMadeOnOtherNodes(t *testing.T) {
 		for i := range 20 {
 			writer, reader := nodes[i%3], nodes[(i+1)%3]
 			id := fmt.Sprintf("t%d", i)
-			// Here the leader responds without waiting for the reading node to apply the change.
+			// Propose may return before the reading node has applied the change.
 			if _, err := writer.node.Propose(writer.ctx(), clustertest.PutTenant(id)); err != nil {
 				t.Fatal(err)
 			}

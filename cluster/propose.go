@@ -19,8 +19,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// proposals handles control state changes and linearizable read points. It runs them locally on the
-// leader and forwards them otherwise.
+// proposals commits control state changes and determines the revision that a linearizable read must
+// wait for. It does both locally if this node is the leader, and forwards the request to the leader
+// otherwise.
 type proposals struct {
 	cfg      *Config
 	log      *slog.Logger
@@ -56,9 +57,9 @@ func (n *Node) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.
 	return n.proposals.Propose(ctx, cmd)
 }
 
-// AcceptLate commits a change that makes queries, for the next day, allow for samples that are
-// written late: up to the given duration after their timestamp. It returns once this node has
-// applied the change.
+// AcceptLate commits a change that tells queries to expect samples that are written up to the given
+// duration after their timestamp. The change lasts for the next day. AcceptLate returns once this node
+// has applied it.
 func (n *Node) AcceptLate(ctx context.Context, late time.Duration) error {
 	if st := n.State(); !st.Supports(state.LateSamples) {
 		return fmt.Errorf("late samples require cluster version %d, the cluster is at version %d", state.LateSamples, st.Version())

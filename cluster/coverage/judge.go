@@ -36,9 +36,8 @@ const (
 type Gap struct {
 	ring.Period
 	Level Level // why samples are missing: one of Damaged, Salvaged, Cut and Fetched
-	// Refetched is true if the store has repeated its backfills since it lost samples. The loss
-	// then affects only epochs in which the store was a replica, not epochs that it received by
-	// backfill.
+	// Refetched is true if, since losing the samples, the store has copied again the data that it had
+	// received by backfill. The loss then affects only epochs in which the store was an original replica.
 	Refetched bool
 	// Noticed is when the loss of samples was detected, and orders a store's losses. An operator's
 	// acceptance of a loss does not cover losses detected later.
@@ -67,7 +66,7 @@ type Verdict int
 const (
 	// Complete means that the responding copies have every acknowledged sample.
 	Complete Verdict = iota
-	// PowerCut means that the only missing samples were lost on all replicas in power failures.
+	// PowerCut means that samples may be missing, but only those that all replicas lost in power failures.
 	PowerCut
 	// Accepted means that an operator has accepted the loss of all missing samples.
 	Accepted
@@ -326,7 +325,8 @@ func replicaOf(store ring.Store, copies []Copy, p ring.Period, waived bool) Repl
 }
 
 // The verdict method decides from the state of the replicas and backfilled copies whether a read is
-// complete. All reads use this rule. It reports lost samples as Unavailable, never as Lost.
+// complete. All reads use this rule. It does not distinguish lost samples from unreachable ones: for
+// both it returns Unavailable, never Lost.
 func (p Part) verdict(level func(Replica) Level) Verdict {
 	var replicas, targets [Whole + 1]int
 	for _, r := range p.Replicas {

@@ -8,9 +8,9 @@ import (
 )
 
 // Refill returns the time ranges that a replica is still missing for a group of epochs after it has
-// fetched samples from the other copies. All ranges are in write time, not sample time. A remaining
-// range has the level Fetched if power failures lost the samples on all replicas, and Damaged
-// otherwise.
+// fetched samples from the other copies. The ranges refer to when the samples were written, not to
+// their timestamps. A remaining range has the level Fetched if power failures lost the samples on all
+// replicas, and the level Damaged otherwise.
 func (v View) Refill(r *state.Ring, s *ring.Span, self ring.Store, written ring.Period) (left []Gap) {
 	epoch := Part{Source: Source{Epochs, r, written}, Need: ring.ReadQuorum(s.Replicas.Len(), s.Quorum)}
 	for _, p := range v.split(nil, epoch, s.Replicas.Append(nil)...) {

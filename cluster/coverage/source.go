@@ -23,7 +23,7 @@ func PeriodOf(mint, maxt int64) ring.Period {
 type Kind int
 
 const (
-	// Epochs means that the stores that may have the samples are listed in the ring's epochs.
+	// Epochs is the normal kind of Source: the ring's epochs list the stores that may have the samples.
 	Epochs Kind = iota
 	// Recovery means that a cluster recovery lost the history of slot moves, so any member may have
 	// the samples.

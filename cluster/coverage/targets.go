@@ -99,11 +99,13 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	return added
 }
 
-// Stays reports whether a store that has, or is backfilling, a group of epochs needs no
-// replacement. A node that is being removed is replaced only after it has uploaded its blocks, so
-// that the backfilled copies need no upload. Two kinds of departing node are replaced immediately.
-// A node that keeps the blocks of departed stores cannot finish leaving until those are backfilled,
-// possibly to itself. And a node that was receiving a backfill does not continue it.
+// Stays reports whether a store that has, or is backfilling, a group of epochs still counts as a copy
+// of them, so that no other store has to be backfilled in its place.
+//
+// A node that is being removed counts until it has uploaded its blocks, so that the backfilled copies
+// need no upload. There are two exceptions, which are replaced immediately. One is a node that keeps
+// the blocks of departed stores: it cannot finish leaving until those are backfilled, possibly to
+// itself. The other is a node that was receiving a backfill, which it does not continue.
 func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 	m, s, recoveries := p.st.Holder(store), p.st.Store(store), p.st.Cluster().GetLostHistory()
 	switch {

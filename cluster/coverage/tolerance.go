@@ -20,8 +20,9 @@ func (p Part) toleranceWithout(node ring.Store) int {
 	if p.Verdict >= Unavailable {
 		return -1
 	}
-	// Each store with a finished backfill can serve the samples alone, so each adds one tolerated
-	// failure. The replicas on other nodes add as many as their read quorum tolerates.
+	// Each store with a finished backfill can serve the samples alone, so each adds one tolerated failure.
+	// The replicas on other nodes add the number of failures that they can survive without losing their
+	// read quorum.
 	without, targets := []ring.Store{node}, 0
 	for _, t := range p.Targets {
 		if t.Level >= Salvaged && t.Store != node {
@@ -53,7 +54,8 @@ func (p Part) toleranceWithout(node ring.Store) int {
 	return tolerance
 }
 
-// NoLimit is the number of tolerated node failures for epochs in which no write was acknowledged.
+// NoLimit means that any number of nodes may fail. It is the failure tolerance of epochs in which no
+// write was acknowledged.
 const NoLimit = math.MaxInt
 
 // readTolerance returns how many arbitrary nodes may fail before the readable replicas drop below

@@ -254,8 +254,9 @@ type handshake struct {
 	probed bool
 }
 
-// config selects the protocol and the credentials for a client. Without this check
-// crypto/tls would accept a client that offers only http/1.1, without any protocol.
+// config selects the protocol and the credentials for a client. It refuses a client that offers none
+// of the door's protocols, because crypto/tls would accept one that offers only http/1.1 and negotiate
+// no protocol.
 func (h *handshake) config(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	if slices.Contains(hello.SupportedProtos, ProtocolSecret) {
 		return h.respondToSecret()

@@ -72,7 +72,7 @@ func (b *bed) issue(ca *pki.CA, id Identity, at time.Time) *pki.Credentials {
 		b.t.Fatal(err)
 	}
 	as := id
-	as.Role = pki.RoleNode // NewCredentials accepts only node certificates
+	as.Role = pki.RoleNode // pki.NewCredentials accepts only node certificates; any other role is substituted below
 	chain, err := ca.Grant(req, pki.Grant{Identity: as}, at)
 	if err != nil {
 		b.t.Fatal(err)

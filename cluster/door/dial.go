@@ -80,7 +80,7 @@ func clientConfig(protocol string, credentials *pki.Credentials, verify func(tls
 		MinVersion:                  tls.VersionTLS13,
 		NextProtos:                  []string{protocol},
 		DynamicRecordSizingDisabled: true,
-		InsecureSkipVerify:          true, //nolint:gosec // verify checks the certificates
+		InsecureSkipVerify:          true, //nolint:gosec // the verify callback checks the certificates instead
 		VerifyConnection:            verify,
 	}
 	if credentials != nil {

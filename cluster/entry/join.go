@@ -137,7 +137,7 @@ func (f *Formation) Enter(ctx context.Context, r JoinRequest, token pki.Token) e
 		return err
 	}
 	f.Log.Info("joined", "cluster", answer.GetClusterName(), "as", creds.Identity)
-	if expired { // the node never stopped being a member, so Raft is already running
+	if expired { // only the certificate had expired: the node never stopped being a member, so Raft is already running
 		f.Door.SetIdentity(creds)
 		f.Certs.Recheck.Notify()
 		return nil

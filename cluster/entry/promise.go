@@ -47,8 +47,8 @@ func (f *Formation) SetPromise(old, next *Promise) error {
 	return f.savePromise(next)
 }
 
-// checkPromise returns an error unless the given value is this node's current commitment to the
-// node that will create the cluster.
+// checkPromise returns an error unless held is this node's current Promise, its agreement to let a
+// specific node create the cluster.
 func (f *Formation) checkPromise(held *Promise) error {
 	p := f.promise.Load()
 	if p == held {

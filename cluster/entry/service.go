@@ -166,7 +166,7 @@ func (s *Service) addMember(ctx context.Context, cmd *clusterpb.Command) (*clust
 			return refusal, nil
 		}
 		if s.Raft.Pause(ctx) != nil {
-			return refusal, nil //nolint:nilerr // there is an answer, though no time for a better one
+			return refusal, nil //nolint:nilerr // the refusal is a valid response, and there is no time left to retry
 		}
 	}
 }

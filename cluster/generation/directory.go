@@ -162,8 +162,9 @@ func (g *Directory) HearLeader(k *clusterpb.KnownGeneration, by string) {
 	g.Hear(k, by)
 }
 
-// isOlder handles a rollback of this directory: a member knows a newer generation, or knew it
-// earlier and has forgotten it.
+// isOlder records and handles a rollback of this data directory. A rollback applies if the member
+// reports a newer generation than the directory has, or if one was detected earlier, even though the
+// member no longer knows the newer generation.
 func (g *Directory) isOlder(k *clusterpb.KnownGeneration, by string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -182,7 +183,7 @@ func (g *Directory) isOlder(k *clusterpb.KnownGeneration, by string) {
 	g.tryGap()
 	now, silence := time.Now(), time.Duration(k.GetHeardMs())*time.Millisecond
 	b, unheard := g.back.Load(), k.GetHeardMs() < 0 || !newer
-	if k.GetProcess() == g.cfg.Process { // the peer's last contact proves nothing: after a restore with memory, the original process and this one have the same ID
+	if k.GetProcess() == g.cfg.Process { // a snapshot with memory gives this process the original's ID, so the peer's last contact may have been with either one
 		unheard = true
 		if g.newest.Revision() > before {
 			b.heard = now
@@ -227,7 +228,7 @@ func (g *Directory) tryGap() bool {
 	}
 	since := timeOf(g.number.Load())
 	until := since
-	if g.newest != nil { // extend the range to the newer copy's last known use, which may be ahead of this node's clock
+	if g.newest != nil { // extend the missing time range to when the newer copy of the directory was last used, which may be ahead of this node's clock
 		until = timeOf(max(g.number.Load(), g.newest.Revision()))
 	}
 	if err := g.cfg.DeclareGap(since.Add(-maxCopyDuration), until); err != nil {

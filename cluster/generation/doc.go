@@ -25,8 +25,8 @@
 //	gap declared                  the gap is declared again, up to the new start time
 //	generation 10 written         the directory is the node's current one again
 //
-// Of two identical copies, the first to start is the node, because a stopped node may have been
-// moved. After a start, Raft exchanges no messages until the voters have had time to report the
-// generation that they know. A rollback of all nodes to the same moment cannot be detected. Older
-// releases report no generation and are never checked.
+// If two copies of a data directory are identical, the first to start counts as the real node, because
+// a stopped node may have been moved to another machine. After a start, Raft exchanges no messages
+// until the voters have had time to report the generation that they know. A rollback of all nodes to
+// the same moment cannot be detected. Older releases report no generation and are never checked.
 package generation

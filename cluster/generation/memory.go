@@ -15,12 +15,14 @@ type Seen struct {
 	Store      []byte `json:"store"`
 	Generation uint64 `json:"generation"`
 	Process    uint64 `json:"process"`
-	// Started and StartedProcess hold the generation and ID of a new process that may be a clone,
-	// because the previous process was still live when it first reported.
+	// Started and StartedProcess hold the generation and process ID of a new process that sent its first
+	// report while the previous process was still live. Such a process may be a clone, running on a copy
+	// of the data directory.
 	Started        uint64 `json:"started,omitempty"`
 	StartedProcess uint64 `json:"started_process,omitempty"`
-	// Displaced is true if a process on an older copy of the data directory has since acted as the
-	// node, so that the recorded process may be missing samples.
+	// Displaced is true if a process on an older copy of the data directory has acted as the node after
+	// this generation was recorded. The newer directory may then be missing the samples that were written
+	// to the older copy.
 	Displaced bool `json:"displaced,omitempty"`
 
 	heard time.Time // last contact with the process; zero if none since this node started

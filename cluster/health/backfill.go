@@ -66,7 +66,7 @@ func coverageObstacle(s *state.State, planner *coverage.Planner, p coverage.Part
 			return m.GetName() + " is not responding"
 		case t.Pending:
 			return m.GetName() + unfinishedBackfill
-		case t.Level < coverage.Salvaged && p.Verdict >= coverage.Accepted: // even if the loss was accepted, the departing node may still have the samples
+		case t.Level < coverage.Salvaged && p.Verdict >= coverage.Accepted: // even if an operator has accepted the loss, the departing node may still have the samples that this store is missing
 			return m.GetName() + ownGap
 		}
 	}

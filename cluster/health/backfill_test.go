@@ -17,7 +17,7 @@ import (
 type custodianCluster struct {
 	*history
 	backfilled uint64                          // backfills assigned up to this revision have finished
-	lacks      map[ring.Store]map[uint32]int64 // time before which a copy is incomplete, by departed store and by the member that keeps the copy
+	lacks      map[ring.Store]map[uint32]int64 // lacks[departed store][member that keeps a copy of it] is the time before which that copy is incomplete
 }
 
 func newKeepers(t testing.TB, rf uint32, nodes ...string) *custodianCluster {

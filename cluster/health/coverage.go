@@ -102,9 +102,9 @@ func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 	return c
 }
 
-// summarise returns the replication problems of the given time ranges, and lowers the failure
-// tolerance to that of the weakest range. Ranges with lost samples are left to Coverage.add,
-// because they count only if a tenant has samples in them.
+// summarise returns the replication problems in the given parts (sets of slots and time ranges), and
+// lowers the number of tolerated node failures to the lowest of any part. For parts with lost samples,
+// Coverage.add does the lowering instead, because they count only if a tenant has samples in them.
 func (c *Coverage) summarise(parts []coverage.Part) *sourceResult {
 	j := &sourceResult{}
 	for _, p := range parts {
@@ -117,8 +117,9 @@ func (c *Coverage) summarise(parts []coverage.Part) *sourceResult {
 			continue
 		}
 		if lost {
-			// Widen the unrepairable time range: a store reports missing samples for all slots and
-			// entire blocks, and the out-of-order and future windows extend that range further.
+			// Widen the unrepairable time range, because a store reports a wider range than it lost: its report
+			// covers all slots and entire blocks, plus the windows in which out-of-order and future samples are
+			// accepted.
 			reach := c.st.Reach()
 			for _, s := range f.stores {
 				j.unprovable = addPeriod(j.unprovable, storePeriod{s, reach(reach(p.Period)).Widen(state.Day)})

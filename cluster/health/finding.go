@@ -55,8 +55,7 @@ type fault struct {
 	// The backfill field is true if the missing replica will be restored by backfilling another
 	// store.
 	backfill bool
-	// addedTo lists the reported findings that already include this problem because of another
-	// tenant.
+	// addedTo lists the findings to which this problem was already added for another tenant.
 	addedTo []*Finding
 }
 
@@ -191,9 +190,9 @@ func (c *Coverage) willRepair(gap storePeriod, unprovable []storePeriod) bool {
 	return c.st.Supports(state.Healing) && c.st.Holder(gap.store) != nil && !slices.ContainsFunc(unprovable, func(p storePeriod) bool { return p.store == gap.store && p.Begin <= gap.Begin && gap.End <= p.End })
 }
 
-// IsProblem reports whether the finding makes the cluster unhealthy. A loss does so even if the
-// cluster version is too old to accept losses. This cannot block an upgrade, because only a finding
-// of kind Repairing prevents a drain.
+// IsProblem reports whether the finding makes the cluster unhealthy. Data loss does, even if the
+// cluster version is too old to let an operator accept the loss. Being unhealthy for that reason
+// cannot block an upgrade, because only a finding of kind Repairing prevents a drain.
 func (f *Finding) IsProblem() bool { return f.Kind >= Repairing }
 
 // String describes the finding in one line.

@@ -82,9 +82,10 @@ func TestAnAcceptedHourDoesNotHideARebuild(t *testing.T) {
 	require.NotEmpty(t, problemsOf(c), "HEALTHY before the rebuild of eight days has begun: %v", c.Findings)
 }
 
-// Release 0.3.0 has rebuilt a lost disk. Because one ring has only two replicas, the rebuilt copy
-// is marked as incomplete for all earlier times, and that release never repeats a rebuild. n3 is
-// upgraded first and becomes the leader.
+// A cluster on release 0.3.0 has rebuilt a lost disk's data on n1. Because one ring has only two
+// replicas, the rebuilt copy is marked as incomplete for all earlier times, and 0.3.0 never repeats a
+// rebuild. After n3 is upgraded and becomes the leader, it must still allow draining n1 for its
+// upgrade.
 func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
 	k := keepersAt(t, 3, uint32(state.Healing), 3)
 	k.do(&clusterpb.PutRing{Name: "two", Tenants: []string{"b"}, ReplicationFactor: 2, Slots: 4})

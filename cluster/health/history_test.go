@@ -22,7 +22,7 @@ type history struct {
 	now   int64
 }
 
-// Times in milliseconds.
+// A fixed point in time and common durations, in milliseconds.
 const (
 	testTime = int64(1_700_000_000_000)
 	second   = int64(1000)

@@ -12,7 +12,7 @@ import (
 // heal performs one step of the background work of the leader and the running nodes, so that other
 // events can interleave with a backfill. It reports whether anything changed.
 func (m *model) heal() (progress bool) {
-	progress = m.endRemovals() // finish removals first: the leader does not wait for the nodes to notice the last simulated event
+	progress = m.endRemovals() // finish removals first: a real leader may do so before the nodes have noticed the last simulated event
 	progress = m.assign() || progress
 	for _, member := range m.state.Members() {
 		store := state.StoreOf(member.GetStore())
@@ -118,8 +118,8 @@ func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen
 }
 
 // fillGap fetches a store's missing samples in a time range and reports whether the range is now
-// complete. It marks the range as refetched once the store's backfill progress reflects the fetched
-// samples.
+// complete. It sets the range's Refetched field once the store's backfill progress reflects the
+// fetched samples.
 func (m *model) fillGap(self ring.Store, tenant string, g *coverage.Gap) (ends bool) {
 	faults := m.fetch(self, tenant, m.state.Reach()(g.Period), func(s *ring.Span) bool { return s.Holds(self) })
 	if !g.Refetched {

@@ -245,7 +245,7 @@ func (m *model) view(tenant string) coverage.View {
 	}}
 }
 
-// healths returns the members' heartbeats.
+// healths returns the health report that each simulated member would send in its heartbeat.
 func (m *model) healths() []*clusterpb.Health {
 	healths := healthsOf(m.state, m.down...)
 	report := func(gaps map[string][]coverage.Gap) []*clusterpb.Gap {

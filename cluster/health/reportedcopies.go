@@ -63,8 +63,8 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 			if m == nil {
 				continue
 			}
-			// A member that should keep this store's data but does not report it has no copy yet,
-			// unless its release is too old to report copies.
+			// If a member should keep a copy of this store's data but reports none, assume that it has no copy
+			// yet, unless its release is too old to report copies.
 			r := reports[m.GetName()]
 			k := keptStore(r, st.GetNumber(), st.GetCustody()[i])
 			if silent := absent(m) != ""; k != nil || silent || r.GetClusterVersionMax() < uint32(state.SpareCopies) {
@@ -98,7 +98,7 @@ func (c *allCopies) remaining(s *state.State) *allCopies {
 }
 
 // keptGaps returns the time ranges missing from a member's copy of another store. Older releases
-// report only a summary.
+// report no ranges, only that the copy is incomplete everywhere or before a certain time.
 func keptGaps(k *clusterpb.KeptStore) []*clusterpb.Gap {
 	switch {
 	case k.GetReportsGaps():

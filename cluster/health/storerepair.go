@@ -22,8 +22,8 @@ type StoreRepair struct {
 	// Minutes is the total length of the time ranges in which the store may be missing samples, in
 	// minutes.
 	Minutes int64
-	// Percent is how much of the time to repair has already been compared with the other replicas,
-	// from 0 to 99.
+	// Percent is the percentage, from 0 to 99, of the time ranges under repair that has already been
+	// compared with the other replicas.
 	Percent int
 	// Samples is the number of samples fetched so far.
 	Samples int64
@@ -43,7 +43,7 @@ type StoreRepair struct {
 // reports and the reports of the members that failed to send them samples.
 func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 	if !s.Supports(state.Healing) {
-		return nil // repair is not enabled yet; once it is, all replicas are compared
+		return nil // this cluster version has no repair; all replicas are compared with each other once the version is raised
 	}
 	silent := NotHeardFor(healths, ContactTimeout(healths...))
 	missed := map[string]int64{}

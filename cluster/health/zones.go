@@ -14,8 +14,8 @@ type WeakZone struct {
 	Zone string
 	// Slots maps each ring's name to the number of its slots that would lose their write quorum.
 	Slots map[string]int
-	// Voters is the number of live voters in the zone if the remaining voters could not elect a
-	// leader, and 0 otherwise.
+	// Voters is the number of live voters in the zone. It is set only if the voters outside the zone could
+	// not elect a leader on their own, and is 0 otherwise.
 	Voters int
 }
 

@@ -9,7 +9,8 @@ import (
 )
 
 // maxStepForCA is the largest recent jump of the cluster time that still allows creating a CA. The
-// CA is dated by the earlier of the two times, so the jump shortens its lifetime.
+// CA's validity starts at the earlier of the times before and after the jump, so the jump can shorten
+// its remaining lifetime.
 const maxStepForCA = 365 * 24 * time.Hour
 
 // refuseDuringStep refuses a change that would do lasting harm if the recent jump of the cluster

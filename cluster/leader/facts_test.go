@@ -325,8 +325,8 @@ func TestEpochsStayWhileTheBucketLacksTheirSamples(t *testing.T) {
 	}
 }
 
-// A ring's slot move is restarted only for a new cause. Nodes that join during a rebalance that an
-// operator requested become part of that rebalance.
+// A running slot move is restarted only if the reason for moving slots changes. Nodes that join during
+// a rebalance that an operator requested become part of that rebalance.
 func TestAMoveBeginsForANewReason(t *testing.T) {
 	f := newTestFacts(t)
 	ring := func() *state.Ring { return f.st.Ring(state.DefaultRing) }

@@ -217,7 +217,8 @@ func isLeaving(f *Facts) bool {
 	return own.GetDeparture() != nil && (own.GetState() != clusterpb.MemberState_DRAINING || Drains(own, f.process))
 }
 
-// Drains reports whether the member is draining and the drain applies to the given process.
+// Drains reports whether the member is draining and the drain was started for the process with the
+// given ID. A drain does not carry over to a restarted process.
 func Drains(m *clusterpb.Member, process uint64) bool {
 	return m.GetState() == clusterpb.MemberState_DRAINING && m.GetDeparture().GetProcess() == process
 }

@@ -185,7 +185,7 @@ func (s *slotMoves) planner(present bool) state.Planner {
 func moveToStart(st *state.State, r *state.Ring) *clusterpb.BeginMove {
 	move, begin := r.Spec.GetMove(), st.DueMove(r)
 	if begin == nil {
-		return nil // no new move is needed; the running one is a rebalance that an operator requested
+		return nil // no new move is needed; any move that is still running is a rebalance that an operator requested
 	}
 	if state.IsMoveRunning(move) && (move.GetCause() == begin.GetCause() && slices.Equal(move.GetNodes(), begin.GetNodes()) ||
 		begin.GetCause() == clusterpb.MoveCause_MOVE_REPAIR && len(begin.GetNodes()) == 0 ||

@@ -93,7 +93,7 @@ func (t *Transfers) Request(ctx context.Context, to string, dry bool) (string, e
 	}
 }
 
-// Here handles a leadership transfer request on the leader.
+// Here handles a leadership transfer request on this node, which must be the leader.
 func (t *Transfers) Here(ctx context.Context, e *consensus.Engine, to string, dry bool) (string, error) {
 	if to == t.Name {
 		return to, nil // the requested node is already the leader

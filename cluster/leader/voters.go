@@ -27,8 +27,8 @@ type candidate struct {
 	// Stable is true if the member has been continuously live for long enough to become a voter,
 	// and is caught up with the log.
 	Stable bool
-	// Lasting is true if the member has been continuously live for so long that, in a two-node
-	// cluster, no third node is expected and it may become the second voter.
+	// Lasting is true if the member has been continuously live for long enough to become the second voter
+	// of a two-node cluster. After that long, the leader stops waiting for a third node to join.
 	Lasting bool
 	// Silent is true if the member has been unreachable for so long that another member should
 	// replace it as a voter.

@@ -97,7 +97,7 @@ func (d *Dir) ActivateNextCAKey() error {
 		return err
 	}
 	if _, err := NewCAFrom(bundle.Newest(), key); err != nil {
-		return nil //nolint:nilerr // the next CA is not in use yet
+		return nil //nolint:nilerr // the next CA is not the newest in the bundle yet, so there is no key to activate
 	}
 	if err := os.Rename(filepath.Join(d.path, nextKeyFile), filepath.Join(d.path, caKeyFile)); err != nil {
 		return fmt.Errorf("activate the new CA key: %w", err)

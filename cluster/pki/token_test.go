@@ -111,7 +111,7 @@ func TestSecretsDoNotPrint(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	number := key.signer.D.String() //nolint:staticcheck // the number itself is what must not show
+	number := key.signer.D.String() //nolint:staticcheck // the test needs the private key's raw value to check that it is never printed
 	credentials := &Credentials{Identity: n1, Certificate: tls.Certificate{PrivateKey: key.signer}}
 	type hidden struct {
 		token Token

@@ -36,7 +36,7 @@ func (m *Members) AnswerGreeting(ctx context.Context, r *clusterpb.GreetRequest)
 		Name: id.Name, Incarnation: id.Incarnation, KeyHash: keyHash, Store: r.GetStoreId(), Cluster: r.GetClusterIncarnation(),
 	})
 	if answer.Dismissal != nil || m.Authorize(id.Name, id.Incarnation, keyHash) != nil {
-		return answer, nil //nolint:nilerr // the answer tells a node that is not let in only whether it was dismissed
+		return answer, nil //nolint:nilerr // an unauthorized node learns only whether it is no longer a member, and gets no addresses
 	}
 	known, now := append(slices.Clone(r.GetKnown()), r.GetCaller()), time.Now()
 	if m.Sightings.Directories.Heard(id.Name, now, m.Timing.Fresh) { // the node is already live, so ignore the caller's address: it may be running on a copy of the node's data directory

@@ -94,7 +94,8 @@ func (m *Members) Follow(st *state.State) {
 		m.Log.Warn("cannot save member addresses", "err", err)
 	}
 	m.CheckSelf(st)
-	// The door checks peers against the new state, which is already published.
+	// Close the connections of peers that are no longer members. The door's membership check reads the new
+	// state, which is already published.
 	m.Door.Recheck()
 }
 
