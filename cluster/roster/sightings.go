@@ -93,7 +93,7 @@ func (s *Sightings) LastLeader() time.Time {
 	return s.leader
 }
 
-// Keep forgets the nodes for which member returns false.
+// Keep drops the records of all nodes for which the given callback returns false.
 func (s *Sightings) Keep(member func(string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,7 +144,7 @@ func (s *Sightings) Save(path string) error {
 	}
 	s.mu.Unlock()
 	if _, err := os.Stat(filepath.Dir(path)); err != nil {
-		return nil //nolint:nilerr // this node belongs to no cluster any more
+		return nil //nolint:nilerr // the directory is gone because this node has left its cluster
 	}
 	if err := durable.WriteJSON(path, f); err != nil {
 		return fmt.Errorf("save last-contact times: %w", err)

@@ -13,9 +13,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// membershipStatus records whether this node has been dismissed from its cluster. It is saved in
-// raft/dismissed.json, so a dismissed node stays dismissed even if it cannot reach any peer after a
-// restart.
+// membershipStatus records whether this node has learned that it is no longer a member of its cluster.
+// It is saved in raft/dismissed.json, so the node remembers this even if it cannot reach any peer
+// after a restart.
 type membershipStatus struct {
 	path string
 
@@ -23,7 +23,8 @@ type membershipStatus struct {
 	dismissal atomic.Pointer[state.DismissedError]
 }
 
-// dismissalFile is the format of raft/dismissed.json.
+// dismissalFile is the format of raft/dismissed.json, which records why this node is no longer a
+// member.
 type dismissalFile struct {
 	Kind               string    `json:"kind"`
 	Node               string    `json:"node"`
@@ -36,7 +37,8 @@ type dismissalFile struct {
 	ToldBy             string    `json:"told_by"`
 }
 
-// Load reads the dismissal file. A missing file means that the node has not been dismissed.
+// Load reads the saved reason why this node is no longer a member. A missing file means that the node
+// has not learned of any end of its membership.
 func (s *membershipStatus) Load() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +77,7 @@ func (s *membershipStatus) Keep(e *state.DismissedError) (first bool, err error)
 	})
 }
 
-// Forget clears the dismissal after the node has joined again.
+// Forget clears the record that this node is no longer a member, after the node has joined again.
 func (s *membershipStatus) Forget() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -45,8 +45,8 @@ func (v *View) Take(r *clusterpb.HeartbeatResponse, now time.Time) []*clusterpb.
 	return members
 }
 
-// Known returns the health list version from which the leader may send a delta, or 0 to request the
-// full list.
+// Known returns the version of the member health list that this node already has, so that the leader
+// can send only the changes since then. It returns 0 to request the full list.
 func (v *View) Known(leader string, now time.Time) uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()

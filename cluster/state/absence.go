@@ -28,8 +28,8 @@ func Draining(m *clusterpb.Member) string {
 // shortfall describes the slots of a ring that have too few available replicas for a write quorum.
 type shortfall struct {
 	ring *Ring
-	// The slots field counts the slots without a write quorum. For the worst of them, the have
-	// field is the number of available replicas and the need field is the write quorum.
+	// The `slots` field counts the slots without a write quorum. For the worst of these slots, `have` is
+	// the number of available replicas and `need` is the write quorum.
 	slots, have, need int
 	// The missing field lists the unavailable replicas, each with the reason.
 	missing []string
@@ -67,7 +67,8 @@ func (s *State) shortfallWithout(gone *clusterpb.Member, absent Absence) *shortf
 // checking a member once per slot.
 type PresentStores []bool
 
-// PresentStores finds the stores whose members are not absent.
+// PresentStores returns which stores belong to members that the given callback does not report as
+// unavailable.
 func (s *State) PresentStores(absent Absence) PresentStores {
 	last := uint32(0)
 	for _, m := range s.members {

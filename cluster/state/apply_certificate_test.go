@@ -39,7 +39,7 @@ func TestReaderCertificateEndsWithRevocationOrTenant(t *testing.T) {
 	const key = "reader's key"
 	vouches(all, serialOf(2), key, "")
 	vouches(bound, serialOf(1), key, "")
-	vouches(all, serialOf(1), key, "differs") // this serial number was issued for another certificate, which is restricted to one tenant
+	vouches(all, serialOf(1), key, "differs") // serial 1 belongs to the certificate that is restricted to tenant "a"
 	vouches(all, serialOf(2), "another", "differs")
 	vouches(all, serialOf(3), key, "not on record")
 	writer := all

@@ -162,7 +162,8 @@ func (e *edit) endCustody(number uint32) {
 	e.changed.Members = true
 }
 
-// clearCustody resets a store so that only its own node serves its data.
+// clearCustody erases the record that a store's data was handed over to other members or to the
+// bucket, so that only the store's own node serves the data.
 func clearCustody(st *clusterpb.Store) {
 	st.Custodians, st.Custody, st.Emptied, st.InBucket = nil, nil, 0, false
 }

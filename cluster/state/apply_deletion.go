@@ -98,8 +98,9 @@ func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// undeleteTenant restores a deleted tenant with the same incarnation number, samples, tokens and
-// limits. The tenant is assigned to the ring whose tenant patterns now match it.
+// undeleteTenant restores a deleted tenant with the same samples, tokens, limits and incarnation
+// number (the revision of its creation). The tenant is assigned to the ring whose tenant patterns now
+// match it.
 func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Refusal) {
 	if r := checkTenantID("id", c.GetId()); r != nil {
 		return 0, r
@@ -133,9 +134,9 @@ func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Re
 
 // Limits for purges, which mark a deleted tenant's blocks in the bucket for deletion.
 const (
-	// maxReplicas limits both the replica labels that an operator can list when deleting a tenant,
-	// and the reported groups of blocks that are left in the bucket because this cluster may not
-	// have uploaded them.
+	// maxReplicas limits two lists: the replica labels that an operator can give when deleting a tenant,
+	// and the reported groups of blocks that stay in the bucket because another system may have uploaded
+	// them.
 	maxReplicas    = 20
 	maxReplicaName = 256
 )

@@ -117,7 +117,7 @@ func expireRoutes(e *edit, before int64) int {
 func expireRings(e *edit, before int64) int {
 	remembered := map[uint64]bool{}
 	e.next.WalkTenantsWithData(func(t *clusterpb.Tenant) {
-		if e.next.Tenant(t.GetId()) == nil { // the tenant is deleted, so even its last ring may be a deleted ring
+		if e.next.Tenant(t.GetId()) == nil { // a deleted tenant is not reassigned, so even its current ring may have been deleted
 			remembered[t.GetRoute().GetRing()] = true
 		}
 		for _, r := range t.GetPastRoutes() {

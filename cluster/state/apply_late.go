@@ -64,14 +64,14 @@ func joinPeriods(all []*clusterpb.LatePeriod) []*clusterpb.LatePeriod {
 	return all
 }
 
-// OutageBacklog is the maximum age of samples that senders buffered during an outage, in
-// milliseconds, unless out_of_order_window allows more. It is the longest outage that causes no
-// data loss.
+// OutageBacklog is the maximum age, in milliseconds, at which the cluster still accepts samples that
+// senders buffered during an outage, unless out_of_order_window allows more. An outage up to this long
+// loses no samples.
 const OutageBacklog = Day
 
 const (
-	// MinLateness is the smallest maximum sample age that a node requests when it asks the cluster
-	// to accept late samples, in milliseconds. Larger requests double it repeatedly.
+	// MinLateness is the smallest sample age limit, in milliseconds, that a node requests when it asks the
+	// cluster to accept late samples. The node doubles this value until it covers the age of the samples.
 	MinLateness = 4 * hour
 	// LatePeriodLength is how long late samples are accepted before a node must renew the request,
 	// in milliseconds. It is longer than any expected period without a leader.

@@ -58,8 +58,8 @@ func TestLatePeriodsAreMerged(t *testing.T) {
 	}
 }
 
-// TestRecoveryAssumesLateSamples: a recovery may have lost the command that accepted late
-// samples.
+// TestRecoveryAssumesLateSamples checks that after a cluster recovery, late samples are assumed for
+// the period whose changes were lost, because an AcceptLate command may have been among them.
 func TestRecoveryAssumesLateSamples(t *testing.T) {
 	h := newCluster(t, 1, 2)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(LateSamples)})

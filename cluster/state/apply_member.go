@@ -316,8 +316,8 @@ func (e *edit) markStoreLost(number uint32) {
 }
 
 // resetMember lets a member rejoin after it discarded its control state. The member gets a new
-// incarnation number, so that its old certificate is refused, and a new Raft server ID, because its
-// Raft log and vote are gone. It keeps its store, samples and slots.
+// incarnation number (the revision at which it joined), so that its old certificate is refused, and a
+// new Raft server ID, because its Raft log and vote are gone. It keeps its store, samples and slots.
 func resetMember(e *edit, old *clusterpb.Member, c *clusterpb.AddMember) (uint64, *clusterpb.Refusal) {
 	m := c.GetMember()
 	if r := e.useToken(c.GetTokenId(), m.GetName(), m.GetKeyHash()); r != nil {

@@ -95,8 +95,8 @@ func applyPlacement(e *edit, r *Ring, placement []*clusterpb.SlotStep) *clusterp
 	steps := make([]ring.Step, 0, len(placement))
 	for _, p := range placement {
 		if p.GetBase() < newest {
-			// The plan predates a node's activation. That node would never receive slots
-			// automatically, because it joined before the ring was created.
+			// A node became active after the slots were planned. Accepting the plan would leave that node without
+			// slots, because slots move automatically only to nodes that join after the ring was created.
 			return refuseStalePlacement("ring %s was planned at %d, a node became active at %d: ask again", r.Spec.GetName(), p.GetBase(), newest)
 		}
 		set, refusal := checkPlaced(r, p, may)

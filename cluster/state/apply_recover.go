@@ -50,8 +50,8 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 	return e.rev, nil
 }
 
-// startNextIncarnation increments the cluster's incarnation number after a recovery, and records
-// that all changes after the last known revision, committed at knownMs, are lost.
+// startNextIncarnation increments the cluster's incarnation number, which counts recoveries. It
+// records that all changes after the last known revision, committed at knownMs, are lost.
 func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte) {
 	e.setCluster(func(c *clusterpb.Cluster) {
 		c.Incarnation++
@@ -65,7 +65,8 @@ func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte) {
 	})
 }
 
-// updateStoreOwner copies a member's name and new incarnation number to the record of its store.
+// updateStoreOwner copies a member's name and new incarnation number (the revision at which it
+// rejoined) to the record of its store.
 func (e *edit) updateStoreOwner(m *clusterpb.Member) {
 	old := e.next.Store(StoreOf(m.GetStore()))
 	if old == nil {

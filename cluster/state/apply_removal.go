@@ -37,7 +37,7 @@ func removeMember(e *edit, c *clusterpb.RemoveMember) (uint64, *clusterpb.Refusa
 		slots += n
 	}
 	store, backfill := e.next.Store(StoreOf(m.GetStore())), e.next.Supports(Backfill)
-	emptied := store.GetEmptied() != 0 && (!backfill || !c.GetForce()) // a forced removal may interrupt the backfill
+	emptied := store.GetEmptied() != 0 && (!backfill || !c.GetForce()) // a forced removal may interrupt the backfill, so the store's data does not count as handed over
 	switch {
 	case !emptied:
 		e.markStoreLost(m.GetStore())

@@ -134,7 +134,8 @@ func (e *edit) newRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	}
 	r := &Ring{Spec: specOfRing(c, e.rev)}
 	if n := len(e.next.rings); n > 0 && e.next.rings[n-1].Spec.GetId() >= e.rev {
-		// The same command has already created a ring with this ID.
+		// A ring's ID is normally the revision that created it. That ID is already taken because one command
+		// can create several rings, so use the next free ID.
 		r.Spec.Id, r.Spec.Born = e.next.rings[n-1].Spec.GetId()+1, e.rev
 	}
 	var err error

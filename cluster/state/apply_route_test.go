@@ -114,7 +114,7 @@ func TestRingsChangeTogether(t *testing.T) {
 	}
 	h.do(&clusterpb.PutRings{Rings: []*clusterpb.RestoredRing{of(ring("e", "e*")), of(ring("f", "f*")), of(ring("g", "g*"))}})
 	at := h.rev
-	h.do(ring("h", "h*")) // this command's revision is already in use as a ring ID
+	h.do(ring("h", "h*")) // the previous command created three rings, so this command's revision is already taken as a ring ID
 	for name, born := range map[string]uint64{"e": at, "f": at, "g": at, "h": h.rev} {
 		r := h.state.Ring(name)
 		if nameOf(h.state.RouteOf(name+"1")) != name || r.CreatedRevision() != born || r.Spec.GetCreatedMs() == 0 || h.state.RingByID(r.Spec.GetId()) != r {

@@ -73,7 +73,7 @@ func fillSettings(s *clusterpb.Settings) *clusterpb.Settings {
 	out := DefaultSettings()
 	out.AutoCreateTenants = false // an omitted bool cannot be distinguished from false
 	if s.GetTenantDefaults() != nil {
-		out.TenantDefaults = nil // tenant defaults are replaced, not merged
+		out.TenantDefaults = nil // clear the built-in tenant defaults, so that the given ones replace them
 	}
 	proto.Merge(out, s)
 	return out

@@ -60,7 +60,7 @@ func (e *edit) addToken(t *clusterpb.Token) *clusterpb.Refusal {
 	return nil
 }
 
-// bindToken binds a node's token to the name and key of a node that uses it.
+// bindToken restricts a join token to the name and key of the node that uses it.
 func bindToken(e *edit, c *clusterpb.BindToken) (uint64, *clusterpb.Refusal) {
 	t := e.next.Token(c.GetId())
 	r := firstRefusal(

@@ -18,7 +18,7 @@ import (
 //	records                   as written by State.WriteTo, header.bytes long
 //	sha256 <64 hex digits>\n  checksum of everything before this line
 //
-// `head -2 F` and `tail -1 F` show everything but the records. Like the state, an archive contains
+// `head -2 FILE` and `tail -1 FILE` show all but the records. Like the state, an archive contains
 // token hashes but no tokens or private keys.
 
 const (

@@ -67,7 +67,7 @@ func (d *Difference) settings(live, file *State) {
 		d.notef("the labels %s and %s stay: blocks in the bucket carry them", was.GetTenantLabel(), was.GetReplicaLabel())
 	}
 	is.TenantLabel, is.ReplicaLabel = was.GetTenantLabel(), was.GetReplicaLabel()
-	is.FormerRetention = nil // Apply derives this field, and older nodes do not support it
+	is.FormerRetention = nil // State.Apply computes this field itself, and older nodes do not support it
 	detail := describeChanges(settingsEventFields(was), settingsEventFields(is)).String()
 	if detail == "" {
 		return
@@ -262,7 +262,7 @@ type changeTexts []string
 
 func (w changeTexts) String() string { return strings.Join(w, "; ") }
 
-// describeChanges compares the fields of an object before and after.
+// describeChanges returns a text for each field that differs between two versions of an object.
 func describeChanges(before, after []eventField) changeTexts {
 	none := func(f eventField) string { return cmp.Or(f.value, strings.Join(f.list, ","), "none") }
 	var w changeTexts

@@ -152,8 +152,8 @@ func TestRestoreRefusesInvalidFields(t *testing.T) {
 	}
 }
 
-// TestCompareWarnsAboutDeletedTenants: a deleted tenant that a restore brings back is a
-// new one, and the samples of the old one are removed.
+// TestCompareWarnsAboutDeletedTenants checks the warning that a restore recreates a deleted tenant as
+// a new tenant, and that the deleted tenant's samples are then removed.
 func TestCompareWarnsAboutDeletedTenants(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	h.do(&clusterpb.RaiseVersion{Version: 3})

@@ -21,8 +21,8 @@ type Credential struct {
 }
 
 // Dismissal returns the reason why a node is no longer a member. It returns nil if the node is a
-// member or this state is too old to decide. It relies only on facts that later states cannot
-// reverse, so a lagging state never dismisses a node that is joining.
+// member or this state is too old to decide. It relies only on facts that later states cannot reverse,
+// so a lagging state never rejects a node that is joining.
 func (s *State) Dismissal(c Credential) *clusterpb.Dismissal {
 	if s.cluster == nil || c.Incarnation > s.revision {
 		return nil
@@ -50,14 +50,15 @@ func (s *State) Dismissal(c Credential) *clusterpb.Dismissal {
 	return d
 }
 
-// withStoreLoss adds to a dismissal when and by whom the store was declared lost.
+// withStoreLoss sets the kind of d, the reason why a node is no longer a member, and records in d when
+// and by whom the node's store was declared lost.
 func withStoreLoss(d *clusterpb.Dismissal, kind clusterpb.Dismissal_Kind, st *clusterpb.Store) *clusterpb.Dismissal {
 	d.Kind, d.Revision, d.TimeMs, d.Actor = kind, st.GetLost(), st.GetLostTimeMs(), st.GetLostActor()
 	return d
 }
 
-// DismissedError means that this node is no longer a cluster member. A dismissed node accepts no
-// writes, makes no changes and contacts no other node.
+// DismissedError means that this node is no longer a cluster member. Such a node accepts no writes,
+// makes no changes and contacts no other node.
 type DismissedError struct {
 	Dismissal *clusterpb.Dismissal
 	// By is the member that reported that this node is no longer a member. It may be this node

@@ -41,7 +41,7 @@ type eventDraft struct {
 	changes                []objectChange
 }
 
-// setEvent sets the texts of the command's event.
+// setEvent sets the action, object and detail of the event that is recorded for the command.
 func (e *eventDraft) setEvent(action, object, detail string) {
 	e.action, e.object, e.detail = action, object, detail
 }

@@ -81,7 +81,7 @@ func CheckFeatures(st *State, cmd *clusterpb.Command) *clusterpb.Refusal {
 	return nil
 }
 
-// requirement is a feature that a command needs, and the field that needs it.
+// requirement pairs a feature with the command field whose use requires that feature.
 type requirement struct {
 	feature Feature
 	field   string

@@ -6,9 +6,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// kind is the first byte that is hashed of an object, so that objects of different kinds
-// differ even if their encodings are equal. The values are the field numbers of
-// clusterpb.Record.
+// kind identifies an object's type. It is hashed as one byte before the object's encoding, so that
+// objects of different types have different hashes even if their encodings are equal. The values are
+// the field numbers of clusterpb.Record.
 type kind byte
 
 const (

@@ -336,8 +336,8 @@ func checkSound(t testing.TB, s *State) {
 	}
 }
 
-// recordSum is the hash of the object in a record. The number of the record's field is the
-// object's kind.
+// recordSum returns the hash of the object in a snapshot record. The protobuf field number under which
+// the record holds the object is hashed as the object's kind.
 func recordSum(r *clusterpb.Record) uint64 {
 	if r.GetRing() != nil {
 		ring, err := ringOf(proto.CloneOf(r.GetRing()))

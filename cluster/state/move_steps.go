@@ -23,9 +23,9 @@ func (s *State) UrgentSlots(r *Ring, absent Absence) map[int]bool {
 	return urgent
 }
 
-// TargetNow adjusts the planned replicas of each slot to the nodes that can receive slots now. In
-// place of a member that is down, a slot keeps one of its current replicas or gets a store from the
-// may set. Full replication takes priority over balance.
+// TargetNow adjusts the planned replicas of each slot to the stores that can receive slots now, which
+// are given in the `may` argument. In place of a member that is down, a slot keeps one of its current
+// replicas or gets one of those stores. Full replication takes priority over balance.
 func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, away func(*clusterpb.Member) bool, plan Planner) []ring.Set {
 	stays, gone := map[ring.Store]bool{}, map[ring.Store]bool{}
 	var present []ring.Node
@@ -53,7 +53,7 @@ func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, a
 		if next.Len() < want.Len() && slices.ContainsFunc(present, func(n ring.Node) bool { return !next.Has(n.Store) }) {
 			fill(plan(r, present)[i], func(ring.Store) bool { return true })
 		}
-		if now.Len() > 0 { // pad with planned stores that are down, except for an empty slot, which gets all its replicas at once
+		if now.Len() > 0 { // pad with planned stores that are down; skip an empty slot, which must get all its replicas in one step
 			fill(want, func(ring.Store) bool { return true })
 		}
 		out[i] = next
@@ -62,9 +62,9 @@ func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, a
 }
 
 // NextMoveSteps returns the next replica changes that bring the slots closer to their planned
-// replicas. It omits changes that give a slot to a store outside the may set. It also omits changes
-// that remove a replica without replacing it, unless its store is lost, so members keep their slots
-// if the ring has too few nodes.
+// replicas. It omits changes that give a slot to a store that is not in the `may` argument, the stores
+// that can receive slots now. It also omits changes that remove a replica without replacing it, unless
+// that replica's store is lost, so members keep their slots if the ring has too few nodes.
 func NextMoveSteps(st *State, r *Ring, target []ring.Set, may map[ring.Store]bool) []ring.Step {
 	var lost []ring.Store
 	for held := range r.Table.Held() {

@@ -80,7 +80,7 @@ func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 		if e := h.state.Event(h.rev); e.GetObject() != "n4" || len(e.GetChanges()) != 1 || e.GetChanges()[0].GetAfter() != state {
 			t.Errorf("the event is %v, want %s", e, state)
 		}
-		h.do(&clusterpb.UpdateMember{Name: "n4", Away: &away}) // a leader may repeat the command
+		h.do(&clusterpb.UpdateMember{Name: "n4", Away: &away}) // repeat the command, as a leader may do
 		if got := h.leaderStep(1); got != "begin" || MoveCauseText(h.move()) != cause {
 			t.Errorf("%s: %v, want %s", got, h.move(), cause)
 		}

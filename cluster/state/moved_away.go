@@ -56,8 +56,8 @@ func (r *MovedAwaySlots) update(id uint64, t *ring.Table, st ring.Store, announc
 }
 
 // Of returns the slots of the tenant's ring that have moved away from the store. It returns false
-// while writes may still arrive through a ring that the tenant was assigned to before, or until the
-// store's heartbeat confirms the tenant's current ring assignment.
+// while writes may still arrive through one of the tenant's former rings, or until the store's
+// heartbeat confirms the tenant's current ring assignment.
 func (p *MovedAway) Of(t *clusterpb.Tenant) (*MovedAwaySlots, bool) {
 	route := t.GetRoute()
 	if route.GetFrom() > p.announced {

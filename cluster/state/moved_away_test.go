@@ -47,7 +47,7 @@ func TestMovedAwaySlotsAreClosedAndAnnounced(t *testing.T) {
 	moved := h.rev
 	expect(h.rev, 0, 1) // the old epochs are not closed yet
 	h.closeAll(h.state.Ring(DefaultRing))
-	expect(moved-1, 0, 1) // this store may still have a write in progress
+	expect(moved-1, 0, 1) // the store has not confirmed the move, so it may still have a write in progress
 	expect(moved, 4, 2)
 	same := p
 	expect(h.rev, 4, 2)

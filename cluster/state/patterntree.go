@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// patternTree is a trie that finds the patterns matching a tenant ID without trying them all.
-// Patterns with a common prefix share a path from the root. A path only has nodes as far as it is
-// shared; the remainder of a single pattern is matched directly.
+// patternTree is a trie that finds the patterns matching a tenant ID without trying them all. Patterns
+// with a common prefix share a path from the root. The trie stops branching where only one pattern is
+// left, and the remainder of that pattern is matched directly.
 type patternTree struct {
-	// The alone field is set if this trie node is a leaf with a single pattern. The rest field is
-	// the unmatched remainder of that pattern.
+	// If this trie node is a leaf with a single pattern, `alone` is that pattern and `rest` is the part of
+	// it that the path from the root does not cover.
 	alone *claim
 	rest  string
 
@@ -104,8 +104,8 @@ func PatternElement(pattern string) int {
 // patternSearch finds the matching pattern with the highest precedence for a tenant ID.
 type patternSearch struct {
 	best *claim
-	// The stars field lists the wildcard trie nodes already searched. A wildcard is first reached
-	// with the longest remaining ID, so searching it again cannot find more matches.
+	// The stars field lists the trie nodes for * that were already searched. The first visit to such a
+	// node has the longest remainder of the tenant ID, so later visits cannot find more matches.
 	stars []*patternTree
 }
 

@@ -128,7 +128,8 @@ func recordReleased(t *testing.T, file string) {
 	}
 }
 
-// releasedHistory is a random history of a cluster from its creation on.
+// releasedHistory applies random commands to a new cluster at the given cluster version, and returns
+// each command with the resulting state hash.
 func releasedHistory(t *testing.T, rt *rapid.T, version uint32) []applied {
 	s, now := EmptyState(), testTime
 	var out []applied

@@ -74,7 +74,7 @@ func (r *repairs) lacking() string {
 		have := of.Table.At(i).Replicas
 		lost := slices.ContainsFunc(have.Append(nil), r.state.Lost)
 		if lasting(have) >= of.RF() || !lost && have.Len() >= of.RF() && !of.Table.Settled(i) {
-			continue // only lost stores can leave a slot that has an open epoch
+			continue // the slot has enough replicas, or must wait for its previous epoch to close before a replica can be replaced
 		}
 		for _, n := range r.state.Eligible(of) {
 			if m := r.state.Holder(n.Store); !r.isAway(m) && !have.Has(n.Store) {
@@ -92,7 +92,7 @@ func (r *repairs) writable() int {
 	return of.countSlots(func(_ int, s *ring.Slot) bool { return present.Count(s.Replicas, 0) >= s.Quorum })
 }
 
-// replace lets a node come back with an empty directory.
+// The replace method rejoins the named node with an empty data directory and activates it.
 func (r *repairs) replace(name string) {
 	r.t.Helper()
 	id := fmt.Sprint(name, "-", r.rev)

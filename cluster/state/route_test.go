@@ -209,7 +209,8 @@ func TestClaimsAgreeWithPathMatch(t *testing.T) {
 	})
 }
 
-// BenchmarkClaims measures a change of a ring, by the number of tenants that it moves.
+// BenchmarkClaims measures how the cost of changing a ring's tenant patterns depends on the number of
+// tenants that move.
 func BenchmarkClaims(b *testing.B) {
 	s := large(b, 3, 100_000)
 	do := func(change proto.Message) {

@@ -55,7 +55,8 @@ func (s *clusterFacts) Lateness(begin, end int64) int64 {
 			late = max(late, p.GetLatenessMs())
 		}
 	}
-	// A recovery may have lost the command that accepted late samples.
+	// A cluster recovery may have lost an AcceptLate command, so assume that late samples were accepted
+	// during the period whose changes were lost.
 	if s.Supports(LateSamples) {
 		for _, l := range s.cluster.GetLostHistory() {
 			if l.GetSinceMs() <= end && begin <= l.GetTimeMs() {

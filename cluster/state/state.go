@@ -134,7 +134,7 @@ func revisionKey(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n)
 // StoreOf converts the number of a store to the type that slot tables use.
 func StoreOf(number uint32) ring.Store { return ring.Store(number) }
 
-// AllChanged stands for a change of everything, such as the restore of a snapshot.
+// AllChanged marks all objects as changed, for example after a snapshot was restored.
 var AllChanged = ChangedKeys{AllTenants: true, Rings: true, Members: true, Settings: true, Tokens: true}
 
 // listedTenants is the maximum length of ChangedKeys.Tenants.

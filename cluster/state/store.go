@@ -66,8 +66,8 @@ func (s *State) StoreLocation(n ring.Store) string {
 
 // StoreUse describes how the rings still depend on a store.
 type StoreUse struct {
-	// Slots is the number of slots that the store holds. Open is the number of its ended epochs
-	// that are not closed, in which writes may still start.
+	// Slots is the number of slots that the store holds. Open is the number of the store's epochs that
+	// have ended but are not closed yet, so that writes may still start in them.
 	Slots, Open int
 	// Ring is the name of one ring in which the store has slots or open epochs.
 	Ring string

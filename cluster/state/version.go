@@ -18,8 +18,8 @@ const (
 	NewestVersion = 5
 )
 
-// ErrClusterVersion means that a log, a snapshot or a node has a cluster version that the other
-// side does not support.
+// ErrClusterVersion means that a control state or a command requires a cluster version that this
+// release does not support.
 var ErrClusterVersion = errors.New("unsupported cluster version")
 
 // Version returns the cluster version. It never decreases.

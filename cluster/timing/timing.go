@@ -66,8 +66,8 @@ type Timing struct {
 	// Late is how long after expiry a member may still renew its certificate, so that a node that
 	// was down rejoins without an operator. Default 30 days.
 	Late time.Duration
-	// Silence is how long the process with a node's newest data directory must be unreachable
-	// before an older copy of the directory may replace it. Default 10m.
+	// Silence is how long a node that runs on the newest copy of its data directory must be unreachable
+	// before a process with an older copy of that directory may take its place. Default 10m.
 	Silence time.Duration
 	// Hold is how long the cluster must be leaderless before requests that need a leader fail fast,
 	// provided that too few voters are reachable for an election. Default 10s.

@@ -77,7 +77,7 @@ func keepCluster(c *cli.Context, std stdio, err error) error {
 	}
 	st, statusErr := fetch[admin.Status](c, statusPath)
 	if statusErr != nil {
-		return err // the conflict was not caused by an existing cluster
+		return err // the status is unavailable, so assume that no cluster exists and return the original conflict
 	}
 	settings, err := fetch[map[string]any](c, settingsPath)
 	if err != nil {

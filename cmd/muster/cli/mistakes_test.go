@@ -137,7 +137,8 @@ func leafCommands() []leafCommand {
 
 func (v leafCommand) has(flag string) bool { return findFlag(v.Flags, flag) != nil }
 
-// numberFlag returns a flag that takes a number or a duration; "" if there is none.
+// numberFlag returns the name of the command's first flag that takes a number or a duration, or "" if
+// there is none.
 func (v leafCommand) numberFlag() string {
 	for _, f := range v.Flags {
 		switch f.(type) {
@@ -148,7 +149,7 @@ func (v leafCommand) numberFlag() string {
 	return ""
 }
 
-// valueFlag returns a flag that takes a value; "" if there is none.
+// valueFlag returns the name of the command's first non-boolean flag, or "" if there is none.
 func (v leafCommand) valueFlag() string {
 	for _, f := range v.Flags {
 		if _, is := f.(*cli.BoolFlag); !is {

@@ -79,7 +79,7 @@ func (b *bed) killLeaderDuringAcceptance(committed bool) (records int) {
 	})
 	through := 0
 	if committed {
-		through = 1 // send the command through n2, so that the leader's response is lost
+		through = 1 // send the command through n2, so that disconnecting the leader loses the leader's response
 	}
 	go func() {
 		defer close(done)

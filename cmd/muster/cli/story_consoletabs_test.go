@@ -114,7 +114,7 @@ func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 	b.goTo("tenants/team-a")
 	b.sees("limits", "no limit")
 	b.click("change-limits")
-	b.write("active_series", "1e") // the browser reports an invalid number as "", which would select the default
+	b.write("active_series", "1e") // the browser reports this invalid number as "", which must not be taken to mean the default limit
 	b.click("next")
 	b.until("the wrong number is shown", func() bool {
 		return evaluate[string](b, `document.activeElement.dataset.test || ''`) == "active_series"

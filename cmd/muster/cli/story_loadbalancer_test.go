@@ -119,7 +119,7 @@ func TestLoadBalancersLoseNoWrite(t *testing.T) {
 	}
 	silent, err := net.Listen("tcp", b.nodes[0].cfg.Write)
 	require.NoError(t, err)
-	for range 2 { // one of two writes goes to the unresponsive node first
+	for range 2 { // nginx alternates between the nodes, so one of two writes tries the unresponsive node first
 		nginx.write()
 	}
 	require.NoError(t, silent.Close())

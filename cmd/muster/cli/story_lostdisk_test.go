@@ -137,8 +137,9 @@ func TestALostDiskComesBack(t *testing.T) {
 // While the bucket is unavailable, the retention must not delete backfilled samples.
 func TestBackfilledSamplesWaitForTheBucket(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		// Only n3 loses access, through a link of its own. A source node whose bucket fails no longer
-		// reports its blocks as uploaded, and n3 would then upload those samples a second time.
+		// Only n3 loses access to the bucket, which it reaches through its own symlink. If the backfill's
+		// source nodes lost access too, they would stop reporting their blocks as uploaded, and n3 would
+		// upload those samples a second time.
 		bucket, link := t.TempDir(), filepath.Join(t.TempDir(), "bucket")
 		require.NoError(t, os.Symlink(bucket, link))
 		l := loseDisk(t, 3, func(c *server.Config) {
