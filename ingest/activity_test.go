@@ -62,7 +62,7 @@ func TestTheUseOfALimitIsThatOfTheSameMinute(t *testing.T) {
 			at = at.Add(after)
 			a := acc.Activity(tenantID)
 			require.InDelta(t, a.SamplesPerSecond, a.OfferedSamples, 1e-9)
-			if at.Minute() > 1 { // two requests may fall into the same minute
+			if at.Minute() > 1 { // the last 60 seconds may include two of the requests, hence twice the average rate
 				require.LessOrEqual(t, a.OfferedSamples, 2*540./60)
 				require.LessOrEqual(t, a.NewSeries, 2*60./60)
 			}

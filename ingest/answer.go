@@ -81,5 +81,5 @@ func respond(w http.ResponseWriter, status int, media string, body []byte) {
 		h.Set("X-Content-Type-Options", "nosniff")
 	}
 	w.WriteHeader(status)
-	_, _ = w.Write(body) //nolint:gosec // plain text, not sniffed; a disconnected sender needs no response
+	_, _ = w.Write(body) //nolint:gosec // never rendered as HTML; an error means that the sender has disconnected
 }

@@ -282,8 +282,8 @@ func TestUnknownTenantIsCreatedOnce(t *testing.T) {
 			if asked == 2 {
 				return fmt.Errorf("deleted yesterday: %w", ErrTenantRefused)
 			}
-			// The view that contains the new tenant arrives shortly after its creation is
-			// committed.
+			// Simulate the short delay between committing a tenant's creation and the write path seeing the new
+			// tenant.
 			time.AfterFunc(50*time.Millisecond, func() { n.ing.SetView(b.view(n, 12, table, nil)) })
 			return nil
 		})

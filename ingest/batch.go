@@ -24,7 +24,7 @@ type batch struct {
 	frames  *pool.Buffer
 	memory  *gate.Reservation // nil if another batch holds the memory reservation
 	relabel bool              // whether the series still need relabelling; they are validated in that step
-	// metadata is the request's metadata that was not in the cache.
+	// metadata tracks the request's metric metadata that was not cached yet and must be stored.
 	metadata *metadataClaims
 }
 
@@ -121,7 +121,7 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 	v, t := by.view, by.tenant
 	b := newBatch(f.frames(size), memory)
 	lim := i.limits(v, tenant, t)
-	// The encoded series of a remote write 1.0 request stay far below this size limit if their
+	// Limit the size of the encoded series. A remote write 1.0 request stays far below this limit if its
 	// samples have timestamps and values.
 	lim.Bytes = int(max(size+size, f.frames(size))) + layoutSlack
 	if f != remoteWrite1 {
@@ -138,9 +138,9 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 	if b.relabel = v.Relabels(t); b.relabel {
 		oldest, newest := lim.MinTime, lim.MaxTime
 		if lim = lim.WithoutSeriesLimits(); f == otlpMetrics {
-			lim.MinTime, lim.MaxTime = oldest, newest // keeps the time limits, which bound the samples that the OTLP converter generates
+			lim.MinTime, lim.MaxTime = oldest, newest // keep the timestamp limits, which bound the number of samples that the OTLP converter generates
 		}
-		if v.SplitLabel != "" { // keep all start timestamps: a series may go to a tenant that stores them as zero samples
+		if v.SplitLabel != "" { // keep all start timestamps, because the split label may send a series to a tenant that stores a zero sample at its start
 			lim.Starts = func(uint64, int64) bool { return true }
 		}
 	}

@@ -33,7 +33,8 @@ type Config struct {
 	PeerBytes int64
 	// PeerAge is how long a store may take to respond to a share. Default 60s.
 	PeerAge time.Duration
-	// MinInterval lengthens the intervals of periodic jobs and reconnections, to save CPU time in simulations.
+	// MinInterval is a lower bound on the intervals of periodic jobs and on the maximum reconnection
+	// backoff. Simulations raise it to save CPU time.
 	MinInterval time.Duration
 	// CommitTimeout is how long a write waits for a change of the control state, such as the
 	// creation of its tenant. Default DefaultCommitTimeout.
@@ -42,8 +43,8 @@ type Config struct {
 	// after a change, to give the other nodes time to see the new table; see previousView. Default
 	// 150ms; a negative value disables the wait.
 	PreviousViewWait time.Duration
-	// RequestHeartbeat triggers an early heartbeat. It is called when this node needs rate limit
-	// tokens from the leader, or when the revision that it reports in heartbeats
+	// RequestHeartbeat triggers an early heartbeat to the leader. It is called when this node needs more
+	// of a tenant's rate limit from the leader, or when the revision that this node reports in heartbeats
 	// (Ingester.Announced) has advanced without a call of SetView. It may be nil.
 	RequestHeartbeat func()
 	// CloseWait is how long Close waits for the local storage to start appending queued shares.
@@ -57,8 +58,8 @@ type Config struct {
 	// Missed records the timestamps of samples that did not reach a store, so that they can be
 	// repaired later. The default is a private record that is never read.
 	Missed *quorum.Missed
-	// Refused is called with the timestamps, in Unix minutes, of samples that this node has refused
-	// but that other replicas may have stored. It may be nil.
+	// Refused is called when this node has refused samples that other replicas may have stored. It
+	// receives their timestamps as minutes since the Unix epoch. It may be nil.
 	Refused func(tenant string, minutes []int64)
 	// Tracer traces writes from the request to the storage of each replica. It may be nil.
 	Tracer trace.Tracer

@@ -148,7 +148,7 @@ func TestWrittenHistogramsHeaderCountsThoseWithAQuorum(t *testing.T) {
 		if _, err := fmt.Sscan(writtenOf(w), &f, &h, &e); err != nil || w.Code != http.StatusServiceUnavailable || f == 0 || f >= floats || h == 0 || h >= histograms {
 			t.Errorf("%d %s, written %q of %d, %d: %v", w.Code, w.Body, writtenOf(w), floats, histograms, err)
 		}
-		// A histogram has a quorum only if both of the first two nodes have stored it.
+		// The third node is down, so each histogram reported as written must be on both other nodes.
 		if got := b.nodes[0].storage.histogramsHeld(tenantID, req) + b.nodes[1].storage.histogramsHeld(tenantID, req); got < 2*h {
 			t.Errorf("%d are held by two nodes, %d are said to be written", got, h)
 		}

@@ -44,7 +44,7 @@ type Ingester struct {
 	tenantRequests singleflight.Group // deduplicates concurrent tenant creations
 	creating       chan struct{}      // semaphore that limits concurrent tenant creations
 	ageRequests    singleflight.Group // deduplicates calls of Config.AcceptSampleAge
-	renewals       chan time.Duration // maximum sample ages whose acceptance by the cluster Run must renew before it expires
+	renewals       chan time.Duration // passes sample ages to Run, which asks the cluster to keep accepting samples that old before its permission expires
 	metadata       *metadataCache     // recently stored metadata
 
 	life context.Context // cancelled by Close
@@ -123,7 +123,7 @@ func (i *Ingester) Run(ctx context.Context) error {
 		case <-logTick.C:
 			i.Account.Log()
 		case age := <-i.renewals:
-			_ = i.acceptAge(ctx, age) // the error is ignored because a later write triggers the renewal again
+			_ = i.acceptAge(ctx, age) // on failure, a later write with old samples triggers another attempt
 		case <-ctx.Done():
 			return nil
 		}

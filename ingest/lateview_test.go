@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// late is how long after the first node the other nodes see a change. It is longer than a replica
-// waits for a revision, but shorter than the timeout of a write.
+// The late constant is the delay between the first node and the other nodes seeing a new slot table.
+// It is longer than a replica waits for a missing revision, but shorter than the timeout of a write.
 const late = replicaWaits + 300*time.Millisecond
 
 // grown returns the slot table after store 4 has replaced store 3 at revision 20.

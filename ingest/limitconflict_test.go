@@ -62,9 +62,9 @@ func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
 	})
 }
 
-// An acknowledged series must stay in each replica's count of active series. A replica would
-// otherwise treat it as new, and it would be refused at the series limit even after the third
-// replica is back.
+// An acknowledged series must stay in each replica's count of active series while one replica is down.
+// Otherwise a replica would treat the series as new and refuse it at the series limit, even after the
+// stopped replica is back.
 func TestAnAcknowledgedSeriesStaysCountedWhileAReplicaIsDown(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)

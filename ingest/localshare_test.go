@@ -48,8 +48,8 @@ func TestBacklogOfLocalStorageIsBounded(t *testing.T) {
 		for i := range int64(20) {
 			n.mustPost(writetest.Samples(50, at+i, 1), http.StatusNoContent)
 		}
-		// A share is about 4,000 bytes, and the queue for the local storage is limited to twice
-		// Config.PeerBytes.
+		// Only a few shares fit: each is about 4,000 bytes, and the queue for the local storage is limited to
+		// twice Config.PeerBytes.
 		synctest.Wait()
 		if waiting := h.waiting.Load(); waiting == 0 || waiting > 5 {
 			t.Errorf("%d shares wait, want a few", waiting)

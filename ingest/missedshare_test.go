@@ -61,8 +61,9 @@ func lag(n *node) {
 
 func nothing(*node) {}
 
-// TestEveryShareThatAStoreMayLackIsNoted covers every way in which a share can succeed or fail. The
-// other two replicas form the quorum.
+// TestEveryShareThatAStoreMayLackIsNoted checks, for every way in which sending a share to one replica
+// can succeed or fail, whether the share is recorded for repair. The other two replicas form the
+// quorum.
 func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 	testkit.Long(t)
 	for name, c := range map[string]struct {
@@ -115,8 +116,7 @@ func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 	}
 }
 
-// A replica reports the samples that it refused to its repair process if other replicas may have
-// stored them.
+// If a replica refuses samples that other replicas may have stored, it must record them for repair.
 func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
 	testkit.Long(t)
 	routedLater := func(n *node) {

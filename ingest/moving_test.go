@@ -149,9 +149,9 @@ func (m *moving) count() {
 	}
 }
 
-// fences checks the counters of series that replicas refused for outdated routing. Some series must
-// have been refused if nodes switch to a new slot table immediately, but never a series of an
-// unmoved slot.
+// fences checks how many series the replicas refused because they were routed with an outdated slot
+// table. A series whose slot has not moved must never be refused. If the `met` argument is true, as
+// when nodes switch to a new table immediately, some series must have been refused.
 func (m *moving) fences(met bool) {
 	stale := 0.0
 	for _, n := range m.b.nodes {

@@ -83,7 +83,8 @@ func TestTenantIsCreatedOnlyForStorableSamples(t *testing.T) {
 	})
 }
 
-// Even the tenant that sent the request is created only if it has samples to store.
+// When a request is split by a tenant label, each tenant is created only if it has samples to store.
+// That includes the tenant that sent the request.
 func TestSplitCreatesTenantsOnlyForStorableSamples(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		f := newAutoCreateNode(t, "team")

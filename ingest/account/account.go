@@ -94,7 +94,7 @@ func (a *Account) refusedWhole(q *Request, status int, text string) {
 		tenant = ""
 	}
 	a.log.add(tenant, kind, status, q.Samples, text)
-	if reason, lost := lossReasons[status]; lost { // 429 is not in this table, because Account.OverRate counts it
+	if reason, lost := lossReasons[status]; lost { // lossReasons omits 429, because Account.OverRate counts those requests
 		a.activity.lose(tenant, clusterpb.TenantLoss_REFUSED_REQUESTS, reason, 1)
 	}
 	if tenant != "" && status < http.StatusInternalServerError { // a 5xx status is not the sender's fault, so it is left out of the tenant's refusal history

@@ -42,9 +42,9 @@ var onArrivalAdvice = map[wire.Reason]string{
 // it is sending fewer series than the limit.
 const endedSeriesCount = "; a series that has ended, even with a stale marker, counts towards the limit for up to three hours"
 
-// byReplicas holds the user-facing texts for each outcome with which replicas refuse data
-// permanently: the reason for samples, advice on how to fix it, and the reason for exemplars. The
-// reasons are also metric label values.
+// byReplicas maps each outcome with which a replica permanently refuses data to three user-facing
+// texts: the reason shown for samples, advice on how to fix the problem, and the reason shown for
+// exemplars. The reasons are also metric label values.
 var byReplicas = map[peerpb.Outcome]struct{ text, advice, exemplars string }{
 	peerpb.Outcome_CONFLICT: {
 		"another value is held at that time", "two senders write the same series; give them different labels", "out of order",
@@ -60,8 +60,8 @@ var byReplicas = map[peerpb.Outcome]struct{ text, advice, exemplars string }{
 	},
 }
 
-// ByReplicas returns the Reason for n samples that replicas refused, mostly with outcome o.
-// activeSeries is the tenant's series limit.
+// ByReplicas returns the Reason for n samples that replicas refused. o is the outcome of most of these
+// samples, and activeSeries is the tenant's series limit.
 func ByReplicas(o peerpb.Outcome, n int, series string, activeSeries int64) Reason {
 	one := byReplicas[o]
 	r := Reason{Text: one.text, Kind: one.text, Count: n, Series: series}
@@ -73,8 +73,8 @@ func ByReplicas(o peerpb.Outcome, n int, series string, activeSeries int64) Reas
 	return r
 }
 
-// ExemplarsByReplicas returns the Reason for n exemplars that replicas refused, mostly with outcome
-// o.
+// ExemplarsByReplicas returns the Reason for n exemplars that replicas refused. o is the outcome of
+// most of these exemplars.
 func ExemplarsByReplicas(o peerpb.Outcome, n int, series string) Reason {
 	return Reason{Text: byReplicas[o].exemplars, Kind: byReplicas[o].exemplars, Count: n, Series: series}
 }

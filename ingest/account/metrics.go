@@ -172,7 +172,7 @@ func (m *metrics) written(tenant string, r *Result) {
 	for _, one := range r.ExemplarRefusals {
 		refused(one.Kind, one.Count)
 	}
-	if r.Samples > 0 { // without samples, the sender retries exemplars that missed their quorum
+	if r.Samples > 0 { // if the request has no samples, exemplars without a quorum are retried by the sender rather than refused
 		refused("no quorum", r.DeferredExemplars)
 	}
 	refused("a node of an older release is a member", r.IgnoredExemplars)

@@ -77,7 +77,7 @@ func (c *rejection) take(now time.Time) rejection {
 	return line
 }
 
-// write logs one summary of refused writes, unless it counts no requests.
+// write logs one summary of refused writes. It logs nothing if no request was refused.
 func (c *rejectionLog) write(of rejectionKey, line rejection) {
 	if line.requests == 0 {
 		return

@@ -21,9 +21,9 @@ type Result struct {
 	// IgnoredExemplars counts the exemplars that were ignored because a member does not support
 	// them.
 	IgnoredExemplars int
-	// Dropped and Waiting are not included in the other sample counts. Waiting counts the samples
-	// and exemplars that HA deduplication holds back and a standby sender must retry later, and
-	// Waits gives the reasons.
+	// Dropped counts the data that relabelling or HA deduplication has dropped. Waiting counts the samples
+	// and exemplars that HA deduplication holds back and a standby sender must retry later, and Waits
+	// gives the reasons. The other sample counts include neither Dropped nor Waiting.
 	Dropped Dropped
 	Waiting int
 	Waits   []Reason
@@ -76,8 +76,8 @@ type Reason struct {
 	Series string // first affected series
 	At     string // text printed after the series in the response: the offending timestamp, or a hint
 
-	// Kind is a form of the reason that is the same for all tenants. Detail tells the tenant's
-	// owner about the problem and how to fix it. Both are set only for permanent refusals.
+	// Kind is the reason without tenant-specific details such as the value of a limit. Detail tells the
+	// tenant's owner about the problem and how to fix it. Both are set only for permanent refusals.
 	Kind, Detail string
 }
 

@@ -68,7 +68,7 @@ type Admission struct {
 	Memory   *memoryGuard
 	Incoming *gate.Gate // limits the bytes of request bodies that are being read
 	Decoded  *gate.Gate // limits the bytes of decompressed bodies and their encoded series, held until the response
-	Cores    *gate.Gate // limits the CPUs used for CPU-bound steps; a holder must not block
+	Cores    *gate.Gate // limits the CPUs used for CPU-bound steps; a request must not block while it has reserved one
 	Shares   *gate.Gate // limits the bytes of shares received from other members
 }
 

@@ -17,7 +17,7 @@ import (
 
 // memoryGuard compares this process's memory use with its budget ten times per second. Near the
 // budget it refuses writes before reading them, and at a higher threshold also shares from other
-// members. A replica that runs out of memory loses more than it does by refusing a share.
+// members. Refusing a share does less harm than running out of memory.
 //
 //	0 ──────────────────────── 3/4 ───────────── 7/8 ───────── budget
 //	everything is accepted       writes get 503    shares too
@@ -40,7 +40,7 @@ type memoryGuard struct {
 }
 
 const (
-	memoryFree  int32 = iota // writes and shares are accepted
+	memoryFree  int32 = iota // writes from senders and shares from other members are accepted
 	memoryTight              // writes from senders are refused, but shares from other members are accepted
 	memoryFull               // writes from senders and shares from other members are refused
 )

@@ -51,9 +51,9 @@ func (e *evidence) count(o peerpb.Outcome) {
 // replaces reports whether a standby should replace the preferred sender of a group, and for which
 // reason.
 //
-// A preferred sender keeps its role for a minimum time. That time is much longer if it replaced
-// another sender and is only missing series: senders that are not identical are each missing the
-// other's series, and would otherwise keep alternating.
+// A preferred sender keeps its role for a minimum time. That time is much longer if the sender is
+// itself a replacement and its main fault is missing series rather than lag. Otherwise two senders
+// that each lack some of the other's series would keep replacing each other.
 func (e evidence) replaces(g *clusterpb.SenderGroup, failover time.Duration, now time.Time) (clusterpb.ChoiceReason, bool) {
 	reason, stay := clusterpb.ChoiceReason_CHOICE_LAG, 2*failover
 	if e.absent > e.lagging {
@@ -91,9 +91,9 @@ func newChooser(cfg Config) *chooser {
 	return &chooser{cfg: cfg, wake: make(chan struct{}, 1), pending: map[groupKey]*clusterpb.SenderChoice{}, standbys: map[groupKey]*observation{}}
 }
 
-// groupsOf returns the HA groups of a write's tenant. It proposes a preferred sender for each of
-// the write's new groups and waits for the commit, and it renews the write's existing groups before
-// they expire.
+// groupsOf returns the HA groups of a write's tenant. For each group that first appears in the write,
+// it proposes a preferred sender and waits for the Raft commit. It also refreshes the last-seen time
+// of the write's existing groups, so that they do not expire.
 func (c *chooser) groupsOf(ctx context.Context, r quorum.Request) sendergroup.List {
 	groups, now := r.Tenant.Groups, r.View.Now(c.cfg.Now())
 	var unknown []string
@@ -121,9 +121,9 @@ func (c *chooser) groupsOf(ctx context.Context, r quorum.Request) sendergroup.Li
 	return groups
 }
 
-// propose queues the choice of s as preferred sender for the next commit. The replaced argument is
-// the HA group whose preferred sender s replaces, or nil for a new or renewed group. The caller
-// holds mu.
+// propose queues s as the preferred sender of its HA group, for the next Raft commit. If s replaces
+// another sender, the `replaced` argument is the group's current state. It is nil if the group is new,
+// or is only being kept from expiring. The caller holds mu.
 func (c *chooser) propose(r quorum.Request, s wire.Sender, replaced *clusterpb.SenderGroup, why clusterpb.ChoiceReason) {
 	key := groupKey{r.ID, s.Group}
 	if c.pending[key] != nil && replaced == nil || len(c.pending) >= maxPending {
@@ -184,9 +184,9 @@ func (c *chooser) Sweep(now time.Time) {
 	maps.DeleteFunc(c.standbys, func(_ groupKey, o *observation) bool { return now.Sub(o.began) > standbyAge })
 }
 
-// Run commits pending choices of preferred senders until ctx is done. Choices that fail to commit
-// are dropped, because later writes propose them again if they still apply. Only the records of
-// when a standby's samples were stored are queued again.
+// Run commits pending choices of preferred senders until ctx is done. Choices that fail to commit are
+// dropped, because later writes propose them again if they still apply. The exception is an entry that
+// records up to when a standby's samples were stored, which is queued again.
 func (c *chooser) Run(ctx context.Context) {
 	for {
 		select {

@@ -17,9 +17,9 @@ const (
 	// fillReach is an upper bound, for any usable scrape interval, on how far from a stored sample
 	// another sender's sample can be and still count as its duplicate.
 	fillReach = 2 * time.Minute
-	// fillLease is added to the recorded time up to which a standby's samples may have been stored,
-	// so that an HA group whose standby is stored continuously needs only one Raft commit per
-	// fillLease.
+	// The Raft state records up to when a standby's samples may have been stored. fillLease is how far
+	// ahead that time is set, so that storing a standby's samples continuously needs only one Raft commit
+	// per fillLease.
 	fillLease = 10 * time.Minute
 )
 

@@ -100,9 +100,9 @@ type sender struct {
 	// duplicates, because another sender may have stored samples for that time. It is not used for
 	// standbys, whose samples are always checked.
 	lateBefore int64
-	// The fills field is true if this sender may be standing in for the preferred sender, that is,
-	// unless it is known to be preferred. The filled field is then the timestamp of its newest
-	// sample that will be stored.
+	// The `fills` field is true if this sender's samples may be stored in place of the preferred sender's,
+	// which is assumed unless this sender is known to be the preferred one. The `filled` field is then the
+	// timestamp of this sender's newest sample that will be stored.
 	fills  bool
 	filled int64
 	// The returns field is true if this standby started or resumed sending less than the failover
@@ -118,21 +118,21 @@ func senderID(name string) uint32 { return max(uint32(xxhash.Sum64String(name)),
 // with the previous sender's.
 const handover = 2 * time.Minute
 
-// newSender returns the deduplication state for an HA sender of a batch. g is its group, or nil if
-// the group has no preferred sender yet. The recorded argument is true if g reliably records all
-// times at which other senders have stored samples.
+// newSender returns the deduplication state for an HA sender of a batch. g is the sender's HA group,
+// or nil if the group has no preferred sender yet. The `recorded` argument is true if g can be trusted
+// to cover all times at which samples from the group's other senders were stored.
 func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover time.Duration, recorded bool) sender {
 	out := sender{Sender: s, fills: g.GetPreferred() != s.Name, id: senderID(s.Name), standbyID: senderID(s.Group + "\xff" + s.Name)}
-	// Replicas of older releases treat a sample as a duplicate if they have samples from
-	// preferredID around it, even if both come from the same sender. They never store samples under
-	// a standbyID, so that ID is a safe default.
+	// Replicas of older releases treat a sample as a duplicate if they have samples from preferredID near
+	// its timestamp, even if preferredID is the sample's own sender. No samples are ever stored under a
+	// standbyID, so defaulting to it keeps them from reporting false duplicates.
 	out.preferredID = out.standbyID
 	switch {
 	case g != nil && g.GetPreferred() != s.Name:
 		out.group, out.preferredID = g, senderID(g.GetPreferred())
 	case g == nil || g.GetPrevious() != "" && now.Sub(time.UnixMilli(g.GetSinceMs())) < handover:
 		out.lateBefore = math.MaxInt64
-	default: // only old samples can be duplicates: a standby's samples are stored after the failover timeout
+	default: // only old samples can be duplicates, because a standby's samples are not stored until the failover timeout has passed
 		out.lateBefore = now.Add(-failover / 2).UnixMilli()
 		if recorded {
 			out.lateBefore = min(out.lateBefore, othersUntil(g))
@@ -242,7 +242,7 @@ func waitFor(why peerpb.Outcome, returns bool, age, failover time.Duration) time
 	switch {
 	case age < -failover: // waiting for a future timestamp would block the sender's queue
 		return 0
-	case returns: // hold back a standby that has just resumed sending, until the replicas report otherwise
+	case returns: // hold back the samples of a standby for as long as the replicas report that it has only just resumed sending
 		return failover
 	case why == peerpb.Outcome_SENDER_NOT_DUE:
 		// The preferred sender's next scrape is not due yet, so wait longer. Otherwise series whose

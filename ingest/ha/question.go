@@ -35,10 +35,10 @@ func hasLateOrMarker(r *wire.Reader, lateBefore int64) bool {
 	return false
 }
 
-// ask queries the replicas for duplicates. It returns one outcome for each sample of the given
-// series, followed by one for each standby sender, which reports whether the standby has just
-// resumed sending. A standby's entry is routed by the hash of its HA group, so that the same
-// replicas see all of its requests.
+// ask queries the replicas for duplicates. It returns one outcome for each sample of the given series,
+// followed by one outcome for each standby sender. A standby's outcome says whether it has just
+// resumed sending. The query about a standby is routed by the hash of its HA group, so that the same
+// replicas see all of that standby's requests.
 func (f *Filter) ask(ctx context.Context, r quorum.Request, senders []sender, asked []int, now time.Time, withLabels bool) []peerpb.Outcome {
 	b := r.Batch
 	size := wire.TimesBytes(len(asked)+len(senders), b.Items()+len(senders))

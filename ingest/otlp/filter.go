@@ -33,7 +33,7 @@ func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points) *filte
 		lim: lim, layout: l, batch: b, points: p,
 		names: otlptranslator.MetricNamer{WithMetricSuffixes: settings.AddMetricSuffixes},
 		labels: otlptranslator.LabelNamer{
-			UnderscoreLabelSanitization: settings.LabelNameUnderscoreSanitization, //nolint:staticcheck // matches the converter
+			UnderscoreLabelSanitization: settings.LabelNameUnderscoreSanitization, //nolint:staticcheck // deprecated, but the OTLP converter uses it too
 			PreserveMultipleUnderscores: settings.LabelNamePreserveMultipleUnderscores,
 		},
 	}

@@ -12,10 +12,12 @@ import (
 )
 
 // TestAReplicaAtItsLimitGetsWhatTheOthersTook checks that repair delivers a sample that one replica
-// refused. After outages of n1 and n2, n3 has twice as many series in memory as they do, so only n3
-// reaches the series limit and refuses a new series. The sample belongs to a block range that has
-// already ended. n3 compares such ranges with the other replicas once per block duration and after
-// a restart.
+// refused and the others stored. After outages of n1 and n2, n3 has twice as many series in memory as
+// they do, so only n3 reaches the series limit and refuses a new series.
+//
+// The sample is old enough that the time range of its TSDB block has already ended. n3 compares such
+// time ranges with the other replicas only once per block duration and after a restart, so the test
+// restarts it.
 func TestAReplicaAtItsLimitGetsWhatTheOthersTook(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 3, 3, func(c *server.Config) { c.RepairSettle = time.Second })

@@ -69,7 +69,7 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 		b.sendAgain(tenant, first, repeats+1)
 		testkit.Eventually(b.t, "every replica has what comes first of "+tenant, func() error { return b.checkThreeReplicas(tenant, want(samples)) })
 		b.sendAgain(tenant, next, 0)
-		b.sendAgain(tenant, first, repeats+2) // a late retry from a slow queue
+		b.sendAgain(tenant, first, repeats+2) // resend the first request after the next one, like a delayed retry
 		testkit.Eventually(b.t, "every replica has all of "+tenant, func() error { return b.checkThreeReplicas(tenant, want(2*samples)) })
 		for i := range b.nodes {
 			b.inOrder(i, tenant, late.String(), ooo)

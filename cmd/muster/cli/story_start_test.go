@@ -102,8 +102,8 @@ func (b *bed) prometheusSendsDated(i int, tenant, kind string, rounds [][]dated)
 	})
 }
 
-// repeatsDated sends each batch of samples with start timestamps again as a retry, rotating through
-// the nodes.
+// repeatsDated simulates retries: it resends each batch of samples, with their start timestamps,
+// through the next node in turn.
 func (b *bed) repeatsDated(tenant string, rounds [][]dated) {
 	b.t.Helper()
 	for k, round := range rounds {

@@ -157,8 +157,8 @@ func (b *bed) onRing(tenant, name string) {
 	})
 }
 
-// routesClosed waits until all of the tenant's earlier assignments to rings are closed, so that no
-// new write can use them.
+// routesClosed waits until no new write can be routed to any ring that the tenant was previously
+// assigned to.
 func (b *bed) routesClosed(tenant string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "the former routes of "+tenant+" are closed", func() error {

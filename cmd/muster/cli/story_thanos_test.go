@@ -98,7 +98,7 @@ func shellWords(line string) (words []string) {
 	return words
 }
 
-// The types method runs one command from the migration guide.
+// The `types` method runs one command from the migration guide, as if a user had typed it.
 func (m *thanosMigration) types(args []string) {
 	m.t.Helper()
 	for i, a := range args {

@@ -44,7 +44,7 @@ func vmagentBlock(samples []sample, families ...vmagentFamily) (block []byte) {
 		block = message(block, 1, message(series, 2, number(point, 2, uint64(s.t))))
 	}
 	for _, f := range families {
-		m := number(number(number(nil, 12, 7), 11, 42), 1, 2) // VictoriaMetrics' project ID and account ID, and the type gauge
+		m := number(number(number(nil, 12, 7), 11, 42), 1, 2) // fields 12 and 11 are VictoriaMetrics' project and account IDs; field 1 is the metric type, gauge
 		block = message(block, 3, message(message(m, 2, []byte(f.name)), 4, []byte(f.help)))
 	}
 	return block

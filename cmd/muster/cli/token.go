@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
-const tokensPath = "/api/v1/tokens" //nolint:gosec // no credential
+const tokensPath = "/api/v1/tokens" //nolint:gosec // a URL path, not a credential
 
 func tokenCommand(std stdio) *cli.Command {
 	return &cli.Command{

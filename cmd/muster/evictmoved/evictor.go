@@ -167,8 +167,8 @@ func (e *Evictor) evict(ctx context.Context, key tsdb.Key, now time.Time) {
 // and a counter that grows whenever more slots have moved away.
 type movePosition struct{ ring, generation uint64 }
 
-// moveTracker records, per tenant, the last slot move whose series were evicted and when slots last
-// moved.
+// moveTracker decides when to evict the series of slots that have moved to other nodes. For each
+// tenant, it records when slots last moved and which move the last eviction covered.
 type moveTracker struct {
 	quietTime, maxDelay time.Duration
 	tenants             map[tsdb.Key]*tenantMoves
@@ -176,7 +176,7 @@ type moveTracker struct {
 
 type tenantMoves struct {
 	evicted, seen movePosition
-	first         time.Time // when the first slot move after the last eviction was seen
+	first         time.Time // when the evictor first saw a slot move after its last eviction
 	latest        time.Time
 	retryAt       time.Time // earliest next attempt after a failed eviction
 }

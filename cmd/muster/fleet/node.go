@@ -49,7 +49,7 @@ func (n *Node) Start(ctx context.Context) error {
 		"server", "--data-dir", n.Dir, "--node-name", n.Name, "--advertise-address", n.Host,
 		"--remote-write.address", n.Write, "--http.address", n.HTTP, "--grpc.address", n.GRPC, "--peer.address", n.door,
 	}, n.cfg.Args...)
-	cmd := exec.Command(n.cfg.Binary, args...) //nolint:noctx // it outlives the call; Stop ends it
+	cmd := exec.Command(n.cfg.Binary, args...) //nolint:noctx // the process outlives this call and is ended by Stop
 	cmd.Stdout, cmd.Stderr = log, log
 	if c := n.cfg.Cores; c > 0 { // set GOMAXPROCS, which would otherwise default to all CPUs of the machine despite the CPU limit
 		cmd.Env = append(os.Environ(), fmt.Sprintf("GOMAXPROCS=%d", int(math.Ceil(c))))

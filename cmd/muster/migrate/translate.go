@@ -241,7 +241,7 @@ func (k *knownPatterns) coverOf(p tenantPattern) (tenantPattern, bool) {
 	if same, found := k.byText[p.text]; found {
 		return same, true
 	}
-	var globs []tenantPattern // consider only earlier globs: plain tenant names never match everything that a glob matches
+	var globs []tenantPattern // collects the glob patterns of earlier hashrings; plain tenant names can never match all the tenants that a glob matches
 	for _, e := range k.globs {
 		if e.hashring < p.hashring && e.overlaps(p) {
 			if globs = append(globs, e); p.isName() {

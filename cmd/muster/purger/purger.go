@@ -270,8 +270,9 @@ func (p *Purger) report(ctx context.Context, job *clusterpb.Purge, r *clusterpb.
 	return err // a version conflict means that the tenant was deleted again, which starts a new purge
 }
 
-// maxOtherGroups limits the replica labels in a purge report, which counts per label the blocks
-// that were left unmarked. The labels with the most blocks are kept.
+// maxOtherGroups is the maximum number of replica label values in a purge report. For each value, the
+// report counts the blocks that were not marked for deletion. The values with the most blocks are
+// kept.
 const maxOtherGroups = 20
 
 func reportOf(job *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {

@@ -12,8 +12,8 @@ import (
 
 func TestTenantsWithSimilarNamesAreNotMarked(t *testing.T) {
 	f := newFixture(t)
-	// These tenants are created before the deleted tenant, so their creation revisions are within
-	// the range that the purge covers, and only their names protect their blocks.
+	// These tenants must keep their blocks. They are older than the tenant that is deleted, so the purge
+	// cannot rule them out by their creation revision, only by their names.
 	for _, live := range []string{"team", "team-a-1", "team-ab"} {
 		f.putBlock(live, "n1", f.upload(live))
 		f.putBlock(live, "n1")
@@ -89,8 +89,9 @@ func TestAReportDoesNotCompleteALaterPurge(t *testing.T) {
 	f.requireMarked(first, second)
 }
 
-// A re-created tenant cannot upload until its predecessor's blocks are marked for deletion. A
-// failing search for late blocks of another deleted tenant must not delay that.
+// A re-created tenant cannot upload until the blocks of the deleted tenant with the same name are
+// marked for deletion. That marking must not be delayed by failures while the bucket is rechecked for
+// new blocks of a tenant that was deleted earlier.
 func TestNewPurgesRunBeforeRechecks(t *testing.T) {
 	f := newFixture(t)
 	a, b := f.upload("a"), f.upload("b")

@@ -89,8 +89,8 @@ func (q *Quotas) countedSlots(st *state.State, t *clusterpb.Tenant) *tsdb.SlotSe
 	return p
 }
 
-// heldSince returns the time, in Unix milliseconds, since which a store must have held a slot to
-// have all of the tenant's series in that slot. The ok result is false if the tenant moved from
+// heldSince returns a cutoff time in Unix milliseconds: a store has all of the tenant's series in a
+// slot if it has held the slot since before that time. The ok result is false if the tenant moved from
 // another ring so recently that no slot has all of its series.
 func heldSince(t *clusterpb.Tenant, now time.Time) (before int64, ok bool) {
 	cutoff := now.Add(-minTenure).UnixMilli()
@@ -98,7 +98,7 @@ func heldSince(t *clusterpb.Tenant, now time.Time) (before int64, ok bool) {
 	switch {
 	case routeBegin <= cutoff:
 		return cutoff, true
-	case len(t.GetPastRoutes()) > 0 && routeBegin <= now.UnixMilli(): // the tenant's assignment to its ring starts in the future if the clock was ahead when it was made
+	case len(t.GetPastRoutes()) > 0 && routeBegin <= now.UnixMilli(): // a start time in the future only means that the clock was ahead when the tenant was assigned to its ring
 		return 0, false
 	}
 	return routeBegin, true

@@ -12,7 +12,7 @@ import (
 )
 
 // newCustody builds two components: the evacuator, which moves this node's data elsewhere when the
-// node is removed, and the custodian, which serves the blocks that this node has adopted from
+// node is removed, and the custodian, which serves the blocks that this node has taken over from
 // removed nodes.
 func (n *Node) newCustody() {
 	log := n.component("custody")
@@ -31,8 +31,8 @@ func (n *Node) newCustody() {
 	n.Evacuator = custody.NewEvacuator(cfg)
 }
 
-// shippedBlocks adapts the shipper for package custody, which needs to upload blocks and to check
-// which blocks are already in the bucket.
+// shippedBlocks lets package custody, which hands over the data of removed nodes, upload blocks and
+// check which blocks are already in the bucket.
 type shippedBlocks struct {
 	shipper *ship.Shipper
 	ledger  *ship.Ledger

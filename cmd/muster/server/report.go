@@ -19,8 +19,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// localReport provides this node's health report for heartbeats to the leader. On the leader it
-// also grants the nodes tokens for the tenants' cluster-wide rate limits.
+// localReport provides this node's health report for heartbeats to the leader. On the leader it also
+// divides the tenants' cluster-wide rate limits among the nodes, as tokens that each allow one sample.
 type localReport struct {
 	state  func() *state.State
 	ready  *readiness
@@ -42,9 +42,9 @@ type localReport struct {
 	watermarks *repair.Watermarks
 }
 
-// connectReport points this node's health report at the components that it reports on. This is a
-// separate step because most of them are built after cluster.Node, which needs the report at
-// construction but does not use it before Open.
+// connectReport gives this node's health report references to the components that it describes. This
+// is a separate step because cluster.Node needs the report when it is constructed, before most of
+// those components exist. It does not use the report until Open.
 func (n *Node) connectReport() {
 	*n.report = localReport{
 		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{},
@@ -110,7 +110,8 @@ func (r *localReport) reportLimits(out *clusterpb.Report) {
 	r.reportDamage(out)
 }
 
-// DeclareGap implements cluster.GapDeclarer.
+// DeclareGap implements cluster.GapDeclarer. It durably records that this node may be missing samples
+// in a time range, and discards the backfill progress made since the start of that range.
 func (r *localReport) DeclareGap(since, until time.Time) error {
 	if err := r.watermarks.Reset(since); err != nil {
 		return err
@@ -124,12 +125,14 @@ func (r *localReport) SetParts(of map[uint64]float64, rest float64) {
 	r.ingest.Rates.SetParts(of, rest)
 }
 
-// Lease implements cluster.Lender.
+// Lease implements cluster.Lender. On the leader, it grants a node part of the tenants' rate limits,
+// as tokens that each allow one sample.
 func (r *localReport) Lease(node string, requests []*clusterpb.TokenRequest) []*clusterpb.TokenLease {
 	return r.tokens.Lease(node, requests, time.Now())
 }
 
-// SetLeases implements cluster.Lender.
+// SetLeases implements cluster.Lender. It passes the tokens that the leader has granted to this node's
+// rate limiter.
 func (r *localReport) SetLeases(requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
 	r.ingest.Rates.SetLeases(requests, answers, asked)
 }

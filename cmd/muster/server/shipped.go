@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// mustShip reports whether this node must upload a tenant's blocks that it has adopted from another
-// node's store. That is the case unless the original node has uploaded them, or is still a member
-// and will upload them.
+// mustShip reports whether this node must upload a tenant's blocks that it has taken over from another
+// node's store. That is the case unless the original node has uploaded them, or is still a member and
+// will upload them.
 func (n *Node) mustShip(id adopted.StoreID, key tsdb.Key) bool {
 	st := n.Cluster.State()
 	s := st.StoreByID(id[:])
@@ -22,19 +22,21 @@ func (n *Node) mustShip(id adopted.StoreID, key tsdb.Key) bool {
 		st.TenantWithData(key.Tenant).GetIncarnation() == key.Incarnation
 }
 
-// shippedTo implements prom.ShippedTo.
+// shippedTo implements prom.ShippedTo. It returns the ID of the bucket if all of this node's samples
+// of the tenant in [mint, maxt] have been uploaded to it, and "" otherwise.
 func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 	if n.bucket == nil {
 		return ""
 	}
-	bucket := n.bucket.ID() // the ID is empty until the bucket is identified; until then the upload ledger may describe another bucket
+	bucket := n.bucket.ID() // empty until the bucket is identified; until then, the local record of uploaded blocks may refer to another bucket
 	if bucket == "" || !n.TSDB.Uploaded(key, bucket, mint, maxt) {
 		return ""
 	}
 	safe := func(block ulid.ULID) bool { return n.ledger.Safe(key.Tenant, key.Incarnation, block) }
 	for _, id := range n.Adopted.StoreIDs() {
-		// The control state does not record which bucket a removed node uploaded its blocks to, so
-		// an adopted block counts as uploaded only if this node's own upload ledger lists it.
+		// This node also keeps blocks that it took over from removed nodes. The control state does not record
+		// which bucket those nodes uploaded to, so such a block counts as uploaded only if this node's own
+		// record of uploads lists it.
 		if !n.Adopted.Uploaded(id, key, mint, maxt, safe) {
 			return ""
 		}

@@ -32,7 +32,7 @@ func (e tenantCreator) Ensure(ctx context.Context, tenant string) error {
 
 // creationError converts a refused tenant creation into the error for the sender.
 func creationError(r *clusterpb.Refusal) error {
-	ofTenant := r.GetField() == "id" // a refusal that is not about the tenant ID is a problem of the leader, such as a full disk
+	ofTenant := r.GetField() == "id" // true if the tenant itself is refused; other refusals are problems of the leader, such as a full disk
 	switch r.GetKind() {
 	case clusterpb.Refusal_NONE:
 		return nil

@@ -65,9 +65,9 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 	}
 	if st.Supports(state.LateSamples) {
 		out.MaxSampleAge = func(at time.Time) time.Duration {
-			// A period in which older samples are accepted starts at a time on the leader's clock,
-			// which this node's clock may reach slightly later, so look one second ahead. Reads
-			// allow a larger margin.
+			// The limit on sample age changes at times taken from the leader's clock. This node's clock may be
+			// slightly behind, so also consider the limit that applies one second from now. Reads allow a larger
+			// margin.
 			return time.Duration(st.Lateness(at.UnixMilli(), at.Add(time.Second).UnixMilli())) * time.Millisecond
 		}
 	}

@@ -22,8 +22,8 @@ func TestViewCorrectsTheClock(t *testing.T) {
 	}
 }
 
-// A cluster created by an older release has a two-hour out-of-order window in its state. That
-// window applies until the cluster version supports older samples.
+// A cluster created by an older release has a two-hour out-of-order window in its control state. That
+// window applies until the cluster is upgraded to a version that can accept older samples.
 func TestBacklogsAreTakenOnceAllNodesCan(t *testing.T) {
 	init := &clusterpb.InitCluster{
 		Name: "c", Id: strings.Repeat("0a", 16), ReplicationFactor: 1, Slots: 4, ClusterVersion: 2,

@@ -11,17 +11,19 @@ import (
 // writeStats adapts this node's per-tenant write statistics to usage.Writes and reports.Writes.
 type writeStats struct{ account *account.Account }
 
-// Written implements usage.Writes.
+// Written implements usage.Writes. It calls f with the statistics of each tenant that has written
+// through this node in the last hour.
 func (w writeStats) Written(f func(string, usage.Written)) {
 	w.account.Activities(func(tenant string, a account.Activity) { f(tenant, usage.Written(a)) })
 }
 
-// WrittenBy implements usage.Writes.
+// WrittenBy implements usage.Writes. It returns the recent write statistics of one tenant.
 func (w writeStats) WrittenBy(tenant string) usage.Written {
 	return usage.Written(w.account.Activity(tenant))
 }
 
-// WrittenByMinute implements usage.Writes.
+// WrittenByMinute implements usage.Writes. It returns a tenant's acknowledged and refused samples for
+// each minute of the last hour.
 func (w writeStats) WrittenByMinute(tenant string) (end time.Time, acknowledged, refused []uint64) {
 	h := w.account.ActivityHistory(tenant)
 	return h.End, h.Acknowledged, h.Refused

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// fakeData stands in for the TSDB and for the storage of blocks adopted from removed nodes.
+// fakeData stands in for the TSDB and for the storage of blocks taken over from removed nodes.
 type fakeData struct {
 	keys, removed []tsdb.Key
 	folders       []adopted.Folder

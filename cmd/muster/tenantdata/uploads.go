@@ -56,8 +56,8 @@ type AdoptedStores interface {
 	CheckBlock(context.Context, adopted.Folder, ulid.ULID) error
 }
 
-// Sources returns the tenants whose blocks this node uploads, with their external labels; self is
-// the node's name. Deleted tenants that can still be restored are included. Blocks adopted from a
+// Sources returns the tenants whose blocks this node uploads, with their external labels; self is the
+// node's name. Deleted tenants that can still be restored are included. Blocks taken over from a
 // removed node get that node's replica label, because they complete its copy of the data in the
 // bucket.
 func Sources(st *state.State, self string, db OpenTenants, stores AdoptedStores) []ship.Source {
