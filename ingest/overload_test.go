@@ -31,7 +31,8 @@ func (n *node) postAs(tenant string, req *prompb.WriteRequest) *httptest.Respons
 	return w
 }
 
-// shared gives all nodes a view with the given tenants, all on ring 1.
+// The shared method gives all nodes a view of the cluster in which the given tenants are all assigned
+// to ring 1.
 func (b *bed) shared(rf, quorum int, tenants ...string) {
 	all := map[string]view.Tenant{}
 	for _, id := range tenants {

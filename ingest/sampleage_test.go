@@ -16,7 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// outage is a node that accepts late samples only while the cluster has a leader.
+// The outage type is a test node whose maximum sample age can be raised only while its simulated
+// cluster has a leader.
 type outage struct {
 	*node
 	tenant   view.Tenant
@@ -52,7 +53,8 @@ func (o *outage) accept(_ context.Context, age time.Duration) error {
 	return nil
 }
 
-// show gives the node a new view with the currently accepted sample age.
+// The show method gives the node a new view of the cluster that contains the current maximum sample
+// age.
 func (o *outage) show() {
 	o.revision++
 	v := o.bed.view(o.node, 10+o.revision, writetest.Table(o.t, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: o.tenant})

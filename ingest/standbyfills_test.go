@@ -16,8 +16,8 @@ func TestAHealthyPairRecordsNoFill(t *testing.T) {
 	})
 }
 
-// The preferred HA sender's backlog is deduplicated only if the Raft state records that a standby's
-// samples were stored while the preferred sender was not sending.
+// After an outage, the preferred HA sender's backlog is deduplicated against a standby's samples only
+// if the Raft state records that those samples were stored during the outage.
 func TestAFillIsRecordedAlsoIfTheLeaderComesLater(t *testing.T) {
 	for name, leaderless := range map[string]bool{"with a leader": false, "without a leader": true} {
 		onThreeNodes(t, name, func(t *testing.T, p *pairBed) {

@@ -18,7 +18,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// started returns how many series have arrived with this start timestamp since the last call.
+// The started method returns the number of series that this node has received with the given start
+// timestamp since the last call.
 func (n *node) started(start int64) int {
 	n.t.Helper()
 	got := 0

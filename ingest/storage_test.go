@@ -34,7 +34,8 @@ type promStorage struct {
 	judge func(ls labels.Labels) peerpb.Outcome
 	// If strict is set, the judge hook can refuse even a series that another replica has stored.
 	strict bool
-	// uncounted is the number of series passed to Uncount.
+	// The uncounted field is the number of series that were exempted from the series limit by calls of
+	// Uncount.
 	uncounted int
 	// repeats is the number of shares that were marked as retries.
 	repeats int

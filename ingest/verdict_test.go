@@ -35,7 +35,7 @@ func TestVerdictsReachTheSender(t *testing.T) {
 		}
 		at, rev := now(), uint64(10)
 		for rf := 1; rf <= ring.MaxReplicas; rf++ {
-			done := map[int]bool{} // quorum sizes already tested with another quorum mode
+			done := map[int]bool{} // quorum sizes already tested; several quorum modes can give the same size
 			for _, mode := range modes {
 				quorum := mode.Quorum(rf)
 				if done[quorum] {
@@ -53,9 +53,9 @@ func TestVerdictsReachTheSender(t *testing.T) {
 	})
 }
 
-// checkVerdicts writes one series for every combination of replica outcomes, and compares the
-// response with the expected result. It skips combinations whose result is worse than the least
-// argument.
+// checkVerdicts writes one series for every combination of replica outcomes, and compares the response
+// with the expected result. The argument named least is the worst result to test; combinations with a
+// worse expected result are skipped.
 func (b *bed) checkVerdicts(t *testing.T, name string, least fate, at int64) {
 	t.Helper()
 	want := map[string]int{}

@@ -17,7 +17,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// beds runs a test on three nodes, where every node has every slot, and on five.
+// The beds helper runs a test on two clusters: one of three nodes, where every node holds every slot,
+// and one of five nodes.
 func beds(t *testing.T, f func(t *testing.T, b *bed)) {
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("nodes=%d", n), func(t *testing.T) {
@@ -244,7 +245,7 @@ func TestLoadWithRestarts(t *testing.T) {
 		var work sync.WaitGroup
 		for w := range writers {
 			work.Go(func() {
-				// If all rounds ran while servers were down, keep writing until one write is
+				// Servers may have been down during all planned attempts, so keep writing until at least one write is
 				// acknowledged.
 				for r := 0; r < rounds || len(acked[w]) == 0; r++ {
 					at := begin + int64(r*writers+w)

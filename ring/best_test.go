@@ -84,9 +84,10 @@ func (s *scenario) plan(check func(sets []Set)) {
 	s.tab = tableOf(s, sets)
 }
 
-// TestNoPlanIsBetter checks that, after any sequence of changes, the plan has the fewest same-zone
-// replica pairs that the node caps allow and, subject to that and the shares, the fewest moves. The
-// shares themselves must add no same-zone pair and otherwise be as even as possible.
+// TestNoPlanIsBetter checks the plan after any sequence of changes. It must have the fewest pairs of
+// same-zone replicas that the nodes' maximum slot counts allow and, subject to that and the nodes'
+// target slot counts (Shares), the fewest moves. The target counts themselves must add no same-zone
+// pair and otherwise be as even as possible.
 func TestNoPlanIsBetter(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		slots := 1 << rapid.IntRange(2, 4).Draw(rt, "slots")
@@ -117,8 +118,8 @@ func TestNoPlanIsBetter(t *testing.T) {
 }
 
 // checkShares checks that the nodes' slot counts are as proportional to their weights as possible.
-// A node may only have more than another, relative to weight, if the other node is at its maximum,
-// or if shifting slots to the other node's zone would put two more replicas of a slot in one zone.
+// Node A may have more slots per weight than node B only if B is at its maximum, or if shifting slots
+// from A's zone to B's would increase the number of replica pairs that are in the same zone.
 func checkShares(t fataler, shares []float64, nodes []Node, slots, rf int) {
 	t.Helper()
 	const near = 1e-3
@@ -151,9 +152,10 @@ func checkShares(t fataler, shares []float64, nodes []Node, slots, rf int) {
 	}
 }
 
-// TestAChangeMovesWhatNodesGetMore checks that a change moves only the replicas that nodes gain,
-// whenever such a plan exists. Otherwise it must move as few as possible. Extra moves are needed to
-// separate same-zone replicas, or when the gaining nodes already hold the available slots.
+// TestAChangeMovesWhatNodesGetMore checks that a change to the ring moves only as many replicas as the
+// nodes' slot counts grow by, whenever such a plan exists. Otherwise the plan must move as few as
+// possible. Extra moves are needed to separate replicas in the same zone, or when the nodes that need
+// more slots already hold the available ones.
 func TestAChangeMovesWhatNodesGetMore(t *testing.T) {
 	beyond := map[string]int{}
 	rapid.Check(t, func(rt *rapid.T) {
@@ -203,8 +205,8 @@ func TestALeaveMovesExactlyItsOwn(t *testing.T) {
 	}
 }
 
-// TestAJoinMovesExactlyTheShare checks that a join moves exactly the new node's share of slots, in
-// rings with zones and from three to several hundred nodes.
+// TestAJoinMovesExactlyTheShare checks that adding a node moves exactly as many slots as the new node
+// should hold, in rings with zones and from three to several hundred nodes.
 func TestAJoinMovesExactlyTheShare(t *testing.T) {
 	testkit.Long(t)
 	for _, c := range []struct{ zones, rf, nodes int }{

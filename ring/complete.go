@@ -12,8 +12,9 @@ func (p Period) Touches(o Period) bool { return p.Begin <= o.End && o.Begin <= p
 func (p Period) Widen(d int64) Period { return Period{p.Begin - d, p.End + d} }
 
 // Reach maps a period of write times to the range of timestamps that samples written in that period
-// can have. It extends the period in both directions by the tenants' sample time windows at that
-// time, plus clock skew and delays. Extending the input never shrinks the result.
+// can have. It extends the period in both directions by how far in the past and future the tenants'
+// samples could be at that time, plus clock skew and delays. Extending the input never shrinks the
+// result.
 type Reach func(written Period) Period
 
 // FixedReach returns a Reach for samples whose timestamps are within d milliseconds of their write

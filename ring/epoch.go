@@ -55,8 +55,9 @@ func (e Epoch) Closable(announced func(Store) uint64, lost func(Store) bool) boo
 	return have >= need || open == 0
 }
 
-// Passed reports whether no write can start with a table older than revision rev. It determines
-// when a tenant's former ring, in all of its slots, can receive no more of that tenant's writes.
+// Passed reports whether writes routed with a table older than revision rev can no longer start in any
+// slot. After a tenant has moved to another ring, it tells when the former ring can receive no more of
+// that tenant's writes.
 func (t *Table) Passed(rev uint64, announced func(Store) uint64, lost func(Store) bool) bool {
 	for g := range t.Spans() {
 		if g.Closed == 0 && !(Epoch{Replicas: g.Replicas, Quorum: g.Quorum, To: rev}).Closable(announced, lost) {

@@ -8,12 +8,13 @@ type Claim struct {
 	Ring        uint64
 	// Seen is the revision of the sender's control state.
 	Seen uint64
-	// Need is the revision that the receiver must have reached: the newest at which the tenant, its
-	// ring assignment or any of the write's slots changed.
+	// Need is the revision that the receiver must have reached: the newest revision at which the tenant,
+	// its ring assignment or any of the write's slots changed.
 	Need uint64
 }
 
-// Holding is a receiver's view of one tenant at one revision.
+// Holding is the state against which a receiver checks a tenant's writes: its own store, and the
+// tenant's ring and slot table at one revision.
 type Holding struct {
 	Self     Store
 	Revision uint64

@@ -70,7 +70,7 @@ func distinct(sets []Set) int {
 	return len(seen)
 }
 
-// digest returns a hash of all sets that depends on their order.
+// The digest function hashes a list of replica sets. The hash depends on their order.
 func digest(sets []Set) uint64 {
 	h := fnv.New64a()
 	for i, s := range sets {

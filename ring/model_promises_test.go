@@ -58,8 +58,9 @@ func (m *model) judge(s state) error {
 		kept &^= 1 << (st - 1)
 	}
 	if kept == 0 && s.held != notClosed {
-		// The sample is only on lost stores, and the epoch was closed without their confirmation.
-		// The sample may then be missed only if it was sent after the epoch was closed.
+		// The sample is only on stores that were declared lost, and the epoch was closed without their
+		// confirmation. A read is then allowed to miss the sample only if it was sent after the epoch was
+		// closed.
 		for e := range at.table().Past() {
 			if e.From == m.epochOf(s).Changed && uint64(s.sent) >= e.Closed {
 				return nil
@@ -83,8 +84,8 @@ func (m *model) judge(s state) error {
 	return nil
 }
 
-// lettingGo checks that a store that treats the slot as moved away has no write to that slot in
-// progress.
+// lettingGo checks that once a store considers the slot to have moved to other stores, it has no write
+// to that slot in progress.
 func (m *model) lettingGo(s state, at *moment) error {
 	if m.left == nil {
 		return nil
@@ -92,7 +93,7 @@ func (m *model) lettingGo(s state, at *moment) error {
 	for i, life := range s.share {
 		st := Store(i + 1)
 		if life < admitted || s.node[i] == upToDate || int(s.node[i]) == int(life-admitted) {
-			continue // the store still holds the slot at its own revision
+			continue // the store has no write in progress, or has seen no newer revision since admitting it
 		}
 		if rev := s.node[i]; m.left(at.tables[rev-1], st, m.announced(s, at)(st)) {
 			return fmt.Errorf("store %d at %d lets the slot go while a share admitted at %d is being stored", st, rev, life-admitted)

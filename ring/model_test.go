@@ -59,8 +59,9 @@ type rules struct {
 	// flight.
 	announce func(seen, oldest uint64) uint64
 	complete func(t *Table, at Period, answered func(Store, Period) bool) bool
-	// The left function reports whether a store that has confirmed the given revision expects no
-	// more writes for slot 0. If the function is nil, that check is skipped.
+	// The left field reports whether slot 0 has left a store for good, so that the store expects no more
+	// writes for it, given the revision that the store has confirmed. If the field is nil, the model does
+	// not check this.
 	left func(t *Table, st Store, announced uint64) bool
 	// The reader function selects the slot table that a read uses from the tables committed so far.
 	reader func(tables []*Table) *Table
@@ -89,7 +90,7 @@ func realRules() rules {
 
 const (
 	modelNodes = 5
-	upToDate   = 0xff // special node revision that always means the newest revision
+	upToDate   = 0xff // as a node's revision, means that the node always sees the newest revision
 	unsent     = 0
 	notClosed  = 0xff
 )
@@ -123,7 +124,7 @@ type moment struct {
 	changed []bool // whether each revision changed slot 0
 	done    int    // number of changes applied so far
 	lost    []Store
-	next    map[EpochKey]*moment // the histories after one more commit, by the epoch that it closes; the zero key applies the next slot change
+	next    map[EpochKey]*moment // caches the results of model.follow, keyed by the epoch closed next (zero key: the next slot change)
 }
 
 func (at *moment) now() uint64   { return uint64(len(at.tables)) }
@@ -135,7 +136,7 @@ type model struct {
 	rules
 	story
 	everyRevision bool // whether nodes can also lag at revisions that close an epoch, not only at those that change the slot
-	lax           bool // whether to check only the fence's effects, not its individual decisions
+	lax           bool // whether to skip checking each decision of the fence, and check only the resulting guarantees
 	moments       []*moment
 	seen          map[state]struct{}
 	path          []string

@@ -94,7 +94,7 @@ func OutlookOf(t *Table, nodes []Node) Outlook {
 // each single node, and for each pair a correction to the sum of the two nodes' counts.
 type losses struct {
 	alone  []int
-	beyond []int32 // for each pair of nodes a < b, the amount to add to their individual counts, at index a*len(alone)+b
+	beyond []int32 // correction for each pair of nodes a < b, added to alone[a]+alone[b]; at index a*len(alone)+b
 }
 
 func newLosses(nodes int) *losses {

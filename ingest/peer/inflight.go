@@ -6,12 +6,12 @@ package peer
 // shares wait here, in order. The stream's mutex guards inflight.
 type inflight struct {
 	count   map[string]int             // number of queued or sent shares, by tenant
-	waiting map[string][]*pendingShare // excess shares of the tenants at the limit
+	waiting map[string][]*pendingShare // shares held back because their tenant has reached maxTenantShares, by tenant
 }
 
 // maxTenantShares is the limit of in-flight shares per tenant and stream. The storage appends a
-// tenant's shares sequentially, so a few keep it busy, and it takes eight hanging tenants to block
-// a stream.
+// tenant's shares sequentially, so a few shares are enough to keep it busy. With this limit, a stream
+// is blocked only if the storage hangs for eight tenants at once.
 const maxTenantShares = maxConcurrentShares / 8
 
 // begin reports whether a share may be queued now. If not, it adds the share to the tenant's

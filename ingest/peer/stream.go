@@ -84,7 +84,8 @@ func (s *stream) push(share *pendingShare) {
 	}
 }
 
-// abandon fails a share that is still waiting for capacity when its write completes.
+// The abandon method is called when a share's write completes. It fails the share if the share is
+// still waiting for capacity within the peer's byte limit.
 func (s *stream) abandon(share *pendingShare) {
 	s.mu.Lock()
 	k := slices.Index(s.waiting, share)

@@ -30,9 +30,10 @@ type Missed struct {
 // NewMissed returns an empty record of the samples that stores have missed.
 func NewMissed() *Missed { return &Missed{stores: map[ring.Store]*missedTimes{}} }
 
-// missedTimes holds the Unix minutes in which one store may be missing samples. The store fetches
-// them as numbered lists, and confirms a list once it has repaired it. Each minute maps to the
-// number of the first list whose confirmation removes it.
+// missedTimes holds the timestamps, truncated to Unix minutes, at which one store may be missing
+// samples. The store fetches them as numbered lists, and confirms a list after repairing its time
+// ranges. The map holds, for each minute, the lowest list number that the store must confirm for that
+// minute to be removed.
 type missedTimes struct {
 	minutes map[int64]uint64
 	// The older field is one time range that spans all minutes evicted from the map of missed
@@ -46,8 +47,8 @@ type missedTimes struct {
 	// repair.
 	written, later ring.Period
 
-	start uint64 // random base for numbering the lists of minutes to repair; every list has a higher number
-	list  uint64 // number of the newest list of minutes to repair that was returned to the store
+	start uint64 // random base of the numbers that identify responses to the store; every response has a higher number
+	list  uint64 // number of the newest response that told the store which time ranges to repair
 	last  time.Time
 }
 

@@ -114,8 +114,9 @@ func TestAllKindsOfSamplesAreNoted(t *testing.T) {
 	}
 }
 
-// A store's slots change over time, so each list of minutes to repair must report when the samples
-// that it refers to were written, excluding the write times of earlier lists.
+// A store's slots change over time, so each response that lists the time ranges to repair must also
+// report when the missed samples were written. That period must exclude the write times of samples
+// that the store has already repaired.
 func TestMissedSaysWhenSamplesWereWritten(t *testing.T) {
 	m := NewMissed()
 	written := func(filled uint64) (uint64, ring.Period) {

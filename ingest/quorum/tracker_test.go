@@ -30,7 +30,7 @@ func TestQuorumTrackerAgreesWithTheRule(t *testing.T) {
 		p := route(r, 1, 1, b, nil, frames)
 		tl := newTracker(b)
 		tl.openVotes(&p, 0)
-		faults := rng.IntN(3) // how often replicas fail; 0 means that every sample is stored
+		faults := rng.IntN(3) // probability, in thirds, that a replica reports a random outcome; 0 means that every sample is stored
 		votes := make([][]peerpb.Outcome, b.Samples)
 		for _, k := range rng.Perm(len(p.shares)) {
 			s := &p.shares[k]

@@ -55,7 +55,7 @@ type Writer struct {
 
 	mu     sync.Mutex
 	closed bool
-	work   sync.WaitGroup // appends that outlive their requests
+	work   sync.WaitGroup // appends to the local storage, which may continue after their requests have ended
 }
 
 var errUnknownStore = errors.New("unknown store")
@@ -125,7 +125,7 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		q.chargeNewSeries(v, m, a.Result)
 		r := shareReply{share: s, who: who.Node, res: a.Result, err: a.Err}
 		if open := done(r); open && r.behind() || m.Question {
-			return // the write itself handles a lagging replica, and a query for HA duplicates has no samples
+			return // no samples to repair: the write resends the share to a lagging replica, or this is only a query for HA duplicates
 		}
 		if q.metrics.missed(r) > 0 {
 			q.cfg.Missed.note(s.store, s.frames)

@@ -98,7 +98,7 @@ func (m *rateMeter) add(now time.Time, n float64) {
 func (m *rateMeter) rate(now time.Time) float64 {
 	m.roll(now)
 	if m.last < 1 {
-		return m.now // no events in the last second, so use the current second
+		return m.now // the previous second had no events, so report the count of the current, incomplete second
 	}
 	return m.last
 }

@@ -47,7 +47,8 @@ type tenantTokens struct {
 	// the leader's estimate of the time until tokens are available.
 	emptyUntil time.Time
 	wait       time.Duration
-	// unlisted is true if the tenant was omitted from the last heartbeat because of maxDemands.
+	// The unlisted field is true if the tenant was omitted from the last heartbeat, which reports at most
+	// maxDemands tenants.
 	unlisted bool
 }
 

@@ -62,7 +62,7 @@ type Limiter struct {
 type nodeParts struct {
 	at       time.Time
 	byTenant map[uint64]float64 // fraction of each tenant's traffic, keyed by view.Tenant.Incarnation
-	rest     float64            // fraction that applies to tenants that this node has not reported in its heartbeat
+	rest     float64            // fraction used for the tenants that this node has not reported in its heartbeat
 }
 
 // tenantRate is the rate limiting state of one tenant on this node.

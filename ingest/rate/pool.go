@@ -74,7 +74,7 @@ func (p *Pool) sweep(now time.Time) {
 func (t *tenantPool) lease(node string, r *clusterpb.TokenRequest, now time.Time) *clusterpb.TokenLease {
 	t.bucket.refill(now, float64(r.Rate), float64(r.Burst))
 	n := t.nodes[node]
-	if n == nil || now.Sub(n.at) > leaseMemory { // take the node's token usage as a new baseline: another leader may have charged it
+	if n == nil || now.Sub(n.at) > leaseMemory { // do not charge the tokens that the node has used so far: another leader may have charged them
 		n = &nodeTokens{used: r.Used}
 		t.nodes[node] = n
 	}

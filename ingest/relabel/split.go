@@ -19,7 +19,7 @@ type Split struct {
 
 	batch  *wire.Batch
 	label  string   // label that names a series' tenant; if "", all series belong to Parts[0]
-	partOf []uint32 // index in Parts of each series
+	partOf []uint32 // for each series, the index of its tenant in Parts
 	places []place  // position of each series' samples in its tenant's relabelled batch
 }
 

@@ -35,7 +35,7 @@ func (t *Trial) Run(ctx context.Context, series labels.Labels) (ls labels.Labels
 	if err := ctx.Err(); err != nil {
 		return ls, 0, err
 	}
-	// Passing the limit as the size makes applyRules measure the labels before the first rule that
-	// could grow them.
+	// Claim that the labels are already as large as the limit. This forces applyRules to measure their
+	// real size before the first rule that could grow them.
 	return applyRules(build, maxTrialBytes, maxTrialBytes, t.Rules)
 }

@@ -14,8 +14,8 @@ const (
 	// within that time does not imply a missed scrape.
 	usualInterval = 15_000
 	longInterval  = 60_000
-	// The present constant is the maximum distance from the current time for a sample that carries
-	// its scrape time and is not part of a backlog.
+	// The present constant is how far a sample's timestamp can be from the current time if the timestamp
+	// is the time of the scrape and the sample was not delayed in a backlog.
 	present = 2 * 60_000
 	// coverageAge is how long HA deduplication remembers a series after its newest sample. It is
 	// longer than Prometheus keeps a backlog.
@@ -45,7 +45,7 @@ type seriesCoverage struct {
 	hash     uint64
 	runs     [3]run
 	interval uint32 // smoothed scrape interval; 0 if not known yet
-	next     uint32 // index of the series that was written after this one last time; see coverageTable
+	next     uint32 // index of the series that followed this one in the most recent write; see coverageTable
 }
 
 // newest returns the sender's most recent period without missed scrapes, or nil if it has none.

@@ -35,8 +35,9 @@ func (q *question) isCoveredBy(sender uint32) bool {
 }
 
 // isDue reports whether the scrape that follows the given timestamp should have arrived by now. A
-// series with a long scrape interval is allowed the full failover timeout, because the standby's
-// queue waits for most of an interval anyway.
+// scrape is normally overdue after two thirds of the failover timeout. If the scrape interval exceeds
+// that timeout, it is overdue only after the full timeout, because the standby's queue waits for most
+// of an interval anyway.
 func (q *question) isDue(last, interval int64) bool {
 	if interval > q.failover {
 		last += q.failover / 3
@@ -146,8 +147,8 @@ func (c *tenantCoverage) absent(q *question) peerpb.Outcome {
 // although the in-memory record does not show them. That happens if they predate a restart, are too
 // old, or were displaced by three newer periods of consecutive scrapes.
 func (c *tenantCoverage) mayHaveForgotten(series *seriesCoverage, q *question) bool {
-	// Stored samples do not identify their sender, so they prove nothing if the querying sender may
-	// have written them itself, out of order.
+	// The TSDB does not record which HA sender a sample came from. Reading it is therefore useless if the
+	// sender being checked may have written the samples at that time itself, out of order.
 	if own := series.newest(q.ID); !q.Known || own != nil && (q.Preferred || own.to >= q.t) {
 		return false
 	}

@@ -27,8 +27,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// behindWait is how long a share waits for this node to see the revision that it needs. After that
-// the coordinator resends the share in parts.
+// behindWait is how long a share waits for this node to see the revision of the cluster state that the
+// share needs. After that the coordinator resends the series of unchanged slots separately from the
+// rest.
 const behindWait = time.Second
 
 // Config holds the dependencies of a Replica. All fields except Tracer are required.
@@ -38,7 +39,8 @@ type Config struct {
 	// MaxAge is how long a share may wait for the storage.
 	MaxAge time.Duration
 	// Overloaded returns an error while this node is too low on memory to accept shares from other
-	// members. Room limits the total size of their shares that wait for the storage.
+	// members. The Room field limits the total size of the received shares that are waiting for the
+	// storage.
 	Overloaded func() error
 	Room       *gate.Gate
 	// Refused is called with the timestamps, in Unix minutes, of samples that this node has refused
@@ -169,9 +171,10 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 	}
 }
 
-// noteRefused reports for repair the timestamps, in Unix minutes, of samples that were refused for
-// outdated routing or the series limit, because other replicas may have stored them. The outcomes
-// are nil if the whole share was refused for outdated routing.
+// noteRefused reports the timestamps of refused samples, as Unix minutes, to Config.Refused, so that
+// this node can later fetch the samples from other replicas that stored them. It covers samples
+// refused for outdated routing or the series limit. The out argument is nil if the whole share was
+// refused for outdated routing.
 func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 	var minutes []int64
 	r := wire.NewReader(s.Frames)

@@ -20,9 +20,10 @@ type presence struct{ since, last time.Time }
 // stored twice if the standby reconnected first.
 type standbyLog map[uint32]presence
 
-// answer records a request of an HA standby, and returns STANDBY_RETURNS, which holds back its
-// samples, if it has been sending for less than the failover timeout. A pause while its samples are
-// held back does not restart that period, or a sender that retries rarely would wait forever.
+// The answer method records a request from an HA standby. If the standby has been sending for less
+// than the failover timeout, it returns STANDBY_RETURNS, which holds back the standby's samples. A
+// pause during that period does not restart the period; otherwise a sender that retries rarely would
+// wait forever.
 func (l standbyLog) answer(standby uint32, now time.Time, o *sendergroup.Options) peerpb.Outcome {
 	p, known := l[standby]
 	if o == nil || !known && len(l) >= standbysPerGroup*o.MaxGroups {

@@ -122,7 +122,7 @@ func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
 				next > 0 && (q.t-times[next-1] <= margin(interval) || !isGap(times[next]-times[next-1], interval)) {
 				out[q.index] = peerpb.Outcome_STORED
 			}
-		case next == 0 || q.Preferred: // for a preferred sender, the earlier samples may be its own
+		case next == 0 || q.Preferred: // no earlier sample is stored, or the earlier samples may be from the preferred sender that is being checked
 		case q.t-times[next-1] <= margin(interval) && !q.Marker:
 			out[q.index] = peerpb.Outcome_STORED
 		case !q.isDue(times[next-1], likely):

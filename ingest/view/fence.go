@@ -39,7 +39,8 @@ type Fence struct {
 	waits *prometheus.HistogramVec
 }
 
-// revisionShares counts the shares that were admitted under one revision.
+// revisionShares counts the shares that passed the fence at one revision of the cluster state and are
+// still being stored.
 type revisionShares struct {
 	revision uint64
 	shares   int
@@ -84,8 +85,9 @@ func (f *Fence) Set(v *View) {
 	f.changed = make(chan struct{})
 }
 
-// admitNewest counts a share under the newest view, and returns that view and its counter, or nil
-// if there is no view yet. The caller holds f.mu, so the view cannot change in between.
+// admitNewest registers a share as in progress under the newest view of the cluster, and returns that
+// view and its counter of shares, or nil if there is no view yet. The caller holds f.mu, so the view
+// cannot change in between.
 func (f *Fence) admitNewest() (*View, *revisionShares) {
 	if len(f.revisions) == 0 {
 		return nil, nil
@@ -104,7 +106,8 @@ func (f *Fence) Leave(e *revisionShares) {
 	f.dropFinished()
 }
 
-// dropFinished removes the oldest revisions that have no share left.
+// dropFinished removes the counters of the oldest revisions, up to the first revision that still has a
+// share in progress. The newest revision's counter is always kept.
 func (f *Fence) dropFinished() {
 	n := 0
 	for n < len(f.revisions)-1 && f.revisions[n].shares == 0 {

@@ -18,10 +18,11 @@ import (
 //
 // To the cluster this looks like a node that sees the change late: the shares are admitted under
 // the previous revision, so the node does not announce the new revision in its heartbeats yet.
-// Correctness does not depend on the timing, because writes wait for a node that takes longer.
+// Correctness does not depend on the timing: if a node takes longer to see the change, writes wait
+// for it.
 type previousView struct {
 	view       *View
-	admitted   *revisionShares // counts this view like a running share, so that heartbeats do not report a newer revision yet
+	admitted   *revisionShares // counts as a share in progress at the view's revision, so that heartbeats do not report a newer revision yet
 	writeUntil time.Time       // when this node stops routing its writes with the view
 }
 
@@ -38,8 +39,9 @@ func (f *Fence) keepPrevious(old, v *View) {
 	time.AfterFunc(acceptFactor*f.previousFor, func() { f.dropPrevious(h) })
 }
 
-// acceptFactor is how many times longer this node accepts shares that were routed with the old slot
-// table than it routes its own writes with that table. Other nodes may have seen the change later.
+// acceptFactor multiplies the time for which this node routes its own writes with the old slot table,
+// to give the time for which it accepts shares routed with that table. The latter is longer because
+// other nodes may have seen the change later.
 const acceptFactor = 3
 
 // dropPrevious stops using a view from before a slot change, which allows this node to report a
@@ -86,8 +88,8 @@ func (f *Fence) Admit(seen uint64, tenant string) (*View, *revisionShares) {
 	return f.admitNewest()
 }
 
-// sameTenant reports whether a tenant's shares may be checked against the older view, because
-// nothing but slots has changed for the tenant.
+// sameTenant reports whether the tenant, its ring assignment and this node's store are the same in
+// both views. Only then may the tenant's shares be checked against the older view.
 func sameTenant(old, v *View, tenant string) bool {
 	a, was := old.Tenant(tenant)
 	b, is := v.Tenant(tenant)

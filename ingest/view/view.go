@@ -42,8 +42,8 @@ type View struct {
 	// FloatsOnly is true if a member may run a release that supports only float samples. All other
 	// data is then refused.
 	FloatsOnly bool
-	// RecordsFills is true if every member records in the control state when it stores an HA
-	// standby's samples.
+	// RecordsFills is true if the releases of all members support recording in the control state that an
+	// HA standby's samples were stored in place of the preferred sender's.
 	RecordsFills bool
 	// SplitLabel is the label that names the tenant of a series; "" if all series of a request
 	// belong to one tenant.
@@ -128,7 +128,7 @@ func (t Tenant) Refuses(id string) error {
 	switch {
 	case t.Unready != "":
 		return fmt.Errorf("tenant %q: %s", id, t.Unready)
-	case t.Suspended: // authentication saw an active tenant, so use a retryable error and let it decide the retry
+	case t.Suspended: // suspended since authentication, so return a retryable error; the retry is authenticated again
 		return fmt.Errorf("tenant %q is suspended", id)
 	}
 	return nil
@@ -149,8 +149,8 @@ type Ring struct {
 	Name  string
 	Table *ring.Table
 
-	// Whole is the replica set of all slots if they all have the same replicas and quorum, and
-	// empty otherwise. If it is set, series need not be grouped by slot.
+	// Whole is the replica set that all slots have in common, if they all have the same replicas and
+	// quorum, and is empty otherwise. If it is not empty, series need not be grouped by slot.
 	Whole  ring.Set
 	Quorum int
 	Need   uint64 // revision of the newest change to any slot
@@ -187,7 +187,8 @@ func (r *Ring) HeldBy(st ring.Store) *ring.Held {
 	return &h
 }
 
-// Holding describes which slots of a tenant's ring this node holds in a view.
+// Holding is the state against which this node checks a tenant's shares: the tenant's ring and its
+// slot table, in one view of the cluster.
 type Holding struct {
 	ring.Holding
 	TenantRing *Ring

@@ -13,9 +13,9 @@ import (
 // flags ignore.
 type Asker struct {
 	ID uint32
-	// Known is false if the HA coverage query comes from an older release that encodes no flags. ID
-	// then identifies a standby sender, but differs from the ID under which that sender's samples
-	// are stored, and is 0 for an exemplar.
+	// Known is false if the HA duplicate check comes from a node on an older release, which encodes no
+	// flags. ID then identifies a standby sender, but differs from the ID under which that sender's
+	// samples are stored, and is 0 for an exemplar.
 	Known bool
 	// Preferred is true if the sample comes from the preferred sender of its HA group, not from a
 	// standby. Marker is true if the sample is a stale marker.
@@ -94,7 +94,8 @@ func (b *Batch) AddTimes(from *Batch, s Series, who Asker, withLabels bool) {
 	b.endQuestion(start, s.Hash, len(labels), s.Samples)
 }
 
-// AddValue adds a series without labels that has one float sample, at time 0.
+// AddValue adds a series to a query for HA duplicates. The series has the given hash, no labels, and
+// one float sample with value v at time 0.
 func (b *Batch) AddValue(hash uint64, v float64) {
 	start := b.begin(sampleBytes)
 	b.Frames = appendSample(b.Frames, 0, math.Float64bits(v))

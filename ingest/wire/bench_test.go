@@ -45,7 +45,7 @@ func benchmarkWalk(b *testing.B, request func(testing.TB, int) []byte, walk func
 			raw := request(b, n)
 			var batch Batch
 			lim := anyTime
-			lim.Describe = func(Metadata) bool { return false } // drop all metadata: in production nearly all of it is already cached and not sent again
+			lim.Describe = func(Metadata) bool { return false } // skip all metadata, as in production, where nearly all of it is cached and not sent to replicas again
 			b.SetBytes(int64(len(raw)))
 			b.ReportAllocs()
 			for b.Loop() {

@@ -197,9 +197,8 @@ func (d *decoding) read(f fields, v2 bool) error {
 	return f.err
 }
 
-// The side function returns the index of the positive buckets if both protobuf field numbers are
-// equal, and the index of the negative buckets otherwise. Callers pass the field number for
-// positive buckets as the second argument.
+// The side function maps the number of a protobuf bucket field to the index of the positive or the
+// negative buckets. Its second argument is the field number that stands for the positive buckets.
 func side(number, of int32) int {
 	if number == of {
 		return positive

@@ -256,7 +256,8 @@ func (c *cursor) varint() int64 {
 	return v
 }
 
-// list reads a list of items that take at least size bytes each; nil if it is empty.
+// The list function reads a count-prefixed list whose items take at least size bytes each. It returns
+// nil for an empty list.
 func list[T any](c *cursor, size int, item func(*cursor) T) []T {
 	n := c.uvarint()
 	if n > uint64(len(c.b)/size) {

@@ -21,7 +21,8 @@ func withStarts(lim Limits) Limits {
 	return lim
 }
 
-// startSample is a sample with its start timestamp. h is true for a histogram.
+// startSample is a sample with its start timestamp. Its field h is true if the sample is a native
+// histogram.
 type startSample struct {
 	start, t int64
 	v        float64

@@ -35,7 +35,7 @@ func (s *symbols) get(ref uint32) []byte {
 	if n := b[0]; n < 0x80 {
 		return b[1 : 1+n : 1+n]
 	}
-	f := fields{b: b} // cannot fail, because the symbol was parsed before it was added
+	f := fields{b: b} // parsing cannot fail, because the symbol was already parsed when the table was built
 	text, _ := f.span()
 	return text
 }

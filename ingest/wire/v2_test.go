@@ -236,7 +236,7 @@ func oracleV2(raw []byte, req *writev2.Request) (want []read, refused int, ok bo
 		plain := prompb.TimeSeries{}
 		for _, h := range ts.Histograms {
 			if h.ResetHint < 0 || h.ResetHint > 3 {
-				h.ResetHint = 0 // the conversion would truncate an unknown hint to its low byte
+				h.ResetHint = 0 // converting to remote write 1.0 would truncate an unknown counter reset hint to its low byte
 			}
 			plain.Histograms = append(plain.Histograms, histogramV1(h))
 		}
