@@ -29,8 +29,8 @@ func (p *plan) refine() {
 const (
 	maxRefined  = 2000    // maximum number of nodes for the flow optimisation, whose graph grows quadratically with them
 	maxWork     = 1 << 27 // maximum number of graph edges that the optimisation examines, which takes under half a second
-	pairCost    = 1 << 13 // cost of two replicas in one zone; higher than moving a replica on every edge of a cycle
-	unbalanced  = 1 << 26 // cost of a node with too many or too few slots; higher than all same-zone costs in a cycle
+	pairCost    = 1 << 13 // cost of two replicas in one zone; exceeds the total cost of the moves in any cycle
+	unbalanced  = 1 << 26 // cost of a node with too many or too few slots; exceeds the total pairCost in any cycle
 	unreachable = math.MaxInt32 / 4
 )
 

@@ -49,8 +49,8 @@ func (s SlotSet) SeriesOf(tenant string) (func(labels uint64) bool, error) {
 	return func(labels uint64) bool { return s.Has(KeyOf(hash, labels).Slot(s.Total)) }, nil
 }
 
-// WrittenTo returns the slots for which at least some writes in period p went to an epoch that the
-// callback selects.
+// WrittenTo returns the slots that had an epoch in which writes could start during period p. Only
+// epochs for which the callback returns true are considered.
 func (t *Table) WrittenTo(p Period, chosen func(*Span) bool) SlotSet {
 	return t.SlotsOf(func(yield func(*Span) bool) {
 		for g := range t.Spans() {

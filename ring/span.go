@@ -55,8 +55,8 @@ func (s *Span) Holders() []Store {
 	return all
 }
 
-// Spans iterates over the table's current and unexpired past epochs, grouping those that differ
-// only in their slot.
+// Spans iterates over the table's current epochs and its unexpired past epochs. Epochs that differ
+// only in their slot are grouped into one Span.
 func (t *Table) Spans() iter.Seq[*Span] {
 	return func(yield func(*Span) bool) {
 		spans := t.spans()

@@ -21,7 +21,7 @@ func TestTenureCountsFromWhenAStoreTookASlotOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table = stepTo(t, table, 0, 2, 2000, 1) // store 1 is the first holder of slot 0
+	table = stepTo(t, table, 0, 2, 2000, 1) // store 1 is the first replica of slot 0
 	table = stepTo(t, table, 1, 3, 3000, 2)
 	table = stepTo(t, table, 1, 4, 4000, 2, 1) // store 1 joins store 2 in slot 1
 	table = stepTo(t, table, 1, 5, 5000, 1)    // store 1 keeps slot 1 when store 2 leaves

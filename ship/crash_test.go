@@ -148,7 +148,7 @@ func killedAtEach(t *testing.T, template string, id ulid.ULID, objects int) {
 					t.Fatal("safe before it was verified")
 				}
 
-				for range 2 { // all state is on disk, so the restart can run in this process
+				for range 2 { // simulate the restart in this process, since all state is on disk
 					must(t, child(root, data, log, 0, ""))
 					wantReadable(t, root, id)
 					if !ledgerKnows(t, data, id) {

@@ -74,7 +74,7 @@ func TestAdoptedBlocksAreShippedWithTheLabelsOfTheirStore(t *testing.T) {
 		require.True(t, b.safe(0, id))
 	}
 
-	next := newBed(t, "a") // a second node, which takes over the same blocks of the removed node
+	next := newBed(t, "a") // a second node, which has taken over the same blocks from the removed node
 	next.bucket, next.sources[0].Adopted = b.bucket, src.Adopted
 	next.restart(t)
 	require.Zero(t, next.sync(t))

@@ -82,12 +82,12 @@ func (f *folder) Delete(ctx context.Context, name string) error {
 			break
 		}
 	}
-	return nil //nolint:nilerr // a folder that is not empty stays
+	return nil //nolint:nilerr // failing to remove a non-empty parent directory is expected
 }
 
 // reader is an io.Reader that fails once its context is canceled.
 type reader struct {
-	ctx context.Context //nolint:containedctx // lives for one copy.
+	ctx context.Context //nolint:containedctx // the reader is used for a single copy operation
 	r   io.Reader
 }
 

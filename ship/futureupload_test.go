@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A forward clock jump triggers a head compaction, so an upload while the clock is ahead is the
-// usual case.
+// A block that was uploaded while the clock was ahead must become deletable after the clock is
+// corrected. Such uploads are likely, because a forward clock jump triggers a head compaction.
 func TestABlockUploadedWhileTheClockWasAheadBecomesSafe(t *testing.T) {
 	b := newBed(t, "a")
 	src, now := b.sources[0], time.Now()

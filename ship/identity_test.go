@@ -102,7 +102,7 @@ func TestAnotherBucketGetsAllLocalBlocks(t *testing.T) {
 	long := time.Now().Add(-time.Hour)
 	require.NoError(t, os.Chtimes(b.sources[0].Dir, long, long))
 	bucket := b.monitor(t, folderAt(t, other))
-	b.sync(t) // scan before the first test write to the new bucket
+	b.sync(t) // scan once before the new bucket has had a health check
 	require.NoError(t, bucket.Probe(t.Context()))
 	b.sync(t)
 	require.Equal(t, samples, readable(t, other, id), "the configuration names another bucket")

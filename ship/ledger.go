@@ -42,7 +42,7 @@ type Ledger struct {
 	entries map[blockKey]Entry
 	newest  time.Time // time of the most recent upload
 
-	doubted atomic.Bool   // true until the bucket is confirmed to be the one that holds the uploaded blocks
+	doubted atomic.Bool   // true until the configured bucket is confirmed to hold the uploaded blocks
 	clears  atomic.Uint64 // number of times that the ledger was cleared
 }
 

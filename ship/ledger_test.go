@@ -115,7 +115,7 @@ func TestLedgerWithADamagedByte(t *testing.T) {
 func TestLedgerForgetsAndShrinks(t *testing.T) {
 	dir := t.TempDir()
 	l := openLedger(t, dir)
-	l.lines = 2 * compactLines // as if most lines referred to deleted blocks
+	l.lines = 2 * compactLines // simulate a ledger file in which most lines refer to deleted blocks
 	for i := range 4 {
 		must(t, l.Record(entry("a", i)))
 	}

@@ -26,8 +26,9 @@ type provider struct {
 	// The config field is the zero value of the provider's configuration type.
 	config any
 	open   func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error)
-	// The connects field holds the provider's name if opening a bucket contacts the object store or
-	// the instance metadata service. Such buckets are opened on first use.
+	// The connects field is set to the provider's name if opening a bucket contacts the object store or
+	// the instance metadata service, and is empty otherwise. If it is set, buckets are opened on first
+	// use.
 	connects objstore.ObjProvider
 }
 
@@ -54,7 +55,7 @@ var providers = map[objstore.ObjProvider]provider{
 		return withCancellation(cos.NewBucket(log, conf, component, proxy.watch))
 	}},
 	objstore.ALIYUNOSS: {config: oss.Config{}, open: func(conf []byte, log kitLog, _ *proxyUse) (objstore.Bucket, error) {
-		return withCancellation(oss.NewBucket(log, conf, component, nil)) // wrapping this provider's transport would make it use a proxy
+		return withCancellation(oss.NewBucket(log, conf, component, nil)) // no proxy tracking: wrapping the transport would make this provider use a proxy
 	}},
 	objstore.OCI: {config: oci.Config{}, connects: objstore.OCI, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
 		return oci.NewBucket(log, conf, proxy.watch)

@@ -144,7 +144,7 @@ type verdict int
 const (
 	foreign verdict = iota // the block belongs to another tenant, or to a newer tenant of the same name
 	ours                   // the block belongs to the deleted tenant and must be marked for deletion
-	others                 // the block belongs to a tenant of the same name, possibly in another cluster
+	others                 // the block has the tenant's name, but may hold data of another cluster or a newer tenant
 )
 
 // classify classifies a block by its owner, and also returns its replica label.

@@ -25,7 +25,7 @@ func (s s3Reasons) RoundTrip(req *http.Request) (*http.Response, error) {
 		return resp, err
 	}
 	const most = 16 << 10
-	begin, _ := io.ReadAll(io.LimitReader(resp.Body, most)) // the client gets any read error when it reads the rest of the body
+	begin, _ := io.ReadAll(io.LimitReader(resp.Body, most)) // a read error recurs when the MinIO client reads the rest of the body
 	resp.Body = struct {
 		io.Reader
 		io.Closer

@@ -55,8 +55,8 @@ const (
 	// request latency, not bandwidth.
 	workers = 4
 
-	// forgetAfter is the age at which the upload ledger drops the entries of a tenant that this
-	// node no longer has.
+	// forgetAfter is how old an entry in the upload ledger must be before it is dropped, if this node no
+	// longer has the entry's tenant.
 	forgetAfter = 90 * 24 * time.Hour
 
 	// confirmationTTL is how long failed uploads are retried without checking again that the tenant
@@ -277,9 +277,10 @@ type result struct {
 	unconfirmed error // error from checking that the tenant still exists
 }
 
-// ship scans one tenant's directories and uploads its blocks. No upload starts after ctx is
-// canceled; running uploads use the work context. Pending blocks are counted even if the bucket is
-// down. The probe callback returns the result of this scan's test write to the bucket.
+// ship scans one tenant's directories and uploads its blocks. No upload starts after ctx is canceled,
+// but running uploads continue until the second context (work) ends. Pending blocks are counted even
+// if the bucket is down. The probe callback returns the result of this scan's test write to the
+// bucket.
 func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error) (r result) {
 	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTimeout) {
 		return r

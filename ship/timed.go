@@ -44,7 +44,7 @@ func (b *timedBucket) withLimit(ctx context.Context, limit time.Duration, call f
 	if err == nil || b.IsObjNotFoundErr(err) {
 		return err
 	}
-	err = b.proxy.explain(fmt.Errorf("%w", err)) // without wrapping, provider errors would be logged with a stack trace
+	err = b.proxy.explain(fmt.Errorf("%w", err)) // drop the provider's error formatting, which would log a stack trace
 	b.failed(ctx, err)
 	return err
 }

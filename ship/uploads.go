@@ -146,7 +146,7 @@ func (u *Uploads) walk(ctx context.Context, tenant string, f func(incarnation ui
 		text, _, _ := strings.Cut(strings.TrimPrefix(name, folder), "/")
 		incarnation, err := strconv.ParseUint(text, 10, 64)
 		if err != nil || path.Ext(name) != ".json" {
-			return nil //nolint:nilerr // other objects are skipped
+			return nil //nolint:nilerr // skip objects that are not upload records
 		}
 		return f(incarnation, name)
 	}, objstore.WithRecursiveIter())

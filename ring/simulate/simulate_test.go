@@ -126,7 +126,7 @@ func TestLossAgainstCounting(t *testing.T) {
 	if one := OfSlots(table).Lose(in.Nodes, 1, 3, 2, 500, nil, 1000, 1); one.Any != 0 {
 		t.Errorf("one of three replicas lost: %+v", one)
 	}
-	random := OfSlots(table).Lose(in.Nodes, 3, 3, 2, 500, nil, 100, 1) // samples 100 of the 120 possible triples
+	random := OfSlots(table).Lose(in.Nodes, 3, 3, 2, 500, nil, 100, 1) // tries 100 of the 120 combinations of three nodes
 	if random.All || random.Tries != 100 || random.Any == 0 {
 		t.Errorf("%+v", random)
 	}

@@ -21,9 +21,8 @@ import (
 // readRounds is how many samples each series has when it is read: five minutes.
 const readRounds = 20
 
-// The reads table lists the benchmarked queries, each as a path of Prometheus' API and a parameter.
-// The first query runs only once: it makes the server sort all series, and later queries reuse that
-// order.
+// The reads table lists the benchmarked queries, each as a Prometheus API path and a parameter. The
+// first query runs only once: it makes the server sort all series, and later queries reuse that order.
 var reads = []struct{ name, path, parameter, value string }{
 	{"first count", "query", "query", `count({__name__=~".+"})`},
 	{"count", "query", "query", `count({__name__=~".+"})`},

@@ -23,8 +23,8 @@ const (
 	// minAnswers is the number of HTTP responses that the pinned version of the compliance suite
 	// logs. It guards against a suite that passes without sending requests.
 	minAnswers = 205
-	// validTwin is the name suffix of a compliance test that repeats another test's request and
-	// requires status 204. If such a test exists, the original test's request is valid too.
+	// validTwin is the name suffix that marks a compliance test as a repeat of another test. The repeat
+	// sends the same request and requires status 204, so the original test's request is known to be valid.
 	validTwin = "_returns_204"
 )
 

@@ -20,9 +20,9 @@ type chaos struct {
 	longest time.Duration // maximum duration of an outage
 }
 
-// The actions table maps names to the faults and operator actions that the simulation picks from.
-// Each action leaves the number of running nodes and tenants unchanged. Tenants are also changed
-// during outages.
+// The actions table maps names to the faults and operator actions that the simulation picks from. Each
+// action leaves the number of running nodes and tenants unchanged. An action that causes an outage may
+// also move or recreate a tenant during that outage.
 var actions = map[string]func(*chaos){
 	"stop":      (*chaos).stopNode,
 	"kill":      (*chaos).killNode,
@@ -42,7 +42,7 @@ func pick[T any](x *chaos, from []T) T { return from[x.random.IntN(len(from))] }
 
 func (x *chaos) oneIn(n int) bool { return x.random.IntN(n) == 0 }
 
-// upTo returns a random duration in whole milliseconds.
+// upTo returns a random duration shorter than d, in whole milliseconds.
 func (x *chaos) upTo(d time.Duration) time.Duration {
 	return time.Duration(x.random.Int64N(int64(d))).Truncate(time.Millisecond)
 }

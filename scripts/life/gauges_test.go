@@ -79,8 +79,8 @@ func (c *cluster) read() gauges {
 }
 
 // checkEpochs counts the past epochs that a node remembers, and checks that each is dropped a day
-// after the longest retention has passed. The check allows extra time, because a late sample that
-// outlives its retention before it is uploaded to the bucket delays the dropping.
+// after the longest retention has passed. The check allows extra time, because an epoch is dropped
+// later if a late sample's retention ends before the sample is uploaded to the bucket.
 func (c *cluster) checkEpochs(n *node) (count int) {
 	expired := time.Now().Add(-longestRetention - day - blockTimeout - 2*c.timing.WithDefaults().Expire)
 	for _, r := range n.run.Cluster.State().AllRings() {

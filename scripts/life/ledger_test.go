@@ -29,8 +29,8 @@ const anyHolder holders = 1
 // The found type maps each sample that the test read back to the nodes that store it.
 type found map[point]holders
 
-// expectation selects which of the samples that the test sent must be present: samples with
-// timestamps in (from, to] that were acknowledged before the time ackedBefore.
+// expectation selects the sent samples that must be present: those whose timestamps are in (from, to]
+// and that were acknowledged before the time in the ackedBefore field.
 type expectation struct {
 	from, to, ackedBefore int64
 	// The replicated flag requires each sample to be on as many nodes as its ring's replication

@@ -192,7 +192,7 @@ func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {
 		_, err := c.try(c.nodes[1], "cluster", "drain", "n2")
 		require.ErrorContains(t, err, "n2 may have the only copy of some samples: the samples of tenant kept")
 		require.NoError(t, os.Remove(filepath.Join(c.nodes[0].cfg.DataDir, "backfill.json")))
-		c.operate("cluster", "drain", "n2", "--timeout", "1h") // The drain is retried until the repair has finished.
+		c.operate("cluster", "drain", "n2", "--timeout", "1h") // The command is retried until the repair has finished and the drain is allowed.
 		c.stop(c.nodes[1])
 		require.NoError(t, kept.query(c.nodes[0], day))
 	})

@@ -66,7 +66,7 @@ type tenant struct {
 
 	mu     sync.Mutex
 	ledger []scrape
-	next   int // index of the first scrape in the ledger that still has to be sent
+	next   int // index in the ledger field of the first scrape that still has to be sent
 	copies int8
 	// The retention field is the tenant's current retention. The shorter field is a pending,
 	// reduced retention that takes effect at the time shorterAt, which is zero if no change is

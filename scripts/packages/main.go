@@ -41,7 +41,7 @@ func run(ctx context.Context, version, out string, binaries []string) error {
 		return fmt.Errorf("SOURCE_DATE_EPOCH: %w", err)
 	}
 	r := release{version: version, date: time.Unix(seconds, 0), out: out}
-	if err := errors.Join(os.RemoveAll(out), os.MkdirAll(out, 0o755)); err != nil { //nolint:gosec // packages are public
+	if err := errors.Join(os.RemoveAll(out), os.MkdirAll(out, 0o755)); err != nil { //nolint:gosec // release packages may be world-readable
 		return err
 	}
 	for _, b := range binaries {
@@ -134,7 +134,7 @@ func (r release) fill(stage, binary string) error {
 		if name == "muster" {
 			mode = 0o755
 		}
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { //nolint:gosec // packages are public
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { //nolint:gosec // release packages may be world-readable
 			return err
 		}
 		if err := errors.Join(os.WriteFile(path, content, mode), os.Chmod(path, mode)); err != nil { // Chmod overrides the umask.
@@ -158,5 +158,5 @@ func writeChecksums(dir string) error {
 		}
 		fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(content), f.Name())
 	}
-	return os.WriteFile(filepath.Join(dir, "SHA256SUMS"), sums.Bytes(), 0o644) //nolint:gosec // packages are public
+	return os.WriteFile(filepath.Join(dir, "SHA256SUMS"), sums.Bytes(), 0o644) //nolint:gosec // release packages may be world-readable
 }

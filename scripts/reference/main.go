@@ -35,7 +35,7 @@ func main() {
 	log.SetFlags(0)
 	text, err := reference()
 	if err == nil {
-		err = os.WriteFile("docs/reference.md", text, 0o644) //nolint:gosec // a document
+		err = os.WriteFile("docs/reference.md", text, 0o644) //nolint:gosec // the generated documentation may be world-readable
 	}
 	if err != nil {
 		log.Fatal(err)

@@ -193,8 +193,9 @@ func TestAnUnfinishedTransferIsNotRead(t *testing.T) {
 	require.NoDirExists(t, filepath.Dir(folder))
 }
 
-// An interrupted rebuild of a store has fetched the newest time range. It has also written an older
-// block, which seal.json does not list yet.
+// The test simulates a departed node's store whose rebuild from other replicas was interrupted. The
+// newest time range has been fetched. An older block has been written too, but is not yet in the
+// store's block list (seal.json).
 func TestAnUnfinishedRebuildIsReadWithItsGaps(t *testing.T) {
 	dir, blocks := t.TempDir(), writeBlocks(t)
 	missing := []tsdb.Interval{{Maxt: start.Add(time.Hour).UnixMilli()}}
@@ -234,7 +235,8 @@ func TestAdoptedBlocksExpire(t *testing.T) {
 	if err := a.Expire(retention(0, false)); err != nil || onDisk() != len(blocks) {
 		t.Fatalf("without a retention: %d left (%v)", onDisk(), err)
 	}
-	// Only the block with the future sample is left, because it ends three hours later.
+	// Only the block with the future sample is kept, because its time range ends three hours later and has
+	// not expired yet.
 	if err := a.Expire(retention(48*time.Hour, false)); err != nil || onDisk() != 1 {
 		t.Fatalf("after two days: %d left (%v)", onDisk(), err)
 	}

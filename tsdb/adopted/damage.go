@@ -63,7 +63,7 @@ func (o blockOwner) ReadFailed(dir string) {
 	}
 	o.work.Go(func() {
 		defer o.checking.Store(false)
-		_ = o.check(o.ctx, dir) // the failed query has already returned its own error
+		_ = o.check(o.ctx, dir) // ignore the error: the query that triggered this check has already failed
 	})
 }
 

@@ -208,7 +208,7 @@ func (a *scenarioRun) start(ctx context.Context, preferred func(testbed.Slot) bo
 		return err
 	}
 	a.readers = &readers{scenarioRun: a, tenant: a.all.Tenant, asked: map[string]time.Time{}}
-	if err := fleet.Await(ctx, 100*time.Millisecond, func() error { // The first write creates the tenant and may lose a race to do so.
+	if err := fleet.Await(ctx, 100*time.Millisecond, func() error { // Retry, because the first write races with other attempts to create the tenant.
 		if p := a.once(ctx, a.leader, a.all); !p.Acked() {
 			return fmt.Errorf("the first write was refused: %d %s", p.Status, p.Says)
 		}

@@ -246,7 +246,7 @@ var Restart = Scenario{"voters killed during a move", func(ctx context.Context, 
 		return err
 	}
 	a.wait(ctx, a.Hold+6*time.Second)
-	told() // Stop assuming that the partitioned node is out of date: any restarted voter may become leader and update it.
+	told() // From here on the partitioned node may be up to date, because any restarted voter may become leader and update it.
 	for _, outage := range slices.Delete(dead, 1, 2) {
 		if err := a.Return(ctx, outage); err != nil {
 			return err
@@ -269,7 +269,7 @@ var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context,
 	if err := errors.Join(a.addWeight(ctx, gains), a.settled(ctx, func(s testbed.Slot) bool { return !of(s) })); err != nil {
 		return err
 	}
-	var held testbed.Table // slot table at the point when the move waits only for the frozen node
+	var held testbed.Table // the slot table once only the frozen node blocks the move
 	if err := a.await(ctx, "the status to list only "+victim.Name, func(t testbed.Table) bool {
 		held = t
 		return slices.Equal(t.WaitingFor, []string{victim.Name})

@@ -84,7 +84,7 @@ func (c slotHistory) note(watched []int, t testbed.Table, began, ended time.Time
 		s := t.Slots[n]
 		all := c[n]
 		if len(all) > 0 && all[len(all)-1].changed > s.Changed {
-			continue // The table came from a lagging node.
+			continue // Ignore an outdated slot table from a lagging node.
 		}
 		if len(all) == 0 || all[len(all)-1].changed < s.Changed {
 			all = append(all, slotPeriod{changed: s.Changed, replicas: s.Replicas, heard: map[string]time.Time{}})

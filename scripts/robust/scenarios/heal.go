@@ -160,8 +160,9 @@ const (
 // they cannot, because every node holds every slot.
 func (h *healRun) moves() bool { return h.Scenario.moves && h.Nodes > 3 }
 
-// count compares the samples in all stores with the acknowledged samples. If a metric name is
-// given, only its series are checked, and the last argument must be the name's index.
+// count compares the samples in all stores with the acknowledged samples. If a metric name is given,
+// only that metric's series are checked, and the last argument must be the index i for which
+// load.Name(i) returns that name.
 func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part int) (all []StoreCount, err error) {
 	if h.moves() {
 		r, err := h.check.copies(ctx, h.Fleet.Nodes, want, name, part)
@@ -201,7 +202,7 @@ func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing ma
 // so that the test's reads cost the same in every phase.
 func (h *healRun) rest(ctx context.Context) error {
 	want := h.load.Ledger()
-	d := max(h.Before, 2*h.block) // Wait two block durations, because replicas do not compare the block during which a node received its slots.
+	d := max(h.Before, 2*h.block) // Wait at least two block durations: replicas are not compared for the block range in which a node received its slots.
 	for i, end := 0, time.Now().Add(d); time.Now().Before(end); i++ {
 		if _, _, err := h.look(ctx, want, i); err != nil {
 			return err

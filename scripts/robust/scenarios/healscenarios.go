@@ -74,7 +74,7 @@ func one(fault testbed.Fault) func(context.Context, *healRun) error {
 func (h *healRun) fail(ctx context.Context, fault testbed.Fault, n *fleet.Node, d time.Duration) error {
 	h.Say("%s %s for %v", fault.Name, n.Name, d)
 	outage := fault.Do(h.Run, n)
-	if fault.Name != testbed.Pair.Name { // If only one link is cut, both nodes still reach a quorum.
+	if fault.Name != testbed.Pair.Name { // With only one link cut, both nodes still reach a quorum and must accept writes.
 		h.excused = append(h.excused, outage)
 	}
 	if err := fleet.Rest(ctx, d); err != nil {

@@ -80,9 +80,9 @@ func (r StoreCount) String() string {
 // The whole method reports whether the store has every expected sample and no invalid samples.
 func (r StoreCount) whole() bool { return r.Missing+r.Twice+r.Wrong+r.Unknown+r.Foreign == 0 }
 
-// count compares a node's store with the acknowledged samples, assuming that no slot has moved. If
-// a metric name is given, only its series are checked, and the part argument must be the name's
-// index for load.Name.
+// count compares a node's store with the acknowledged samples, assuming that no slot has moved. If a
+// metric name is given, only that metric's series are checked, and the last argument must be the index
+// i for which load.Name(i) returns that name.
 func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
 	r := StoreCount{Store: n.Name}
 	for _, tenant := range c.tenants {
@@ -101,8 +101,8 @@ func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger,
 }
 
 // The copies method checks that each acknowledged sample has three replicas across all stores,
-// regardless of slot assignment. If a metric name is given, only its series are checked, and the
-// part argument must be the name's index for load.Name.
+// regardless of slot assignment. If a metric name is given, only that metric's series are checked, and
+// the last argument must be the index i for which load.Name(i) returns that name.
 func (c *storeCheck) copies(ctx context.Context, nodes []*fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
 	r := StoreCount{Store: "the cluster"}
 	for _, tenant := range c.tenants {

@@ -17,12 +17,12 @@ func TestAStoreIsComparedSampleBySample(t *testing.T) {
 	want := load.Ledger{first: {{At: 10, Round: 1}, {At: 20, Round: 2}, {At: 30, Round: 3}}, second: {{At: 10, Round: 1}}}
 	all := len(want[first])*first.Samples() + len(want[second])*second.Samples()
 	slots := map[*load.Template][]int{first: make([]int, first.Samples()), second: make([]int, second.Samples())}
-	slots[first][49] = 1 // This series belongs to the other node.
+	slots[first][49] = 1 // Put this series in a slot of n2, whose store is not checked.
 
 	v := func(round int) float64 { return load.Value(1, round) }
 	for _, c := range []struct {
 		name   string
-		series int // series index in the first template
+		series int // index of the series under test in the first request template
 		chunks [][]point
 		want   StoreCount
 	}{
@@ -40,8 +40,8 @@ func TestAStoreIsComparedSampleBySample(t *testing.T) {
 				storeCheck: &storeCheck{load: l, table: testbed.Table{Slots: []testbed.Slot{{Replicas: []string{"n1"}}, {Replicas: []string{"n2"}}}}, slots: slots},
 				tenant:     "a", want: want, report: &r, seen: map[*load.Template][]bool{},
 			}
-			// Series 1 and 2 of the first request depend on the test case. All other series are
-			// complete.
+			// Add all samples of every series except series 1 and 2 of the first request, whose samples depend on
+			// the test case.
 			for i := range first.Samples() - 1 {
 				if i == 1 || i == 2 {
 					continue

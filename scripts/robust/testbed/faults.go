@@ -67,7 +67,7 @@ func (r *Run) Freeze(n *fleet.Node) *Outage {
 	n.Freeze()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o.frozen = time.Now() // Requests that started before this time may have been served before the freeze.
+	o.frozen = time.Now() // A request that started earlier may have been served before the node froze.
 	return o
 }
 

@@ -30,14 +30,15 @@ import (
 type plugin struct {
 	name      string // name of a tool in this module's go.mod
 	parameter string
-	only      []string // generated files to write; nil writes all
+	only      []string // names of the generated files to write; nil means all of them
 }
 
 var plugins = []plugin{
 	{"protoc-gen-go", "paths=source_relative", nil},
 	{"protoc-gen-go-grpc", "paths=source_relative", nil},
 	{"protoc-gen-go-vtproto", "paths=source_relative,features=marshal+unmarshal+size", nil},
-	// Only the write path decodes messages without copying their bytes.
+	// Only the messages of the write path get decoders that reference the input buffer instead of copying
+	// it (unmarshal_unsafe).
 	{
 		"protoc-gen-go-vtproto", "paths=source_relative,features=marshal+unmarshal+unmarshal_unsafe+size",
 		[]string{"peerpb/peer_vtproto.pb.go", "storepb/write_vtproto.pb.go"},

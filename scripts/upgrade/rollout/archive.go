@@ -49,7 +49,7 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	if err := awaitBlocks(ctx, f.Nodes); err != nil {
 		return err
 	}
-	if _, err := n.CLI(ctx, "tenant", "create", "since", "--retention", "0"); err != nil { // This tenant is in the Raft log but in no snapshot.
+	if _, err := n.CLI(ctx, "tenant", "create", "since", "--retention", "0"); err != nil { // Created after the snapshots, this tenant exists only in the Raft log.
 		return err
 	}
 	// A block is written between 0.5 and 0.6 block durations after its time range ends. Wait until

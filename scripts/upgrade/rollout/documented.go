@@ -129,7 +129,7 @@ var index = regexp.MustCompile(`\[\d+\]`)
 func namesOf(data json.RawMessage) (names []string) {
 	fields, _ := fieldsOf(data) // Ignore the error, because some commands print nothing.
 	for field := range fields {
-		if !strings.HasSuffix(field, "]") { // The number of array elements does not matter.
+		if !strings.HasSuffix(field, "]") { // Skip the paths of array elements, because their number may vary.
 			names = append(names, index.ReplaceAllString(field, "[]"))
 		}
 	}

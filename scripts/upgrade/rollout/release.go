@@ -75,7 +75,7 @@ func unpack(archive, dir string) error {
 }
 
 func tar(args ...string) error {
-	if out, err := exec.Command("tar", args...).CombinedOutput(); err != nil { //nolint:noctx // takes a moment
+	if out, err := exec.Command("tar", args...).CombinedOutput(); err != nil { //nolint:noctx // tar finishes quickly, so it needs no cancellation
 		return fmt.Errorf("tar: %w: %s", err, out)
 	}
 	return nil

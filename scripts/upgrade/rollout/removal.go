@@ -27,7 +27,8 @@ type removalUpgrade struct {
 func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	// Keep the default block duration, because backfill processes one block window at a time.
+	// Keep the default block duration. Backfill copies one block's time range at a time, so short blocks
+	// would slow it down.
 	bucket := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", filepath.Join(r.Dir, "bucket"))
 	if err := r.Start(ctx, fleet.Config{Binary: release.Binary, Nodes: 5, Args: []string{"--objstore.config", bucket}}); err != nil {
 		return err
@@ -79,13 +80,14 @@ func adoptedBlocks(dir string) []string {
 	return found
 }
 
-// beginRemoval starts removing n4. Maintenance mode keeps its slots from moving.
+// beginRemoval starts removing node n4. It first enables maintenance mode, so that n4's slots do not
+// move and the removal stays unfinished.
 func (u *removalUpgrade) beginRemoval(ctx context.Context) error {
 	if err := errors.Join(u.cli(ctx, "settings", "set", "maintenance=true"), u.cli(ctx, "ring", "set", "single", "--nodes", "n3,n4")); err != nil {
 		return err
 	}
 	return u.awaitStatus(ctx, `"removing"`, func(ctx context.Context) {
-		_, _ = u.Fleet.Nodes[0].CLI(ctx, "cluster", "remove", "n4", "--timeout", "1s") // The command is expected to time out.
+		_, _ = u.Fleet.Nodes[0].CLI(ctx, "cluster", "remove", "n4", "--timeout", "1s") // The command times out, but the removal continues.
 	})
 }
 
