@@ -190,8 +190,8 @@ func (p *pass) lookUp() storage.SeriesRef {
 	if ref != 0 {
 		return ref
 	}
-	// The lookup failed, so the series is new or the sender's label hash is wrong. Retry with the
-	// real hash, or samples of this series already in the appender would go unnoticed.
+	// The series is new, or the sender's label hash is wrong. Retry with a locally computed hash, or a
+	// known series' earlier samples in this appender would be overlooked.
 	if own := ls.Hash(); own != p.hash {
 		p.hash = own
 		ref, _ = p.refs.GetRef(ls, own)
@@ -305,7 +305,7 @@ func (s *deferredSample) refusedBy(err error) bool {
 // appendAgain appends a deferred sample by its labels, because the series may have been created or
 // removed since the first attempt.
 func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptions) error {
-	if s.start != 0 && !s.startIsNew { // refuse out-of-order samples until checked for duplicates
+	if s.start != 0 && !s.startIsNew { // reject it if out of order, because it must first be compared with the stored samples
 		opts.RejectOutOfOrder = true
 	}
 	ls, ok := keepLabels(s.labels)

@@ -101,8 +101,9 @@ func (s *creationsSince) newestAt(at int64) storage.SeriesRef {
 	return s.marks[next-1].ref
 }
 
-// isNew reports whether a series was created after s.from. A series that was created because its
-// slot moved to this node does not count as new.
+// isNew reports whether a series was created after s.from and after the arrived argument, which is the
+// time when the series' slot moved to this node. A series that was created because of that move
+// therefore does not count as new.
 func (s *creationsSince) isNew(ref storage.SeriesRef, arrived int64) bool {
 	return ref > s.ref && (arrived <= s.from || ref > s.newestAt(arrived))
 }

@@ -119,8 +119,8 @@ func (e *engine) lockDue() (due int64, ok bool) {
 // endOf returns the last millisecond of the block time range with the given number.
 func endOf(window int64, d time.Duration) int64 { return (window+1)*d.Milliseconds() - 1 }
 
-// cutDue compacts the head up to the end of the block time range numbered due, and then compacts
-// the out-of-order head. The caller holds the cutting mutex.
+// cutDue compacts the head up to the end of the block time range with the given number, and then
+// compacts the out-of-order head. The caller holds the cutting mutex.
 func (e *engine) cutDue(ctx context.Context, due int64) (windows int, err error) {
 	windows, err = e.cutWindows(ctx, endOf(due, e.cfg.BlockDuration), false)
 	if err == nil {
@@ -224,10 +224,10 @@ func (e *engine) cutRange(ctx context.Context, mint, maxt int64) error {
 	return nil
 }
 
-// raiseMinValidTime directs all further samples before end to the out-of-order head. A sample
-// appended to a range that is being compacted would be lost when the range is truncated. The TSDB's
-// own safety margin is half a window before its newest sample, which is not enough if a tenant's
-// samples are delayed or have stopped.
+// raiseMinValidTime directs all further samples older than the given time to the out-of-order head. A
+// sample appended to a range that is being compacted would be lost when the range is truncated. The
+// TSDB itself does this only for samples that are half a block duration older than its newest sample,
+// which is not enough if a tenant's samples are delayed or have stopped.
 //
 // No appender is open while the writing lock is held, and the next appender observes the new limit.
 func (e *engine) raiseMinValidTime(end int64) {

@@ -68,7 +68,7 @@ func TestWindowsAreCutByTheClock(t *testing.T) {
 				t.Fatalf("%d blocks", n)
 			}
 			expectHeld(t, db, `{__name__="up"}`, sample{base, 1}, sample{base + ms - 1, 2})
-			// The tenant accepts samples again after the pause.
+			// The tenant accepts samples again after this period without writes.
 			now := c.now().UnixMilli()
 			mustStore(t, db, series{metric("up"), []sample{{now, 3}}})
 			expectHeld(t, db, `{__name__="up"}`, sample{base, 1}, sample{base + ms - 1, 2}, sample{now, 3})

@@ -92,7 +92,7 @@ func engineOptions(cfg *Config) *promtsdb.Options {
 	o.MinBlockDuration = cfg.BlockDuration.Milliseconds()
 	o.MaxBlockDuration = o.MinBlockDuration
 	o.RetentionDuration = 0
-	o.EnableOverlappingCompaction = false // vertical compaction would race with the shipper
+	o.EnableOverlappingCompaction = false // merging overlapping blocks would race with their upload
 	o.MaxBlockChunkSegmentSize = cmp.Or(cfg.ChunkFileBytes, blockSegment)
 	o.EnableExemplarStorage = true         // the buffer grows on demand, see exemplarRing
 	o.FloatChunkEncoding = chunkenc.EncXOR // the only float encoding that Thanos reads
@@ -180,7 +180,7 @@ func (e *engine) restoreMinValidTime() error {
 	}
 	at, ok, err := wlog.ReadMinValidTime(filepath.Join(e.dir, walName))
 	if err != nil || !ok {
-		return nil //nolint:nilerr // without a truncation time, replay skips no samples
+		return nil //nolint:nilerr // if the WAL records no truncation time, its replay skips no samples
 	}
 	if err := head.Truncate(at); err != nil {
 		return errors.Join(fmt.Errorf("open TSDB: %w", err), e.close())

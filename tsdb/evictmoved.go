@@ -194,8 +194,8 @@ func (e *engine) compactSelected(sel selection) error {
 	go func() {
 		done <- e.compact(context.Background(), func() error { return e.db.CompactSelectedSeries(sel.refs) })
 	}()
-	// The eviction writes blocks in time order, so all are complete once the block with the newest
-	// chunk is.
+	// The eviction writes blocks in time order, so all blocks are complete as soon as the block with the
+	// newest chunk appears.
 	last := func(m promtsdb.BlockMeta) bool {
 		return m.Compaction.FromSelectedSeries() && m.MinTime <= sel.newest && sel.newest < m.MaxTime
 	}

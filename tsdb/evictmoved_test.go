@@ -113,7 +113,7 @@ func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
 	closeDB(t, db)
 	db = reopenDB(t, cfg)
 	sameHeld(t, db, want)
-	// Retention deletes eviction blocks like any other block.
+	// Retention deletes the blocks of evicted series like any other block.
 	c.advance(time.Hour)
 	db.SetTenants([]Settings{{Key: acme, Retention: time.Minute}}, nil)
 	db.retainAll(t.Context())

@@ -186,8 +186,8 @@ func setAll(out []Outcome, o Outcome) {
 // for series that match any of the selectors, sorted by labels. The errors are the same as for
 // ChunkQuerier.
 func (d *DB) Exemplars(ctx context.Context, key Key, mint, maxt int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
-	// Do not open an idle tenant. WAL replay restores only exemplars that are newer than the
-	// blocks, and an idle tenant has none.
+	// Do not open an idle tenant, whose samples are all in blocks. WAL replay restores only exemplars that
+	// are newer than the blocks, so it would restore none.
 	if t, err := d.find(key); err == nil && t.isIdle() {
 		return nil, nil
 	}

@@ -126,9 +126,9 @@ func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool 
 	if newest, ok := p.fetched.times[p.hash]; !ok || newest != t {
 		return false
 	}
-	// A replica that has the original sample in its head accepts a second value for the timestamp
-	// once it is too old for an in-order append or the series has a newer sample. This replica has
-	// the original only in a fetched block, but must make the same decision.
+	// A replica that has the original sample in its head accepts a second value for the same timestamp
+	// once that timestamp is too old for an in-order append or the series has a newer sample. This replica
+	// has the original only in a block fetched from another replica, but must make the same decision.
 	e := p.engine
 	if oldest, ok := e.db.Head().AppendableMinValidTime(); ok && t < oldest || t < p.fetched.maxt-e.cfg.BlockDuration.Milliseconds()/2 {
 		return false

@@ -50,7 +50,7 @@ func (e *engine) recoverWrite(f func() error) (err error) {
 	return f()
 }
 
-// A loss signals that a TSDB instance was abandoned after a failed write.
+// The loss type notifies waiting goroutines that a TSDB instance was abandoned after a failed write.
 type loss struct {
 	done  chan struct{} // closed when the engine is abandoned
 	cause error         // write error that caused the abandonment; set before the done channel is closed
@@ -161,7 +161,7 @@ func (t *tenant) retryOpen() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.failed != nil && t.engine == nil && !t.opening && !t.draining && !t.gone {
-		_ = t.start() // starting fails only before the retry time or while the DB is closing
+		_ = t.start() // start fails only if it is too early to retry or the DB is closing
 	}
 }
 

@@ -23,9 +23,9 @@ type Interval struct {
 	// since fetched all samples that the other replicas still had. No node has more samples, so
 	// reads of the range only return a warning.
 	Fetched bool `json:"fetched,omitempty"`
-	// Refetched is true if, since losing samples in this time range, the store has repeated the
-	// backfill of every epoch that is being copied to it. The loss then affects only the epochs for
-	// which the store is a replica.
+	// Refetched is true if, since losing samples in this time range, the store has repeated every backfill
+	// that it is receiving. The loss then no longer affects the epochs being backfilled, but only the
+	// epochs for which the store is itself a replica.
 	Refetched bool `json:"refetched,omitempty"`
 	// Noticed is when the store last detected a loss of samples in this time range, in Unix
 	// milliseconds. It increases with each new loss, so that an operator's acceptance of an earlier
@@ -156,9 +156,10 @@ func (g Gaps) Added() uint64 { return g.state.gapsAdded() }
 var ErrGapAdded = errors.New("the store lost more samples during the repair")
 
 // Fill clears the gaps (time ranges with missing samples) within an interval whose samples were
-// fetched from other replicas. The left argument holds the ranges that each tenant may still be
-// missing: if a range is marked Fetched, no node has its samples; otherwise another replica may
-// have more. Damaged blocks in the interval are still reported to operators.
+// fetched from other replicas. The map holds the ranges that each tenant may still be missing: if a
+// range is marked Fetched, no node has its samples; otherwise another replica may have more. Damaged
+// blocks in the interval are still reported to operators. The last argument is the result of Added
+// before the samples were fetched.
 func (g Gaps) Fill(filled Interval, left map[Key][]Interval, added uint64) error {
 	return g.state.fillGap(filled, left, added)
 }

@@ -257,7 +257,8 @@ func (v *inventory) listBlocks() error {
 	return nil
 }
 
-// A blockFolder is a block's path, <place>/<name>, relative to the tenant's directory.
+// A blockFolder is a block's path relative to the tenant's directory. The place field is the parent
+// directory ("" or ArchiveName), and the name field is the block's own directory.
 type blockFolder struct{ place, name string }
 
 // blockFolders returns the location of each block in the tenant directory dir. It reads the archive
@@ -359,7 +360,7 @@ func (v *inventory) removeBlocks(expired []blockSpan, remove func() error) error
 	v.Blocks = slices.DeleteFunc(v.Blocks, func(b manifest.Block) bool {
 		return slices.ContainsFunc(expired, func(e blockSpan) bool { return e.id == b.ID })
 	})
-	v.listed = [2]time.Time{} // make the next check relist any block that could not be deleted
+	v.listed = [2]time.Time{} // make the next check list the directories again, to find any block that could not be deleted
 	if err := v.saveRemoval(); err != nil {
 		return err
 	}

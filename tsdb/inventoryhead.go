@@ -115,8 +115,8 @@ func (v *inventory) beforeOpen() (lostLogs bool, err error) {
 		return false, err
 	}
 	if v.Lost.Logs() && v.Head != nil {
-		// Record the loss again, so that it also covers the samples that the TSDB accepted between
-		// noticing the missing log files and closing.
+		// Record the loss again, so that it also covers the samples that the TSDB accepted after the missing
+		// log files were noticed and before it was closed.
 		if err := v.declareLostLogs(); err != nil {
 			return false, err
 		}

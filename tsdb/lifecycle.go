@@ -34,8 +34,9 @@ func (d *DB) Open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
 	}
-	// Leave out tenants whose directory is missing. Their manifest shows which time range was lost,
-	// whereas a missing run.json would mark their entire history as lost.
+	// Exclude tenants whose directory is missing from the crash check below. Their manifests show which
+	// time range was lost, whereas the crash check would mark their entire history as lost if run.json is
+	// missing too.
 	keys = slices.DeleteFunc(keys, func(k Key) bool { return !exists(d.Path(k)) })
 	if err := d.state.open(keys, d.cfg.Now()); err != nil {
 		return fmt.Errorf("open tsdb: %w", err)

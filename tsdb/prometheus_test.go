@@ -163,8 +163,9 @@ func TestPrometheusLabelLayout(t *testing.T) {
 	}
 }
 
-// Queries inspect the concrete types that the TSDB passes to callbacks and returns. If a type
-// changes, they silently lose their caches and stop counting the readers of blocks.
+// The query code depends on the concrete types of the values that the TSDB returns or passes to
+// callbacks. If such a type changes, queries silently stop using their caches and stop counting the
+// readers of blocks.
 func TestPrometheusConcreteTypes(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, hosts(50, base, 1)...)

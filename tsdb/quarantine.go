@@ -35,9 +35,9 @@ type DamagedBlock struct {
 	// Replaced is true if the block's samples were fetched from other replicas, so that its time
 	// range no longer counts as missing samples.
 	Replaced bool `json:"replaced,omitempty"`
-	// FetchedFrom is the time from which the block's samples have been fetched again, or 0 if none
-	// have. A completely unreadable block has a long time range, which is repaired in parts, newest
-	// first.
+	// FetchedFrom is the start of the part of the block's time range that has been fetched from other
+	// replicas, or 0 if nothing has been fetched. A completely unreadable block has a long time range,
+	// which is repaired in parts, newest first.
 	FetchedFrom int64  `json:"fetched_from,omitempty"`
 	Tenant      string `json:"-"`
 }

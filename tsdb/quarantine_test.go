@@ -275,8 +275,9 @@ func TestABlockThatIsDamagedWhileItIsOpenIsAGap(t *testing.T) {
 	require.Len(t, db.DamagedBlocks(), 1)
 }
 
-// WAL replay skips samples from before the last compaction, even if that block is gone. Such
-// timestamps must therefore stay out of order for the TSDB, whichever sample arrives first.
+// WAL replay skips samples that are older than the last compaction, even if the block that the
+// compaction wrote is gone. The TSDB must therefore keep treating such samples as out of order, even
+// if one of them is the first to arrive after a restart.
 func TestLateSamplesSurviveRestartsWithoutTheLastBlock(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)

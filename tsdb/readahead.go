@@ -23,12 +23,12 @@ type Unwanted func(labels.Labels, []chunks.Meta) bool
 
 type readAheadKey struct{}
 
-// WithReadAhead returns a context in which a sorted Select of many series reads ahead. The Select
-// refunds its borrowed memory after the last series. If the Select ends early, the lender must
-// reclaim the memory itself.
+// WithReadAhead returns a context in which a sorted Select of many series prefetches its upcoming
+// series, using memory borrowed from the Lender. The Select gives that memory back after the last
+// series. If the Select ends early, the Lender must reclaim the memory itself.
 //
-// The unwanted callback may be nil. It is called only for series that are read ahead, while they
-// are in the CPU cache.
+// The Unwanted callback may be nil. It is called only for prefetched series, while they are in the CPU
+// cache.
 func WithReadAhead(ctx context.Context, from Lender, unwanted Unwanted) context.Context {
 	return context.WithValue(ctx, readAheadKey{}, readAhead{lender: from, unwanted: unwanted})
 }

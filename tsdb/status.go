@@ -25,9 +25,9 @@ type Status struct {
 	MinTime int64
 }
 
-// WithGapsOf returns s with an earlier status' gaps (time ranges with missing samples) added. A
-// query that started between the two may be missing samples in these ranges, even if they have
-// since been repaired.
+// WithGapsOf returns s with the gaps (time ranges with missing samples) of an earlier Status added. A
+// query that started between the earlier Status and s may be missing samples in these ranges, even if
+// they have since been repaired.
 func (s Status) WithGapsOf(earlier Status) Status {
 	for _, g := range earlier.Gaps {
 		s.Gaps = AddGap(s.Gaps, g)

@@ -287,9 +287,9 @@ func (s *storeState) gapsOf(k Key) []Interval {
 	return gaps
 }
 
-// powerCutSince reports whether a power failure lost samples of the tenant in a range that ends at
-// or after the given time. If that is the time of the newest sample in a corrupt WAL, the power
-// failure caused the corruption.
+// powerCutSince reports whether the tenant has a time range of samples lost in a power failure that
+// ends at or after the given time. After a WAL repair, the caller passes the start of the WAL's lost
+// range to find out whether a power failure caused the corruption.
 func (s *storeState) powerCutSince(k Key, time int64) bool {
 	return slices.ContainsFunc(s.gapsOf(k), func(g Interval) bool { return g.PowerCut && g.Maxt >= time })
 }

@@ -32,10 +32,10 @@ func (o exemplarOrder) compare(p exemplarOrder) int {
 
 func newTakenExemplars() takenExemplars { return takenExemplars{seed: maphash.MakeSeed()} }
 
-// The take method returns the outcome of an exemplar: Stored if it is stored now or was stored
-// before, and Conflict otherwise. The accepted argument is whether the TSDB accepted it before the
-// commit. The window argument is how much older than its series' newest exemplar it may be, in
-// milliseconds. The fresh result is true if the exemplar was newly stored.
+// The take method returns the outcome of an exemplar: Stored if it is stored now or was stored before,
+// and Conflict otherwise. The accepted argument tells whether the TSDB accepted the exemplar before
+// the commit. The window argument limits how far, in milliseconds, an exemplar may lag behind the
+// newest exemplar of its series. The boolean result is true if the exemplar was newly stored.
 func (x *takenExemplars) take(series uint64, e exemplarOrder, accepted bool, window int64) (o Outcome, fresh bool) {
 	exact := maphash.Comparable(x.seed, [4]uint64{series, uint64(e.t), math.Float64bits(e.value), e.hash})
 	at := maphash.Comparable(x.seed, [2]uint64{series, uint64(e.t)})

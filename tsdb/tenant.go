@@ -232,7 +232,7 @@ func (t *tenant) drain(ctx context.Context) error {
 		}
 	}
 	e := t.engine
-	if e == nil { // a failed write abandoned the TSDB during the wait for its users
+	if e == nil { // the TSDB was abandoned after a failed write while this call waited for its users
 		return nil
 	}
 	t.mu.Unlock()

@@ -36,8 +36,8 @@ type Part struct {
 	// count as new, because their slot had just moved to this node. It is nil if no slot has moved
 	// here recently.
 	Arrived []int64
-	// TenantArrived is the time in Unix milliseconds until which created series do not count as new
-	// in any slot. It is set if the tenant has moved to another ring.
+	// TenantArrived is like Arrived, but applies to all slots: series created up to this time, in Unix
+	// milliseconds, do not count as new. It is set if the tenant has moved to another ring.
 	TenantArrived int64
 }
 

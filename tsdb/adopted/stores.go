@@ -93,7 +93,7 @@ type Stores struct {
 }
 
 type store struct {
-	seal    *Seal // list of all the store's blocks; nil if their transfer to this node is incomplete
+	seal    *Seal // list of all the store's blocks; nil until all of them have been transferred to this node
 	blocks  map[tsdb.Key]map[ulid.ULID]blockdir.Block
 	damaged []damagedBlock
 }

@@ -38,7 +38,7 @@ func openDB(t testing.TB, dir string) *tsdb.DB {
 	return db
 }
 
-// The type named one is a test sample: a histogram if h is set, and a float otherwise.
+// The one struct is a single test sample: a histogram if h is set, and a float otherwise.
 type one struct {
 	series int
 	t      int64
@@ -241,8 +241,8 @@ func TestADigestNamesTheMinute(t *testing.T) {
 	require.Equal(t, digest(t, a, in, others), digest(t, b, in, others))
 }
 
-// Samples outside the requested minutes are not copied, even if their chunk also has requested
-// samples.
+// Samples outside the requested one-minute intervals are not copied, even if their chunk also has
+// requested samples.
 func TestAFillTakesTheMinutesItIsFor(t *testing.T) {
 	a, b := openDB(t, t.TempDir()), openDB(t, t.TempDir())
 	var all []one

@@ -21,15 +21,15 @@ type Digest struct {
 // everySeries matches all series.
 var everySeries = labels.MustNewMatcher(labels.MatchEqual, "", "")
 
-// Series selects all series that have samples in the given minutes, sorted by labels, with their
-// chunks exactly as stored.
+// Series selects all series that have samples in the given one-minute intervals, sorted by labels,
+// with their chunks exactly as stored.
 func Series(ctx context.Context, q storage.ChunkQuerier, in Minutes) storage.ChunkSeriesSet {
 	mint, maxt := in.Range()
 	return q.Select(ctx, true, &storage.SelectHints{Start: mint, End: maxt, DisableTrimming: true, Func: tsdb.AsStored}, everySeries)
 }
 
-// DigestOf returns a digest of the samples in each of the given minutes, keyed by Unix minute. It
-// includes only the series whose label hash the given function accepts.
+// DigestOf returns a digest of the samples in each of the given one-minute intervals, keyed by minutes
+// since the Unix epoch. It includes only the series whose label hash the given function accepts.
 func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
 	var samples points
 	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
@@ -45,10 +45,10 @@ func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chose
 	})
 }
 
-// ChunkDigestOf is like DigestOf, but hashes and counts the chunks that overlap each minute,
-// without decoding them. Equal digests imply equal samples, but equal samples may be split into
-// different chunks. Replicas of different releases compare these digests, so the computation must
-// never change.
+// ChunkDigestOf is like DigestOf, but hashes and counts the chunks that overlap each one-minute
+// interval, without decoding them. Equal digests imply equal samples. The reverse does not hold,
+// because equal samples may be split into different chunks. Replicas of different releases compare
+// these digests, so the computation must never change.
 func ChunkDigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
 	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
 		for _, c := range series {
@@ -64,9 +64,9 @@ func ChunkDigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, 
 	})
 }
 
-// sumSeries computes per-minute digests. It calls the add callback with the hash and the chunks of
-// each series that the filter accepts. The callback updates a slice with one digest per minute,
-// which starts at the first of the given minutes.
+// sumSeries computes a digest for each of the given one-minute intervals. It calls the add callback
+// with the hash and the chunks of each series that the filter accepts. The callback updates a slice
+// with one digest per minute, whose index 0 is the first interval.
 func sumSeries(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool,
 	add func(all []Digest, hash uint64, series []chunks.Meta) error,
 ) (_ map[int64]Digest, err error) {

@@ -4,9 +4,9 @@
 //	Digest   the number of samples in a minute, and the sum of their hashes
 //	Missing  the samples that another replica has and this replica does not, written as blocks
 //
-// Both consider only a sample's series and timestamp, not its value. They are therefore independent
-// of the order in which samples arrived and of how samples are split into chunks and blocks.
-// Missing copies a chunk without decoding it if this replica has no samples in its time range and
-// no other chunk overlaps it. ChunkDigestOf is a cheaper comparison that recognizes replicas with
-// identical chunks.
+// Digest and Missing consider only a sample's series and timestamp, not its value. They are therefore
+// independent of the order in which samples arrived and of how samples are split into chunks and
+// blocks. Missing copies a chunk without decoding it if this replica has no samples in the chunk's
+// time range and no other chunk overlaps that range. ChunkDigestOf is a cheaper comparison that
+// recognizes replicas with identical chunks.
 package diff

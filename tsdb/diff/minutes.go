@@ -53,7 +53,7 @@ func (m Minutes) indexes(mint, maxt int64) (first, last int64) {
 	return max(MinuteOf(mint)-m.first, 0), min(MinuteOf(maxt)-m.first, int64(len(m.has))-1)
 }
 
-// touches reports whether any minute in the set overlaps [mint, maxt].
+// The touches method reports whether any one-minute interval in the set overlaps [mint, maxt].
 func (m Minutes) touches(mint, maxt int64) bool {
 	for k, last := m.indexes(mint, maxt); k <= last; k++ {
 		if m.has[k] {
@@ -69,7 +69,8 @@ func (m Minutes) covers(mint, maxt int64) bool {
 	return from <= to && m.Has(from) && m.Has(to) && !slices.Contains(m.has[from-m.first:to-m.first], false)
 }
 
-// Between returns the subset between two Unix minutes, inclusive. Both must be in the set.
+// Between returns the part of the set from first to last, inclusive. Both are minutes since the Unix
+// epoch, and must be in the set.
 func (m Minutes) Between(first, last int64) Minutes {
 	return Minutes{first, m.has[first-m.first : last-m.first+1]}
 }

@@ -37,9 +37,9 @@ type Missing struct {
 	begun                  bool
 }
 
-// NewMissing compares the local and the remote series set within the given minutes, which must lie
-// in one block's time range. The merge function chooses the value if the remote set has several for
-// one timestamp.
+// NewMissing compares the local and the remote series set within the given one-minute intervals, which
+// must all lie in one block's time range. The merge function chooses the value if the remote set has
+// several values for one timestamp.
 func NewMissing(ours, theirs storage.ChunkSeriesSet, in Minutes, merge Merge) *Missing {
 	return &Missing{ours: ours, theirs: theirs, series: subtraction{in: in, merge: merge}}
 }

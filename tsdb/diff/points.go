@@ -9,8 +9,8 @@ import (
 
 // The points type reads the sample timestamps of one series at a time, reusing its buffers.
 type points struct {
-	// The all field holds the sorted, deduplicated timestamps of the current series within the
-	// requested minutes.
+	// The all field holds the sorted, deduplicated timestamps of the current series within the requested
+	// one-minute intervals.
 	all []int64
 	it  chunkenc.Iterator
 }

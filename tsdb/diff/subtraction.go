@@ -25,9 +25,9 @@ type subtraction struct {
 	heldRead     bool
 }
 
-// The missing method returns the samples that the remote series has and the local series does not,
-// as sorted, non-overlapping chunks. The local series may be nil. A chunk is copied without
-// decoding if it lies within the compared minutes and overlaps no other chunk.
+// The missing method returns the samples that the remote series has and the local series does not, as
+// sorted, non-overlapping chunks. The local series may be nil. A chunk is copied without decoding if
+// it lies within the one-minute intervals being compared and overlaps no other chunk.
 func (s *subtraction) missing(ours, theirs storage.ChunkSeries) (out []chunks.Meta, err error) {
 	if err := s.load(ours, theirs); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (s *subtraction) load(ours, theirs storage.ChunkSeries) (err error) {
 	return err
 }
 
-// appendChunks appends the chunks of a series that overlap the given minutes, sorted and
+// appendChunks appends a series' chunks that overlap the given one-minute intervals, sorted and
 // deduplicated.
 func appendChunks(all []chunks.Meta, s storage.ChunkSeries, in Minutes) ([]chunks.Meta, error) {
 	it := s.Iterator(nil)
@@ -107,8 +107,9 @@ func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, er
 	return append(out, merged...), err
 }
 
-// missingIterator filters an iterator to the samples that lie in the given minutes and whose timestamps are
-// not stored locally. Only Next filters, because the chunk encoder never calls Seek.
+// missingIterator filters an iterator to the samples that lie in the given one-minute intervals and
+// whose timestamps are not stored locally. Only Next filters, because the chunk encoder never calls
+// Seek.
 type missingIterator struct {
 	chunkenc.Iterator
 	in   Minutes

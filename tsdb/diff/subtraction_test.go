@@ -12,7 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// chain is a Merge for replicas that agree on all values.
+// The chain helper is a Merge function for tests in which replicas never have different values for one
+// timestamp.
 func chain(all []chunks.Meta) chunkenc.Iterator {
 	its := make([]chunkenc.Iterator, len(all))
 	for i, c := range all {

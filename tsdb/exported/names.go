@@ -10,9 +10,9 @@ import (
 // prefix is prepended to the name of a renamed label.
 const prefix = model.ExportedLabelPrefix
 
-// maxDepth is the number of repeated exported_ prefixes that Split considers. A matcher on a name
-// with more prefixes is applied to the stored label, and misses only series that have the original
-// label and all the shorter prefixed names.
+// maxDepth is the maximum number of repeated exported_ prefixes that Split translates. A matcher on a
+// name with more prefixes is applied unchanged to the stored labels. Its result is wrong only for
+// series that have the original label and every name with fewer prefixes.
 const maxDepth = 8
 
 // Names holds the names of the labels that muster adds to series.
@@ -54,7 +54,8 @@ func (n Names) after(name string) string {
 type Part struct {
 	// Matchers apply to the stored labels.
 	Matchers []*labels.Matcher
-	// Label is the stored name, in these series, of the label whose values Split's caller needs.
+	// Label is the name under which the selected series store the label that was passed to Split as its
+	// label argument.
 	Label string
 }
 
@@ -102,8 +103,8 @@ func (n Names) undo(name string, p Part) []Part {
 	return append(out, Part{append(full, p.Matchers...), p.Label})
 }
 
-// The mentioned method returns the exported_ names that a label could be renamed to, up to the
-// longest one that the selection refers to.
+// The mentioned method returns the exported_ names that the given label could be renamed to, shortest
+// first. The list ends with the longest such name that appears in p.Matchers or p.Label.
 func (n Names) mentioned(name string, p Part) []string {
 	var all []string
 	last := 0
@@ -175,8 +176,8 @@ func renamed(m *labels.Matcher, name string) *labels.Matcher {
 	return &out
 }
 
-// Least returns a string that sorts at or before the names in n, their exported_ forms, and the
-// given extra names. Renaming does not affect labels whose names sort before it.
+// Least returns a lower bound, in sort order, for the names in n, their exported_ forms, and the given
+// extra names. Labels whose names sort before this bound are never affected by renaming.
 func (n Names) Least(more ...string) string {
 	least := prefix
 	for _, name := range slices.Concat(n, more) {

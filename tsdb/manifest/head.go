@@ -26,14 +26,14 @@ type Range struct {
 	End   int `json:"end"`
 }
 
-// Truncating is the value of Range.First while the TSDB may be removing the oldest files. The
-// newest listed file, or a later file, must still exist.
+// Truncating is the value of Range.First while the TSDB may be removing the oldest files. During that
+// time, only the newest listed file, or a later file, is required to exist.
 const Truncating = -1
 
 // Head lists the files that hold samples not yet compacted into a block.
 type Head struct {
-	// WAL is the range of segments after the checkpoint, whose number is WAL.First-1. A newer
-	// checkpoint replaces older segments, so a WAL truncation needs no manifest update.
+	// WAL is the range of segments after the checkpoint. The checkpoint has the number WAL.First-1. A
+	// newer checkpoint replaces older segments, so a WAL truncation needs no manifest update.
 	WAL Range `json:"wal"`
 	// Checkpoint is the number of files in the checkpoint.
 	Checkpoint int   `json:"checkpoint,omitempty"`

@@ -24,8 +24,8 @@ type Manifest struct {
 	Blocks []Block `json:"blocks,omitempty"`
 	// Head lists the WAL, WBL and head chunk files. It is nil while all samples are in blocks.
 	Head *Head `json:"head,omitempty"`
-	// Lost records missing head files until the TSDB is reopened. In the meantime, placeholders and
-	// truncation can make the directories look complete.
+	// Lost records which of the head's directories are missing files, until the TSDB is reopened. In the
+	// meantime, empty placeholder files and log truncation can make the directories look complete.
 	Lost Lost `json:"lost,omitzero"`
 }
 

@@ -105,7 +105,8 @@ func (u Usage) nearLimit() error {
 }
 
 // BlockFiles returns how many files of old blocks may be open, given the number that is open now.
-// They may use at most half of each limit, and grow by at most half of the free capacity.
+// These files may use at most half of the file descriptor limit and half of the memory map limit, and
+// their number may grow by at most half of what is still free under each limit.
 func (l *Limits) BlockFiles(have int64) int64 {
 	u := l.Usage()
 	most := int64(1 << 40)
