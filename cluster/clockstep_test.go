@@ -65,7 +65,7 @@ func TestAStepOfAllClocksForgetsNoCertificate(t *testing.T) {
 		}
 		require.NotNil(t, n.node.State().IssuedCertificate(kept))
 		step(72 * time.Hour)
-		// The leader may refuse the revocation, so only the error is checked.
+		// The leader may refuse the revocation, so the test ignores the response and checks only the error.
 		_, err := n.node.Propose(n.ctx(), &clusterpb.Command{Actor: "test", Change: &clusterpb.Command_RevokeCertificate{RevokeCertificate: &clusterpb.RevokeCertificate{Serial: revoked}}})
 		require.NoError(t, err)
 		step(0)

@@ -37,9 +37,9 @@ func (b *testCluster) endsWithAllSamples(leaving *testNode) {
 	b.requireNoProblem()
 }
 
-// n3 has the only copy of its slots, so its recorded loss of samples can never be repaired. The
-// lost range starts before n3 was given these slots, and the loss that the operator accepts does
-// not cover that time.
+// n3 has the only copy of its slots, so its recorded loss of samples can never be repaired. The lost
+// time range starts before n3 was given these slots. The operator accepts the data loss, but that does
+// not cover the time before n3 had the slots.
 func TestATargetWithAGapThatNeverEndsLetsARemovalEnd(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()

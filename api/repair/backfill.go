@@ -250,12 +250,13 @@ func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[ui
 	})
 }
 
-// recordFaults applies the change function to the backfill watermarks, adds the time ranges that
-// this store's assignments could not copy completely (faults), and saves the result. It changes
-// nothing if the watermarks were reset after the caller read the reset counter.
+// recordFaults applies the change function to the backfill watermarks, adds the time ranges that could
+// not be copied completely (faults), and saves the result. The resets argument is the value of
+// Watermarks.resets that the caller read earlier; if the watermarks have been reset since, nothing is
+// changed.
 func (h *Healer) recordFaults(faults []fault, resets uint64, change func(assignments)) error {
-	// The store fetched only the samples that it was missing, so the watermark also covers samples
-	// in its WALs. Sync them first.
+	// The store fetched only the samples that it was missing, so the watermark also relies on samples that
+	// were already in its WALs. Sync the WALs before saving the watermark.
 	if err := h.cfg.Data.SyncLogs(); err != nil {
 		return err
 	}

@@ -74,8 +74,8 @@ type slotMinutes struct {
 	slots   ring.SlotSet
 }
 
-// divide returns the slots and minutes that stores a and b must compare, for tenants that were
-// assigned to rings as described by routes.
+// divide returns the slots that stores a and b must compare, grouped with the minutes in which to
+// compare them. The routes argument lists the rings to which the tenants were assigned over time.
 func (s scope) divide(routes []route, a, b ring.Store, in diff.Minutes) (out []slotMinutes) {
 	if s.stableSlotsOnly {
 		return s.divideStable(routes, a, b, in)
@@ -150,7 +150,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 		if sc.tenants != nil {
 			tenants.keys = slices.DeleteFunc(tenants.keys, func(k tsdb.Key) bool { return !sc.tenants[k.Tenant] })
 		}
-		if sc.stableSlotsOnly { // replicas delete expired samples at different times, each after its own upload
+		if sc.stableSlotsOnly { // skip expired samples: each replica deletes them at a different time, after uploading its blocks
 			tenants.keys = h.withoutExpired(st, tenants.keys, in)
 		}
 		for _, group := range sc.divide(tenants.routes, h.self(st), p.store, in) {

@@ -48,10 +48,10 @@ func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64,
 		// replica's chunks. Compare chunk checksums only when the full range is read.
 		sc.compared, sc.chunksFirst = comparedStores{}, time.Duration(len(window))*time.Minute == h.cfg.Window
 		f := &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(window), scope: sc, timedOut: timedOut, skipped: skipped}
-		// When only acknowledged samples are repaired, each slot is fetched from one replica, so
-		// concurrent replicas send different series, which go into one block. Otherwise, fetch
-		// sequentially: a second replica has mostly the same samples, and sends nothing once the
-		// first has delivered them.
+		// When only acknowledged samples are repaired, each slot is fetched from one replica. Replicas can
+		// then be read concurrently: they send different series, which go into one block. Otherwise, fetch
+		// sequentially: a second replica has mostly the same samples, and sends nothing once the first has
+		// delivered them.
 		sources := 1
 		if sc.acknowledged {
 			sources = maxSources

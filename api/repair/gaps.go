@@ -31,14 +31,14 @@ const (
 // samples.
 type gapAttempt struct {
 	parts        int
-	comparedFrom int64     // write time from which on the lost range has been compared; 0 if none of it has been
+	comparedFrom int64     // start of the part of the lost range that has been compared, as a write time; 0 if none
 	peers        []peer    // peers that were reachable when the attempt started
 	retryAt      time.Time // end of the backoff
 	failed       bool      // whether a replica returned an error
 	failures     int       // number of attempts in which a replica returned an error
-	// The added and backfills fields are snapshots from the start of the attempt, used to detect
-	// changes. The first is the result of Gaps.Added. The second encodes this store's backfill
-	// assignments and the data losses that an operator has accepted.
+	// The added and backfills fields record the situation at the start of the attempt, to detect changes.
+	// The added field is the store's counter of recorded losses (Gaps.Added). The backfills field encodes
+	// this store's backfill assignments and the data losses that an operator has accepted.
 	added     uint64
 	backfills string
 	// refetchIncomplete is set if some lost samples could not be fetched again in an epoch that
@@ -46,8 +46,8 @@ type gapAttempt struct {
 	refetchIncomplete bool
 }
 
-// backOff returns the attempt's state for the wait before the next retry. It is called after the
-// entire time range with lost samples has been compared.
+// backOff returns a new attempt that starts after a backoff. It is called when the entire time range
+// with lost samples has been compared with other replicas.
 func (c gapAttempt) backOff(now time.Time, every time.Duration) gapAttempt {
 	pause := time.Duration(c.parts) * gapBackoff
 	if c.failed {
@@ -103,8 +103,8 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 // syncs the disk before it saves a watermark.
 func invalidatesBackfill(g tsdb.Interval) bool { return !g.PowerCut && !g.Refetched }
 
-// markRefetched lets this store's backfilled data count as a complete copy again, even though the
-// loss g stays on record. It does so only if all of g was fetched again in the epochs that the
+// markRefetched lets this store's backfilled data count as a complete copy again, even though the time
+// range g stays recorded as lost. It does so only if all of g was fetched again in the epochs that the
 // store is assigned to backfill.
 func (h *Healer) markRefetched(st *state.State, g tsdb.Interval, attempt gapAttempt) error {
 	if !invalidatesBackfill(g) || attempt.refetchIncomplete || !st.Supports(state.Backfill) {
@@ -145,8 +145,8 @@ func oldestGap(st *state.State, now time.Time) int64 {
 	if !st.RetainsForever() {
 		oldest = max(oldest, now.UnixMilli()-st.LongestRetention())
 	}
-	// Add a margin, because writes that were lost before the retention period can have had sample
-	// timestamps within it.
+	// Add a margin, because a sample may have been written before the start of the retention period and
+	// still have a timestamp within that period.
 	return min(now.Add(-maxLookback).UnixMilli(), oldest-2*st.Lateness(oldest, now.UnixMilli())-state.Day)
 }
 
@@ -209,9 +209,9 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	return remaining, nil
 }
 
-// refetchTargeted fetches lost samples again in the epochs that are backfilled to other stores or
-// to this store. It returns, by tenant, the time ranges that remain incomplete, and whether a
-// request to another store failed.
+// refetchTargeted fetches this store's lost samples again in those of its epochs that any store,
+// including this one, is assigned to backfill. It returns, by tenant, the time ranges that remain
+// incomplete, and whether a request to another store failed.
 func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Interval, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
 	self, times, byTenant := h.self(st), st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt}), map[tsdb.Key][]fault{}
 	if h.everySpan(st, coverage.Always, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool { return len(s.Targets) == 0 }) && len(h.assigned(st)) == 0 {
@@ -294,10 +294,10 @@ func copiesOf(s ring.Store, k tsdb.Key, compared []comparedStores) (copies []cov
 	return copies
 }
 
-// missingOf returns the parts of a lost time range in which a tenant may still be missing samples
-// in one ring, after the comparison with the other replicas. The faults argument is the tenant's
-// result from refetchTargeted: a backfilled copy can prove a range complete when the original
-// replicas cannot.
+// missingOf returns the parts of a lost time range in which a tenant may still be missing samples in
+// one ring, after the comparison with the other replicas. The faults argument lists the tenant's
+// ranges that refetchTargeted could not fetch completely from backfilled epochs. It is needed because
+// a backfilled copy can prove a range complete when the original replicas cannot.
 func (h *Healer) missingOf(st *state.State, ringID uint64, k tsdb.Key, own coverage.Gap, compared []comparedStores, faults []fault) (missing []tsdb.Interval) {
 	self := h.self(st)
 	known := map[ring.Store][]coverage.Copy{self: {{Node: self, Gaps: []coverage.Gap{own}}}}
@@ -330,8 +330,9 @@ func (h *Healer) missingOf(st *state.State, ringID uint64, k tsdb.Key, own cover
 	return append(missing, damaged...)
 }
 
-// targetedVerdict returns the worst completeness result that refetchTargeted found for a span
-// (slots that share an epoch), or Unavailable if no store is assigned to backfill the span.
+// targetedVerdict returns the worst verdict among the incomplete time ranges (faults) of a span, which
+// is a set of slots that share an epoch. It returns Unavailable if no store is assigned to backfill
+// the span.
 func targetedVerdict(s *ring.Span, faults []fault) (worst coverage.Verdict) {
 	if len(s.Targets) == 0 {
 		return coverage.Unavailable

@@ -73,8 +73,9 @@ type Healer struct {
 	progress progress
 	gaps     openGaps
 	metrics  *metrics
-	// Each member keeps a numbered list of the minutes in which its writes did not reach this
-	// store. filledLists holds, for each member, the number of the last list that was repaired.
+	// Each member keeps a list of the minutes in which its writes did not reach this store, and sends it
+	// with a sequence number. filledLists holds, for each member, the sequence number up to which this
+	// store has fetched the missed samples.
 	filledLists map[string]uint64
 	// pendingSince is when the healer first learned of the missed writes that are waiting for
 	// repair.
@@ -221,7 +222,7 @@ func (h *Healer) round(ctx context.Context) error {
 	}
 	h.cfg.Log.Info("repair of missed samples finished", "minutes", len(minutes), "fetched", h.Progress().GetSamples(), "took", time.Since(start).Round(time.Millisecond))
 	h.pendingSince = time.Time{}
-	_, _ = h.collectMissed(ctx) // reports to the members that their lists of missed minutes are repaired
+	_, _ = h.collectMissed(ctx) // this request also tells the members that their lists of missed minutes are repaired
 	h.progress.end()
 	return nil
 }

@@ -37,8 +37,8 @@ type fault struct {
 }
 
 // holderFetch copies one time window of the epochs that are being backfilled, from the other stores
-// that have their samples. It fetches from one store at a time, until a query that read the same
-// stores would be complete.
+// that have their samples. It fetches from one store at a time, and stops once the stores fetched from
+// would be enough to give a query a complete result.
 type holderFetch struct {
 	*windowFetch
 	self ring.Store
@@ -47,12 +47,12 @@ type holderFetch struct {
 	wanted  func(tsdb.Key, *ring.Span) []ring.Period
 	sources []peer
 	strays  []stray
-	// The announced map holds the nodes that had no write to the backfilled epochs in flight when
-	// the fetch started. Closing an epoch is not enough: until a replica confirms the close in its
-	// heartbeat, it may still store an acknowledged sample.
+	// The announced map holds the nodes whose heartbeats had confirmed, when the fetch started, that they
+	// no longer write to the epochs being backfilled. Closing an epoch is not enough: until a replica has
+	// confirmed this, it may still store an acknowledged sample.
 	announced map[string]bool
-	// The copies map holds how complete each source store reported its data to be, by tenant. An
-	// entry is added once this store has all of the source's samples in the slots that were still
+	// The copies map holds, by source store and tenant, the source's own report of how complete its data
+	// is. An entry is added once this store has all of the source's samples in the slots that were still
 	// incomplete.
 	copies map[peer]map[tsdb.Key]coverage.Copy
 }
@@ -162,9 +162,9 @@ func (f *holderFetch) silentNodes(view coverage.View, stores ...ring.Store) (nod
 	return nodes
 }
 
-// copiesOf describes how complete each copy of store s is, whether it is on the store's own node or
-// kept by another. A copy that has not been fetched is marked Silent. The local store is evaluated
-// in the same way as for a query.
+// copiesOf describes how complete each copy of store s is: the original on the store's own node, and
+// any copies that other nodes keep. A copy that has not been fetched is marked Silent, as if its node
+// had not responded. The local store is evaluated in the same way as for a query.
 func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.Health) (copies []coverage.Copy) {
 	if s == f.self {
 		answer := prom.StoreAnswer(nil, f.cfg.Data.Status(key))

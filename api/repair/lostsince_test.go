@@ -23,9 +23,9 @@ func (s beforeDigest) Send(d *peerpb.TenantDigest) error {
 	return s.ServerStreamingServer.Send(d)
 }
 
-// n3's backfilled data counts as complete despite a recorded loss, because n3 has fetched that time
-// range again. It then loses a block in that range, after the store that replaces n3 has compared
-// the block but before that store fetches it.
+// n3 has a recorded loss of samples, but its backfilled data counts as complete because it has fetched
+// that time range again. n3 then loses a block in that range, between the moment when the store that
+// replaces n3 compares the block and the moment when that store fetches it.
 func TestALossInsideAnOlderGapOfASourceEndsAFetch(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written := time.Now()

@@ -49,9 +49,9 @@ func gapStaysOnRingOf(t *testing.T, copies uint32) {
 	require.Len(t, n2.DB.Status(dev).Gaps, 1)
 }
 
-// With replication factor 1 or 2, a single store may acknowledge a sample. If it loses that sample
-// for any reason other than a power failure, the other replica proves nothing, and queries must
-// keep failing instead of warning.
+// With replication factor 1 or 2, a single store may acknowledge a sample. If that store loses the
+// sample for any reason other than a power failure, comparing with the other replica cannot prove that
+// nothing is missing. Queries must then keep failing instead of returning a warning.
 func TestTheLossOfAnOnlyCopyIsNoPowerCut(t *testing.T) {
 	from := testkit.Epoch.Add(-10 * time.Minute).Truncate(time.Minute)
 	losses := map[string]func(t *testing.T, db *tsdb.DB, key tsdb.Key){

@@ -77,8 +77,9 @@ func (all *refusals) all() map[int64]refusal {
 	return out
 }
 
-// drop forgets the refused samples of one time window, unless a sample was refused at or after the
-// given time. Deleted tenants are kept, because they were not compared and may be restored.
+// drop deletes the record of refused samples for one time window, unless a sample was refused at or
+// after the given time. The entries of deleted tenants are kept, because these tenants were not
+// compared and may be restored.
 func (all *refusals) drop(window int64, before time.Time, deleted []tsdb.Key) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -117,7 +118,7 @@ func (h *Healer) fetchRefused(ctx context.Context) error {
 			errs = append(errs, err)
 			continue
 		}
-		settled := start.Add(-h.cfg.Settle) // the other replicas may not have received newer samples yet
+		settled := start.Add(-h.cfg.Settle) // samples refused after this time may not have reached the other replicas yet
 		h.refusals.drop(window, settled, append(deletedTenants(st), deletedTenants(h.cfg.State())...))
 	}
 	if len(errs) == 0 {

@@ -48,9 +48,9 @@ func closedBefore(r *clusterpb.Route, ms int64) bool {
 	return r.GetClosed() != 0 && max(r.GetEndMs(), r.GetClosedMs()) < ms
 }
 
-// clip returns the part of a period of write times during which the tenant was assigned to r's
-// ring. A period that ends before the assignment is extended to the assignment's start, because it
-// may hold the timestamps of late samples, or the leader's clock may have been ahead.
+// clip returns the part of p, a period of write times, during which the tenant was assigned to r's
+// ring. If p ends before the assignment, it is extended to the assignment's start, because p may
+// consist of the timestamps of late samples, or the leader's clock may have been ahead.
 func (r route) clip(p ring.Period) ring.Period {
 	if p.End < r.written.Begin {
 		return ring.Period{Begin: p.Begin, End: r.written.Begin}
@@ -91,7 +91,7 @@ func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 // tenantGroup is a set of tenants that can be compared in one request.
 type tenantGroup struct {
 	keys []tsdb.Key
-	// The routes field holds the ring assignments that all tenants in the group share. Only the
+	// The routes field lists the rings to which all tenants in the group were assigned over time. Only the
 	// start of the first assignment may differ between the tenants, and the earliest is used.
 	routes []route
 }

@@ -50,8 +50,8 @@ func TestAStoreThatIsPutBackAfterAPowerCutOfAllLacksNothingForEver(t *testing.T)
 	})
 }
 
-// n1 has fetched the surviving samples of n2 and n3. Fetching from n1 is therefore enough for n2,
-// even though n3 has been lost since.
+// After all nodes lost power, n1 has fetched the samples that survived on n2 and n3. n2 can therefore
+// finish its repair from n1 alone, even though n3 has lost its disk since.
 func TestOneReplicaThatHasFetchedWhatAPowerCutLeftIsEnoughForTheOthers(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -151,8 +151,9 @@ func TestAnEarlierPowerCutOfAllHoldsUpNoMissedSamples(t *testing.T) {
 	})
 }
 
-// losePowerBefore restarts all nodes as if they had exchanged the surviving samples of a power
-// failure an hour before now. The node n2 also reports the given time ranges as lost.
+// losePowerBefore restarts all nodes as if they had lost power an hour before now, and had then
+// fetched the surviving samples from each other. The node n2 also reports the given time ranges as
+// lost.
 func (b *testCluster) losePowerBefore(now time.Time, n2 ...tsdb.Interval) (shared tsdb.Interval) {
 	before := now.Add(-time.Hour)
 	shared = tsdb.Interval{Mint: before.UnixMilli(), Maxt: before.Add(time.Minute).UnixMilli(), PowerCut: true, Fetched: true}

@@ -14,8 +14,8 @@ import (
 )
 
 func TestAFetchedBlockIsShippedOnlyIfAllItsSourcesAre(t *testing.T) {
-	// The helper "in" returns a function that reports the samples as uploaded to the bucket for the
-	// given number of calls, and as not uploaded afterwards.
+	// The helper "in" returns a callback that reports the samples as uploaded to the bucket on its first
+	// calls (as many as the calls argument), and as not uploaded afterwards.
 	in := func(bucket string, calls int64) prom.ShippedTo {
 		var called atomic.Int64
 		return func(tsdb.Key, int64, int64) string {

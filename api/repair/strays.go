@@ -16,14 +16,14 @@ import (
 // its data therefore also fetch their slots for the time before the epoch, and all slots for the
 // time affected by a recovery.
 
-// stray describes the slots of a ring in which a departing store may hold samples outside any
-// epoch, for one window.
+// stray describes, for one block time range, the slots of a ring in which a store that is about to be
+// deleted may hold samples that belong to no recorded epoch.
 type stray struct {
 	ring  *state.Ring
 	store ring.Store
-	// The all field presents these slots as a synthetic epoch that this store backfills from the
-	// departing store. The uncovered field is the same without the slots in which a real epoch of
-	// the departing store already covers the time window.
+	// The all field describes the slots as a synthetic epoch, so that they can be backfilled like a real
+	// one. The uncovered field is a subset of it: it omits the slots for which the store to be deleted
+	// already has a real epoch that covers the time range.
 	all, uncovered *ring.Span
 }
 
@@ -32,8 +32,9 @@ func isDeparting(st *state.State, s ring.Store) bool {
 	return st.Holder(s).GetState() == clusterpb.MemberState_REMOVING || len(st.Store(s).GetCustodians()) > 0
 }
 
-// straysOf returns the slots in which departing stores may hold samples outside any epoch, and
-// which the store self must therefore also backfill in the given time window.
+// straysOf returns the slots in which stores that are about to be deleted may hold samples that belong
+// to no recorded epoch. The store given as self must backfill these slots too, for the given time
+// window.
 func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []stray) {
 	reach, recovered := st.Reach(), coverage.IsRecovered(st, window)
 	for _, r := range st.AllRings() {
@@ -65,9 +66,10 @@ func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []st
 	return strays
 }
 
-// strayFaults reports as incomplete each set of slots in which a departing store may hold samples
-// of the tenant outside any epoch, unless it has already been fetched. The sources argument lists
-// where a query would read the tenant's samples in this time window.
+// strayFaults returns an incomplete time range for each set of slots that has not been fetched yet
+// from a store that is about to be deleted, and in which that store may hold samples of the tenant
+// that belong to no recorded epoch. The sources argument lists where a query would read the tenant's
+// samples in this time window.
 func (f *holderFetch) strayFaults(t *clusterpb.Tenant, sources []coverage.Source, view coverage.View) (faults []fault) {
 	window, key := periodOf(f.minutes), keyOf(t)
 	if retention := f.st.TenantConfig(t).Retention; retention > 0 && window.End < view.Now-retention {

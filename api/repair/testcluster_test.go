@@ -48,7 +48,8 @@ type testCluster struct {
 	// heartbeat. Nodes that are not listed confirm the latest revision.
 	announced map[string]uint64
 	gaps      []tsdb.Interval // time ranges that nodes started afterwards report as lost for the tenant
-	// unshippedExpiry is the value of Report.UnshippedExpiryMs in the heartbeats of all nodes.
+	// unshippedExpiry is when the oldest sample that is not uploaded yet passes its retention, as all
+	// nodes report it in their heartbeats (Report.UnshippedExpiryMs).
 	unshippedExpiry int64
 }
 
@@ -123,7 +124,8 @@ func (b *testCluster) reopen(i int, stopped func()) *testNode {
 	return b.nodes[i]
 }
 
-// Safe implements tsdb.Ledger for the blocks that this node keeps for removed nodes.
+// Safe implements tsdb.Ledger. It reports whether the blocks that this node keeps for removed nodes
+// are in the bucket, and may therefore be deleted.
 func (p *testNode) Safe(string, uint64, ulid.ULID) bool { return !p.unshipped }
 
 func (b *testCluster) server(p *testNode) *Server {

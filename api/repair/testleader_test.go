@@ -172,7 +172,8 @@ func (b *testCluster) endRemoval(p *testNode) {
 	b.drop(p)
 }
 
-// drop removes an emptied node from the cluster's membership.
+// drop removes a node from the cluster's membership, after its slots and samples have moved to other
+// nodes.
 func (b *testCluster) drop(p *testNode) {
 	b.t.Helper()
 	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RemoveMember{Name: p.Name})

@@ -40,7 +40,7 @@ type assignment struct {
 	From int64 `json:"from"`
 	// Advanced is when the watermark was last saved, in Unix milliseconds.
 	Advanced int64 `json:"advanced"`
-	// Gaps holds the incomplete ranges above the watermark, by tenant key.
+	// Gaps holds, by tenant key, the time ranges after From that could not be fetched completely.
 	Gaps map[string]targetGaps `json:"gaps,omitempty"`
 }
 
@@ -193,7 +193,7 @@ func (w *Watermarks) Answer(k tsdb.Key) (out []*peerpb.TenantWatermark) {
 
 // report returns the watermarks for a heartbeat. now is in Unix milliseconds.
 func (all assignments) report(st *state.State, now int64) (out []*clusterpb.Watermark) {
-	parts := 0 // divisor of the heartbeat's space limit: the incomplete ranges of all backfills together get half as much as the store's own losses
+	parts := 0 // each backfill's incomplete ranges get 1/parts of the heartbeat space for the store's own losses, so half in total
 	for _, a := range all {
 		if len(a.Gaps) > 0 {
 			parts += 2

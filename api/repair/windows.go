@@ -105,8 +105,8 @@ func (h *Healer) compareWindow(ctx context.Context, st *state.State, p peer, num
 	delete(h.rechecks, p.store)
 	written := ring.Period{Begin: periodOf(in).Begin, End: time.Now().UnixMilli()} // include late samples, written at any time until now
 	for _, store := range []ring.Store{h.self(st), p.store} {
-		// A difference that remains after the first store's repair may still hide samples missing
-		// from the other store.
+		// If a difference remains after the first store was repaired, the other store may be missing samples
+		// too, even though the sample counts do not show it.
 		if !incomplete[store] && (!isRecheck || len(incomplete) == 0 || store == first.incomplete) {
 			continue
 		}

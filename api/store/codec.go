@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // the codec for what we did not generate
+	_ "google.golang.org/grpc/encoding/proto" // gRPC's default codec, for messages without muster's generated code
 	"google.golang.org/grpc/mem"
 )
 

@@ -105,7 +105,7 @@ func TestExemplarsCarryExternalLabels(t *testing.T) {
 		`m{tenant_id="a"}`:               {a},
 		`m{tenant_id="b"} + m{x="none"}`: {c},
 		`m{receive_replica="n2"}`:        nil,
-		`{tenant_id="a"}`:                nil, // no matchers remain after the external label is removed
+		`{tenant_id="a"}`:                nil, // no matchers remain once the matcher on the external label is removed
 		`m{x="2"}`:                       nil,
 		`1 + 1`:                          nil,
 	} {

@@ -68,8 +68,8 @@ func (e *extendedSet) Next() bool {
 	return true
 }
 
-// push queues for output the held-back series that the new series cannot sort before, and then
-// holds back the new series.
+// push adds a series to the stack of series that wait because a later series may sort before them. It
+// first moves to the output queue the waiting series that the new series cannot sort before.
 func (e *extendedSet) push(from storage.ChunkSeries) {
 	if len(e.spare) == 0 {
 		e.spare = append(e.spare, &extendedSeries{})

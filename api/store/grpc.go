@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/grpc-ecosystem/go-grpc-middleware/v2/interceptors/recovery"
-	_ "github.com/mostynb/go-grpc-compression/snappy" // clients may be told to compress with it
+	_ "github.com/mostynb/go-grpc-compression/snappy" // registers the snappy compressor, which clients may be configured to use
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"

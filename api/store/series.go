@@ -85,7 +85,7 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 	}
 	defer leave()
 	if req.limit == 0 && req.shard == nil { // read ahead only if every series that the TSDB finds will be sent
-		borrowed := s.openAccount(ctx) // read-ahead buffers get a separate memory account, so that the call's own account stays small enough to count as a small read
+		borrowed := s.openAccount(ctx) // charge read-ahead buffers separately, so that the call stays below the size up to which reads may exceed their tenant's memory allowance
 		defer borrowed.Close()
 		ctx = tsdb.WithReadAhead(ctx, borrowed, nil)
 	}

@@ -45,8 +45,8 @@ type Data interface {
 // AdoptedStores provides access to the copies that this node keeps of the stores of nodes that have
 // left the cluster. Their series are served with the same labels as on the departed nodes.
 type AdoptedStores interface {
-	// Answering returns the departed nodes' stores of which this node is assigned to keep a copy
-	// and has a complete one.
+	// Answering returns the stores of departed nodes that this node can serve reads from: it is assigned
+	// to keep a copy of them, and its copy is complete.
 	Answering() []adopted.SealedStore
 	// Keys returns the tenants that have blocks in the given store.
 	Keys(store adopted.StoreID) []tsdb.Key
@@ -66,7 +66,8 @@ type Config struct {
 	// TenantOf returns the tenant that the caller's certificate is bound to, and whether it is
 	// bound to one. If it is not, or if TenantOf is nil, the caller may read all tenants.
 	TenantOf func(ctx context.Context) (tenant string, bound bool)
-	// Adopted is nil if this node keeps no stores of departed nodes.
+	// Adopted provides this node's copies of the stores of nodes that have left the cluster. It is nil if
+	// this node keeps none.
 	Adopted AdoptedStores
 	// Concurrency is the maximum number of concurrent calls per caller; further calls wait. The
 	// limit for all callers together is twice as high. Default 32.
@@ -120,12 +121,12 @@ type tenantView struct {
 	// The external field holds the labels that are added to all of the tenant's series.
 	external labels.Labels
 	data     Data
-	// The kept field is the departed node's store that holds the TSDB, or nil for this node's own
-	// store.
+	// The kept field is set if the TSDB is in this node's copy of the store of a node that has left the
+	// cluster. It is nil for this node's own store.
 	kept *keptStore
 }
 
-// keptStore is the store of a departed node.
+// keptStore is this node's copy of the store of a node that has left the cluster.
 type keptStore struct {
 	AdoptedStores
 	id adopted.StoreID

@@ -11,8 +11,8 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// A call that holds only one message at a time, even of the maximum size, needs so little memory
-// that it may run although its tenant has used up its share.
+// A call that holds only one message at a time, even of the maximum size, needs so little memory that
+// it may run although its tenant has used up its memory allowance.
 func TestAHeavyQueryDoesNotStopACallWithFullFrames(t *testing.T) {
 	memory := budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
 	b := newTestServer(t, func(c *Config, _ *Data) { c.Memory = memory })
@@ -24,7 +24,7 @@ func TestAHeavyQueryDoesNotStopACallWithFullFrames(t *testing.T) {
 		}
 		b.write(key, p)
 	}
-	heavy := memory.Open("") // another call from the same Querier has used up its share of the memory
+	heavy := memory.Open("") // simulates another call from the same Querier that uses up the Querier's memory allowance
 	defer heavy.Close()
 	for heavy.Charge(64<<10) == nil {
 	}

@@ -32,8 +32,9 @@ func refuse(code int, format string, args ...any) *refusal {
 // checking with the leader.
 func (r *refusal) asFinal() *refusal { return r.finalUnless(false) }
 
-// finalUnless marks the refusal to be sent without checking with the leader, unless a newer control
-// state could accept the request.
+// finalUnless marks the refusal as independent of the control state, so that it is sent without
+// checking with the leader. It does not if mayChange is true, which means that a newer control state
+// could accept the request.
 func (r *refusal) finalUnless(mayChange bool) *refusal {
 	r.final = !mayChange
 	return r

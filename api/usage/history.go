@@ -37,13 +37,14 @@ type hour struct {
 	Shares []float32
 }
 
-// maxLagMinutes is how many minutes a node's clock may lag and still make the merged usage history
-// end earlier to wait for it. Otherwise the last minute's totals would be missing that node's
-// values.
+// maxLagMinutes is the largest clock lag of a node, in minutes, that the cluster-wide usage history
+// allows for. The history ends early by that node's lag, because the totals of the last minutes would
+// otherwise be missing the node's values.
 const maxLagMinutes = 2
 
-// endOf returns the time, in Unix minutes, at which the merged usage history ends: the earliest end
-// among the nodes' own histories, ignoring nodes whose clocks lag too far behind the median.
+// endOf returns the time, in Unix minutes, at which the usage history summed over all nodes ends. That
+// is the earliest end of any node's history, ignoring nodes whose clocks lag too far behind the
+// median.
 func endOf(hours []hour) int64 {
 	var ends []int64
 	for _, h := range hours {

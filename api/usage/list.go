@@ -199,7 +199,7 @@ func (r *Reporter) List(req *http.Request) (any, error) {
 }
 
 // candidatesFor returns how many of its highest-ranking tenants each member must report to find the
-// cluster's top N, where N is the end argument. The margin is needed because a tenant can rank
+// cluster's top N, where N is the end argument. The result is larger than N because a tenant can rank
 // lower on one member than in the cluster.
 func candidatesFor(end int) int { return 2*end + defaultLimit }
 

@@ -109,8 +109,8 @@ func (r *Reporter) moment(live []string) moment {
 	return m
 }
 
-// samePart reports whether two snapshots have the same live and unready members. If so, and no slot
-// has moved, each member is responsible for counting the same series in both.
+// samePart reports whether two snapshots of member health list the same live and unready members. If
+// so, and no slot has moved, each member is responsible for counting the same series in both.
 func (m moment) samePart(o moment) bool {
 	return slices.Equal(m.Live, o.Live) && slices.Equal(m.Unready, o.Unready)
 }

@@ -145,7 +145,7 @@ func (a *Admission) createToken(ctx context.Context, name string, now time.Time)
 	if err != nil {
 		return "", err
 	}
-	token, err := pki.NewToken(bundle.OldestSigner()) // use the oldest CA that vouches for the newest, because all members know it even during a CA rotation
+	token, err := pki.NewToken(bundle.OldestSigner()) // use the oldest CA that cross-signed the newest, because all members know it even during a CA rotation
 	if err != nil {
 		return "", err
 	}

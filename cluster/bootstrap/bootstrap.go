@@ -245,8 +245,8 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) str
 		case err != nil:
 			return fmt.Sprintf("no response from %s: %v", at, err)
 		case resp.GetRefusal() != "":
-			// Keep asking the remaining nodes: the node that refused may be waiting for a rival
-			// that also wants to create the cluster, and that rival yields only when it is asked.
+			// Keep asking the remaining nodes. The node that refused may have made its promise to a rival that
+			// also wants to create the cluster, and the rival gives up only when it receives this request.
 			refused = cmp.Or(refused, fmt.Sprintf("%s does not accept this node as the cluster's founder: %s", n.GetName(), resp.GetRefusal()))
 			continue
 		case resp.GetClusterId() != "", !sameStore(resp.GetNode(), n), !sameStore(resp.GetNode().GetFounder(), v.self):

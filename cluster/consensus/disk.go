@@ -24,8 +24,8 @@ const (
 	// ballastBytes is the size of the ballast, a file that is deleted when the disk fills up to
 	// free space for Raft's term, vote and log.
 	ballastBytes = 64 << 20
-	// TightBytes is the free space below which a leader hands over to a voter with more space.
-	// Above it, a deleted ballast file is recreated.
+	// TightBytes is the free space below which a leader transfers leadership to a voter with more space.
+	// With more free space than this, a deleted ballast file is recreated.
 	TightBytes = 256 << 20
 	// FullBytes is the free space below which a leader refuses changes.
 	FullBytes = 64 << 20

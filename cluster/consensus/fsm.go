@@ -47,8 +47,8 @@ type FSM struct {
 	ctx    context.Context
 	log    *slog.Logger
 	record *raftdir.Record
-	// floor is the lowest revision that may be published. It keeps a node that receives the log
-	// from the start from serving outdated states.
+	// floor is the lowest revision that may be published. It prevents a node from serving outdated states
+	// while it receives the Raft log from the beginning.
 	floor atomic.Uint64
 	// Versions are the cluster versions that this release supports. Step applies a log entry; an
 	// error from it halts the FSM.

@@ -19,9 +19,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The mark that a state is about to be replaced must be cleared before the new revision counts as
-// applied. A joining node waits for both events, and an idle cluster produces no further revision
-// to wake it.
+// The FSM must stop reporting that its state is about to be replaced (Doubted) before it reports the
+// new revision as applied. A joining node waits for both events, and an idle cluster produces no
+// further revision to wake the node.
 func TestDoubtEndsBeforeARevisionCountsAsApplied(t *testing.T) {
 	d := openDisk(t, t.TempDir())
 	entries := d.log(clustertest.InitCommand(), clustertest.PutTenant("a"))

@@ -235,9 +235,9 @@ func (h *Host) replace(old *Engine, start func() (*Engine, error)) {
 	h.Use(e)
 }
 
-// Judged records the leader's verdict on this node's control state: how it differs from the
-// majority's, or "" if it does not. A state that differs is fetched again once this node is a
-// non-voter.
+// Judged records the result of the leader's comparison of this node's control state with the
+// majority's. The why argument describes the difference, or is "" if there is none. If the states
+// differ and this node is a non-voter, it discards its Raft log and fetches it again.
 func (h *Host) Judged(e *Engine, why string) {
 	h.diverged.Store(&why)
 	if why == "" || h.FSM.Doubted() != "" || !h.hasNoVote(e) {
