@@ -395,7 +395,7 @@ func TestUnconfirmedTenantsAreNotShipped(t *testing.T) {
 		return nil
 	}
 	n, err := b.shipper.Sync(t.Context())
-	if n != 2 || !errors.Is(err, over) || !strings.Contains(err.Error(), "1 tenants' blocks wait") {
+	if n != 2 || !errors.Is(err, over) || !strings.Contains(err.Error(), "1 tenants have blocks that cannot be uploaded yet") {
 		t.Errorf("%d uploaded, %v; want the two of b", n, err)
 	}
 	if b.safe(0, ids[0]) || !b.safe(1, ids[1]) || asked["a"] != 1 || asked["b"] != 1 || b.shipper.Pending() != 2 {
