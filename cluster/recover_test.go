@@ -329,8 +329,8 @@ func TestANodeWithoutStateLetsInTheMembersOfItsJoin(t *testing.T) {
 	})
 }
 
-// A node was admitted but never received a state, because that cluster was lost too and recreated
-// from the snapshot again. The node can reset and join once more.
+// A cluster is recreated from a snapshot, admits a node, and is lost before the node receives the
+// control state. When the cluster is recreated a second time, the node can reset and join it.
 func TestAResetCanBeRepeated(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(2, entry.InitRequest{Name: "test", ReplicationFactor: 2})

@@ -222,7 +222,7 @@ func (h *Healer) round(ctx context.Context) error {
 	}
 	h.cfg.Log.Info("repair of missed samples finished", "minutes", len(minutes), "fetched", h.Progress().GetSamples(), "took", time.Since(start).Round(time.Millisecond))
 	h.pendingSince = time.Time{}
-	_, _ = h.collectMissed(ctx) // this request also tells the members that their lists of missed minutes are repaired
+	_, _ = h.collectMissed(ctx) // this also tells the members that this node has fetched the samples that they reported as missed
 	h.progress.end()
 	return nil
 }

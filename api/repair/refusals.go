@@ -104,8 +104,8 @@ func (h *Healer) fetchRefused(ctx context.Context) error {
 	if start.Before(h.refusals.due) {
 		return nil
 	}
-	// Fetch the refused samples half a block range after their range ends, which is before other
-	// members compare that range with this store.
+	// Fetch refused samples half a block duration after the end of the block window that contains
+	// them, so that this store has them before other members compare their copies with it.
 	width := h.cfg.Window.Milliseconds()
 	open := (start.UnixMilli() - width/2) / width
 	var errs []error

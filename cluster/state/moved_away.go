@@ -17,7 +17,7 @@ type MovedAway struct {
 type MovedAwaySlots struct {
 	// Ring is the ring's ID, or 0 for no ring.
 	Ring uint64
-	// Generation is a counter that increases whenever more slots have left the store.
+	// Generation is a counter that increases each time that slots move off the store.
 	Generation uint64
 
 	table     *ring.Table

@@ -98,8 +98,8 @@ func sameClaims(a, b *clusterpb.Ring) bool {
 	return gone(a) == gone(b) && (gone(a) || slices.Equal(a.GetTenants(), b.GetTenants()))
 }
 
-// HasOpenRoute reports whether writes may still start in a ring that the tenant was assigned to
-// before.
+// HasOpenRoute reports whether nodes may still send new writes of the tenant to one of its
+// previous rings.
 func HasOpenRoute(t *clusterpb.Tenant) bool {
 	return slices.ContainsFunc(t.GetPastRoutes(), func(r *clusterpb.Route) bool { return r.GetClosed() == 0 })
 }
