@@ -103,7 +103,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		// With free disk space below the threshold, changes are refused with a message that names
 		// the node and the free and required space.
 		fillDisk(t, dir, 3*mib)
-		if r := try("refused"); r == nil || !strings.Contains(r.GetMessage(), "n1 leads") || !strings.Contains(r.GetMessage(), "4.0 MiB wanted") {
+		if r := try("refused"); r == nil || !strings.Contains(r.GetMessage(), "n1 is the leader") || !strings.Contains(r.GetMessage(), "4.0 MiB needed") {
 			t.Errorf("on a nearly full disk: %v", r)
 		}
 		if !ballast() || len(n.node.Problems()) != 0 {
