@@ -157,13 +157,17 @@ const (
 
 // tenants lists a page of tenants, sorted by ID. The page starts after the ID in `after`; `next` is
 // the value of `after` for the following page, if there is one. `with_token` selects tenants with a
-// valid token.
+// valid token, and `with_write_token` tenants with a valid token that may write.
 func (a *tenantAPI) tenants(r *http.Request, st *state.State) (object, error) {
 	after, limit, err := pageOf(r)
 	if err != nil {
 		return object{}, err
 	}
 	withToken, err := boolParameter(r, "with_token")
+	if err != nil {
+		return object{}, err
+	}
+	withWriteToken, err := boolParameter(r, "with_write_token")
 	if err != nil {
 		return object{}, err
 	}
@@ -174,7 +178,7 @@ func (a *tenantAPI) tenants(r *http.Request, st *state.State) (object, error) {
 	}{Tenants: []any{}}
 	last := ""
 	st.WalkTenants(after, func(t *clusterpb.Tenant) bool {
-		if withToken && !hasToken(t, now) {
+		if (withToken || withWriteToken) && !hasToken(t, now, withWriteToken) {
 			return true
 		}
 		if len(page.Tenants) == limit {
@@ -188,9 +192,12 @@ func (a *tenantAPI) tenants(r *http.Request, st *state.State) (object, error) {
 	return object{body: page}, nil
 }
 
-// hasToken reports whether the tenant has a token that has not expired.
-func hasToken(t *clusterpb.Tenant, now int64) bool {
-	return slices.ContainsFunc(t.GetTokens(), func(t *clusterpb.TenantToken) bool { return t.GetExpiresMs() == 0 || t.GetExpiresMs() > now })
+// hasToken reports whether the tenant has a token that has not expired. If mustWrite is
+// true, read-only tokens do not count.
+func hasToken(t *clusterpb.Tenant, now int64, mustWrite bool) bool {
+	return slices.ContainsFunc(t.GetTokens(), func(t *clusterpb.TenantToken) bool {
+		return (t.GetExpiresMs() == 0 || t.GetExpiresMs() > now) && (!mustWrite || state.TokenAllows(t, true))
+	})
 }
 
 // pageOf parses the pagination parameters `after` and `limit` of a tenant list.
@@ -243,7 +250,8 @@ func (a *tenantAPI) tenantTokens(r *http.Request, st *state.State) (object, erro
 	}
 	o, err := listOf("tokens", t.GetTokens(), func(token *clusterpb.TenantToken) object {
 		return object{body: Token{
-			ID: token.GetId(), Tenant: t.GetId(), Created: timeText(token.GetCreatedMs()), By: token.GetCreatedBy(), Expires: timeText(token.GetExpiresMs()),
+			ID: token.GetId(), Tenant: t.GetId(), Access: state.AccessText(token.GetAccess()),
+			Created: timeText(token.GetCreatedMs()), By: token.GetCreatedBy(), Expires: timeText(token.GetExpiresMs()),
 			Expired: token.GetExpiresMs() != 0 && token.GetExpiresMs() <= time.Now().UnixMilli(),
 		}}
 	})
@@ -255,6 +263,7 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 	id := r.PathValue("id")
 	var o struct {
 		Expires *duration `json:"expires"`
+		Access  *string   `json:"access"`
 	}
 	if err := decode(r, &o); err != nil {
 		return change{}, err
@@ -268,6 +277,12 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 		return change{}, err
 	}
 	made := &clusterpb.TenantToken{Id: token.ID, Hash: token.Hash()}
+	if o.Access != nil {
+		var ok bool
+		if made.Access, ok = state.ParseAccess(*o.Access); !ok {
+			return change{}, bad("access", "access %q: want read, write or read-write", shorten(*o.Access))
+		}
+	}
 	if life != nil && *life > 0 {
 		made.ExpiresMs = a.node.Time().UnixMilli() + *life
 	}
@@ -291,11 +306,12 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 			return struct {
 				ID     string `json:"id"`
 				Tenant string `json:"tenant"`
+				Access string `json:"access"`
 				Token  string `json:"token"`
 				// Expires is left out if the token never expires.
 				Expires string `json:"expires,omitempty"`
 				Outcome
-			}{token.ID, id, token.Text(), timeText(stored.GetExpiresMs()), out}
+			}{token.ID, id, state.AccessText(stored.GetAccess()), token.Text(), timeText(stored.GetExpiresMs()), out}
 		},
 	}, nil
 }

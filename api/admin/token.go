@@ -17,7 +17,8 @@ import (
 type Token struct {
 	ID      string `json:"id"`
 	Tenant  string `json:"tenant,omitempty"`
-	Role    string `json:"role,omitempty"` // Role, UsedBy and Version are not set for tenant tokens
+	Access  string `json:"access,omitempty"` // read, write or read-write; set only for tenant tokens
+	Role    string `json:"role,omitempty"`   // Role, UsedBy and Version are not set for tenant tokens
 	Created string `json:"created,omitempty"`
 	By      string `json:"created_by,omitempty"`
 	Expires string `json:"expires"` // empty if the token never expires

@@ -1,6 +1,7 @@
 package tenancy
 
 import (
+	"cmp"
 	"crypto/x509"
 	"net/http"
 	"slices"
@@ -21,9 +22,10 @@ const (
 
 const howToAuthenticate = "send it as Authorization: Bearer TOKEN, or as the basic auth password"
 
-// byToken returns the tenant that owns the request's token. The token is looked up by its SHA-256
-// hash and then compared in constant time, so that timing reveals nothing about any token.
-func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time) (string, *refusal) {
+// byToken returns the tenant that owns the request's token, if the token allows the write or read.
+// The token is looked up by its SHA-256 hash and then compared in constant time, so that timing
+// reveals nothing about any token.
+func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time, write bool) (string, *refusal) {
 	text, ok := bearer(r)
 	switch {
 	case !ok && hasTenantToken(r):
@@ -45,7 +47,23 @@ func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time)
 	if end := known.GetExpiresMs(); end != 0 && end <= now.UnixMilli() {
 		return "", refuse(http.StatusUnauthorized, "the tenant token %s expired at %s", known.GetId(), time.UnixMilli(end).UTC().Format(time.RFC3339))
 	}
-	return tenant.GetId(), t.checkHeaders(r, tenant.GetId())
+	return tenant.GetId(), cmp.Or(t.checkHeaders(r, tenant.GetId()), checkAccess(tenant.GetId(), known, write))
+}
+
+// checkAccess refuses a write with a read-only token and a read with a write-only token. The
+// refusal is final, because a token's access never changes.
+func checkAccess(tenant string, token *clusterpb.TenantToken, write bool) *refusal {
+	if state.TokenAllows(token, write) {
+		return nil
+	}
+	needed := "read"
+	if write {
+		needed = "write"
+	}
+	r := refuse(http.StatusForbidden, "the tenant token %s is %s-only and cannot %s: `muster tenant token create %s --access %s` creates a token that can",
+		token.GetId(), state.AccessText(token.GetAccess()), needed, tenant, needed)
+	r.tenant = tenant
+	return r.asFinal()
 }
 
 // unknownToken returns the refusal for a token that belongs to no tenant, with the most specific

@@ -12,6 +12,9 @@
 // ignored, because proxies forward them. A request is also refused if THANOS-TENANT and
 // X-Scope-OrgID differ, or if a tenant header is repeated with different values.
 //
+// A token may be read-only or write-only. Handlers that store samples are wrapped by Write or
+// WriteOTLP and all others by Query, which refuse a token without that access.
+//
 // Requests are checked against this node's copy of the control state. An unknown tenant is accepted
 // for writes if writes may create tenants, and always for queries, which find no data. Senders drop
 // their samples after a refusal, so the node first confirms with the leader that its state is

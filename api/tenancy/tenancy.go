@@ -21,8 +21,8 @@ type Config struct {
 	// request, THANOS-TENANT and then X-Scope-OrgID are used.
 	TenantHeader string
 	// OnRefusal, if set, is called with the status code and message of each refused write. Its
-	// tenant argument is set only if the sender is authorized for the tenant but the tenant is
-	// suspended.
+	// tenant argument is set only if the sender is authenticated as the tenant, but the tenant is
+	// suspended or the token is read-only.
 	OnRefusal func(tenant string, code int, why string)
 	// ReadPoint blocks until the control state includes every change acknowledged before the call,
 	// as cluster.Node.Barrier does. If it is nil, the state is assumed to be current.
@@ -72,15 +72,15 @@ func New(state func() *state.State, cfg Config) *Authenticator {
 // Handler serves a request from an authenticated tenant.
 type Handler func(w http.ResponseWriter, r *http.Request, tenant string)
 
-// Write authenticates requests that store samples, and refuses suspended tenants. If
-// auto_create_tenants is on, the wrapped handler may receive a tenant that does not exist yet.
-// Errors are plain text.
+// Write authenticates requests that store samples, and refuses suspended tenants and read-only
+// tokens. If auto_create_tenants is on, the wrapped handler may receive a tenant that does not exist
+// yet. Errors are plain text.
 func (t *Authenticator) Write(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
 	return t.guard("write", true, writeText, next)
 }
 
-// Query authenticates read requests. Suspended tenants may read, and unknown tenants have no data.
-// Errors use the format of the Prometheus query API.
+// Query authenticates read requests, and refuses write-only tokens. Suspended tenants may read, and
+// unknown tenants have no data. Errors use the format of the Prometheus query API.
 func (t *Authenticator) Query(next func(w http.ResponseWriter, r *http.Request, tenant string)) http.Handler {
 	return t.guard("query", false, writeJSON, next)
 }
@@ -153,7 +153,7 @@ func (t *Authenticator) authenticate(r *http.Request, write bool) (identity, *re
 	if refused := cmp.Or(checkAgreement(r, thanosHeader, cortexHeader), checkAgreement(r, t.header)); refused != nil {
 		return identity{}, refused
 	}
-	who, refused := t.identify(st, r)
+	who, refused := t.identify(st, r, write)
 	if refused != nil && refused.code == http.StatusUnauthorized && write && st.TenantCount() == 0 {
 		return who, refuse(http.StatusServiceUnavailable, "there is no tenant yet, so send again later: `muster tenant create ID` creates one. Until then: %s", refused.message)
 	}
@@ -177,15 +177,15 @@ func (t *Authenticator) TenantOf(r *http.Request) string {
 
 // identify determines the tenant according to the tenant_auth setting. A tenant token is accepted
 // in every mode.
-func (t *Authenticator) identify(st *state.State, r *http.Request) (who identity, refused *refusal) {
+func (t *Authenticator) identify(st *state.State, r *http.Request, write bool) (who identity, refused *refusal) {
 	settings, now := st.Settings(), t.now()
 	switch auth := settings.GetTenantAuth(); auth {
 	case clusterpb.TenantAuth_AUTH_TOKEN:
 		who.authenticated = true
-		who.tenant, refused = t.byToken(st, r, now)
+		who.tenant, refused = t.byToken(st, r, now, write)
 	case clusterpb.TenantAuth_AUTH_HEADER:
 		if who.authenticated = hasTenantToken(r); who.authenticated {
-			who.tenant, refused = t.byToken(st, r, now)
+			who.tenant, refused = t.byToken(st, r, now, write)
 		} else {
 			who.tenant = cmp.Or(t.tenantHeader(r), settings.GetDefaultTenant())
 		}
@@ -193,7 +193,7 @@ func (t *Authenticator) identify(st *state.State, r *http.Request) (who identity
 		who.authenticated = true
 		if !hasTenantToken(r) {
 			who.tenant, refused = t.byCertificate(r, settings.GetTenantCertificateField())
-		} else if who.tenant, refused = t.byToken(st, r, now); refused == nil {
+		} else if who.tenant, refused = t.byToken(st, r, now, write); refused == nil {
 			refused = checkCertificate(r, settings.GetTenantCertificateField(), who.tenant)
 		}
 	default:

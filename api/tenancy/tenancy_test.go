@@ -349,3 +349,24 @@ func TestWritesWaitForTheFirstTenant(t *testing.T) {
 		{"unknown again", header("Authorization", "Bearer "+unknownToken(t)), nil, 503, 401, ""},
 	})
 }
+
+func TestATokenOnlyAllowsItsAccessInEveryMode(t *testing.T) {
+	for _, auth := range []clusterpb.TenantAuth{clusterpb.TenantAuth_AUTH_TOKEN, clusterpb.TenantAuth_AUTH_HEADER, clusterpb.TenantAuth_AUTH_CERTIFICATE} {
+		w := newTestState(t, func(s *clusterpb.Settings) { s.TenantAuth, s.TenantCertificateField = auth, "commonName" })
+		create := func(access clusterpb.TokenAccess) string {
+			token, err := pki.TokenFrom(pki.Fingerprint{}, rand.Reader)
+			if err != nil {
+				t.Fatal(err)
+			}
+			w.Apply(&clusterpb.CreateTenantToken{Tenant: "alice", Token: &clusterpb.TenantToken{Id: token.ID, Hash: token.Hash(), Access: access}})
+			return token.Text()
+		}
+		reader, writer := create(clusterpb.TokenAccess_ACCESS_READ), create(clusterpb.TokenAccess_ACCESS_WRITE)
+		w.run(t, []testRequest{
+			{"read-only", header("Authorization", "Bearer "+reader), nil, 403, 200, "alice"},
+			{"read-only as a password", header("Authorization", basic("", reader)), nil, 403, 200, "alice"},
+			{"read-only with a header and a certificate", header("Authorization", "Bearer "+reader, "Thanos-Tenant", "alice"), verified(pkix.Name{CommonName: "alice"}), 403, 200, "alice"},
+			{"write-only", header("Authorization", "Bearer "+writer), nil, 200, 403, "alice"},
+		})
+	}
+}

@@ -180,7 +180,7 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 		return 0, r
 	}
 	tok := c.GetToken()
-	if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkExpiry(tok.GetExpiresMs(), e.timeMs)); r != nil {
+	if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkExpiry(tok.GetExpiresMs(), e.timeMs), checkAccess(tok)); r != nil {
 		return 0, r
 	}
 	if _, taken := e.next.tenantHashes.Get(tok.GetHash()); taken || slices.ContainsFunc(t.GetTokens(), hasID(tok.GetId())) {
@@ -192,12 +192,24 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 	next := copyOf(t)
 	next.Tokens = append(next.Tokens, &clusterpb.TenantToken{
 		Id: tok.GetId(), Hash: bytes.Clone(tok.GetHash()), CreatedMs: e.timeMs, ExpiresMs: tok.GetExpiresMs(), CreatedBy: e.requester(),
+		Access: tok.GetAccess(),
 	})
 	next.Version = e.rev
 	e.setTenant(next)
 	e.next.tenantHashes, _, _ = e.next.tenantHashes.Insert(bytes.Clone(tok.GetHash()), t.GetId())
-	e.setEvent("tenant token created", t.GetId(), tok.GetId())
+	detail := tok.GetId()
+	if isRestricted(tok) {
+		detail += ", " + AccessText(tok.GetAccess()) + "-only"
+	}
+	e.setEvent("tenant token created", t.GetId(), detail)
 	return e.rev, nil
+}
+
+func checkAccess(t *clusterpb.TenantToken) *clusterpb.Refusal {
+	if AccessText(t.GetAccess()) == "" {
+		return Invalid("access", "access %d: want read, write or read-write", t.GetAccess())
+	}
+	return nil
 }
 
 func revokeTenantToken(e *edit, c *clusterpb.RevokeTenantToken) (uint64, *clusterpb.Refusal) {

@@ -1,9 +1,12 @@
 package state
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -72,4 +75,36 @@ func TestSharedTokensNeedTheirClusterVersion(t *testing.T) {
 	if r := CheckFeatures(h.state, command(shared("s", h.now+hour, 2))); r != nil {
 		t.Errorf("after: %v", r)
 	}
+}
+
+func restrictedToken(access clusterpb.TokenAccess) *clusterpb.CreateTenantToken {
+	return &clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t", Hash: hashOf("t"), Access: access}}
+}
+
+// A node of an older release would accept a read-only token for writing.
+func TestRestrictedTokensNeedTheirClusterVersion(t *testing.T) {
+	h := newCluster(t, 1, 1)
+	h.do(&clusterpb.RaiseVersion{Version: uint32(RestrictedTokens) - 1})
+	require.Nil(t, CheckFeatures(h.state, command(restrictedToken(clusterpb.TokenAccess_ACCESS_READ_WRITE))))
+	for _, access := range []clusterpb.TokenAccess{clusterpb.TokenAccess_ACCESS_READ, clusterpb.TokenAccess_ACCESS_WRITE} {
+		create := restrictedToken(access)
+		restore := &clusterpb.RestoreState{Tenants: []*clusterpb.RestoredTenant{{Id: "a", Tokens: []*clusterpb.TenantToken{create.GetToken()}}}}
+		require.Contains(t, CheckFeatures(h.state, command(create)).GetMessage(), "access needs cluster version 5")
+		require.Contains(t, CheckFeatures(h.state, command(restore)).GetMessage(), "access needs cluster version 5")
+	}
+}
+
+func TestATokenKeepsItsAccessThroughUndeleteAndRestore(t *testing.T) {
+	h := newCluster(t, 1, 1)
+	h.do(&clusterpb.RaiseVersion{Version: uint32(RestrictedTokens)})
+	h.do(&clusterpb.PutTenant{Id: "a"})
+	h.refused(clusterpb.Refusal_INVALID, "access", restrictedToken(7))
+	h.do(restrictedToken(clusterpb.TokenAccess_ACCESS_READ))
+	h.do(&clusterpb.DeleteTenant{Id: "a"})
+	h.do(&clusterpb.UndeleteTenant{Id: "a"})
+	file, err := ReadState(bytes.NewReader(encoded(t, h.state)))
+	require.NoError(t, err)
+	h.do(&clusterpb.RevokeTenantToken{Tenant: "a", Id: "t"})
+	h.do(Compare(h.state, file, false, h.now).Command(ArchiveHeader{}))
+	require.Equal(t, clusterpb.TokenAccess_ACCESS_READ, h.state.Tenant("a").GetTokens()[0].GetAccess())
 }

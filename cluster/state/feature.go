@@ -61,6 +61,9 @@ const (
 	// targets). It replaces the older handover of a departing store's entire data to other members
 	// (custodians).
 	Backfill Feature = 5
+	// RestrictedTokens enables tenant tokens that only read or only write. An older node would
+	// accept such a token for both.
+	RestrictedTokens Feature = 5
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -127,6 +130,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(Backfill, "targets", true)
 	case *clusterpb.Command_CreateToken:
 		needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
+	case *clusterpb.Command_CreateTenantToken:
+		needs(RestrictedTokens, "access", isRestricted(c.CreateTenantToken.GetToken()))
 	case *clusterpb.Command_DeleteTenant:
 		needs(DelayedDeletion, "now", c.DeleteTenant.GetNow() || len(c.DeleteTenant.GetReplicas()) > 0)
 	case *clusterpb.Command_PutTenant:
@@ -139,6 +144,7 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		settings(c.RestoreState.GetSettings())
 		for _, t := range c.RestoreState.GetTenants() {
 			spec("", t.GetSpec())
+			needs(RestrictedTokens, "tokens.access", slices.ContainsFunc(t.GetTokens(), isRestricted))
 		}
 	}
 	return out

@@ -32,3 +32,36 @@ func TokenUsers(t *clusterpb.Token) []string {
 	}
 	return nodes
 }
+
+// accessNames holds the names that the CLI and the API use for a tenant token's access.
+var accessNames = map[clusterpb.TokenAccess]string{
+	clusterpb.TokenAccess_ACCESS_READ_WRITE: "read-write",
+	clusterpb.TokenAccess_ACCESS_READ:       "read",
+	clusterpb.TokenAccess_ACCESS_WRITE:      "write",
+}
+
+// AccessText returns the name of a tenant token's access, or "" if the value is unknown.
+func AccessText(a clusterpb.TokenAccess) string { return accessNames[a] }
+
+// ParseAccess is the inverse of AccessText.
+func ParseAccess(text string) (a clusterpb.TokenAccess, ok bool) {
+	for a, name := range accessNames {
+		if name == text {
+			return a, true
+		}
+	}
+	return 0, false
+}
+
+// TokenAllows reports whether a tenant token may write or, if write is false, read.
+func TokenAllows(t *clusterpb.TenantToken, write bool) bool {
+	needed := clusterpb.TokenAccess_ACCESS_READ
+	if write {
+		needed = clusterpb.TokenAccess_ACCESS_WRITE
+	}
+	return !isRestricted(t) || t.GetAccess() == needed
+}
+
+func isRestricted(t *clusterpb.TenantToken) bool {
+	return t.GetAccess() != clusterpb.TokenAccess_ACCESS_READ_WRITE
+}

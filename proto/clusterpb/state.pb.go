@@ -335,6 +335,56 @@ func (StartTimestamps) EnumDescriptor() ([]byte, []int) {
 	return file_clusterpb_state_proto_rawDescGZIP(), []int{5}
 }
 
+// TokenAccess is the kind of request that a tenant token allows. It never changes.
+type TokenAccess int32
+
+const (
+	TokenAccess_ACCESS_READ_WRITE TokenAccess = 0
+	TokenAccess_ACCESS_READ       TokenAccess = 1
+	TokenAccess_ACCESS_WRITE      TokenAccess = 2
+)
+
+// Enum value maps for TokenAccess.
+var (
+	TokenAccess_name = map[int32]string{
+		0: "ACCESS_READ_WRITE",
+		1: "ACCESS_READ",
+		2: "ACCESS_WRITE",
+	}
+	TokenAccess_value = map[string]int32{
+		"ACCESS_READ_WRITE": 0,
+		"ACCESS_READ":       1,
+		"ACCESS_WRITE":      2,
+	}
+)
+
+func (x TokenAccess) Enum() *TokenAccess {
+	p := new(TokenAccess)
+	*p = x
+	return p
+}
+
+func (x TokenAccess) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TokenAccess) Descriptor() protoreflect.EnumDescriptor {
+	return file_clusterpb_state_proto_enumTypes[6].Descriptor()
+}
+
+func (TokenAccess) Type() protoreflect.EnumType {
+	return &file_clusterpb_state_proto_enumTypes[6]
+}
+
+func (x TokenAccess) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TokenAccess.Descriptor instead.
+func (TokenAccess) EnumDescriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{6}
+}
+
 type TenantAuth int32
 
 const (
@@ -368,11 +418,11 @@ func (x TenantAuth) String() string {
 }
 
 func (TenantAuth) Descriptor() protoreflect.EnumDescriptor {
-	return file_clusterpb_state_proto_enumTypes[6].Descriptor()
+	return file_clusterpb_state_proto_enumTypes[7].Descriptor()
 }
 
 func (TenantAuth) Type() protoreflect.EnumType {
-	return &file_clusterpb_state_proto_enumTypes[6]
+	return &file_clusterpb_state_proto_enumTypes[7]
 }
 
 func (x TenantAuth) Number() protoreflect.EnumNumber {
@@ -381,7 +431,7 @@ func (x TenantAuth) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantAuth.Descriptor instead.
 func (TenantAuth) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{6}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{7}
 }
 
 type TokenRole int32
@@ -423,11 +473,11 @@ func (x TokenRole) String() string {
 }
 
 func (TokenRole) Descriptor() protoreflect.EnumDescriptor {
-	return file_clusterpb_state_proto_enumTypes[7].Descriptor()
+	return file_clusterpb_state_proto_enumTypes[8].Descriptor()
 }
 
 func (TokenRole) Type() protoreflect.EnumType {
-	return &file_clusterpb_state_proto_enumTypes[7]
+	return &file_clusterpb_state_proto_enumTypes[8]
 }
 
 func (x TokenRole) Number() protoreflect.EnumNumber {
@@ -436,7 +486,7 @@ func (x TokenRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TokenRole.Descriptor instead.
 func (TokenRole) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{7}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{8}
 }
 
 // Member is a node of the cluster, identified by name and incarnation.
@@ -1583,10 +1633,11 @@ type Tenant struct {
 	// Past routes closed before this time were dropped, although the tenant has unlimited retention.
 	ForgottenMs int64 `protobuf:"varint,72,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`
 	// Groups of identical senders, sorted by name. Requires cluster version 4.
-	SenderGroups    []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
-	FormerRetention *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	SenderGroups          []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
+	FormerRetention       *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
+	FormerBucketRetention *FormerRetention `protobuf:"bytes,80,opt,name=former_bucket_retention,json=formerBucketRetention,proto3" json:"former_bucket_retention,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Tenant) Reset() {
@@ -1720,6 +1771,13 @@ func (x *Tenant) GetSenderGroups() []*SenderGroup {
 func (x *Tenant) GetFormerRetention() *FormerRetention {
 	if x != nil {
 		return x.FormerRetention
+	}
+	return nil
+}
+
+func (x *Tenant) GetFormerBucketRetention() *FormerRetention {
+	if x != nil {
+		return x.FormerBucketRetention
 	}
 	return nil
 }
@@ -1891,9 +1949,11 @@ type TenantSpec struct {
 	StartTimestamps *StartTimestamps `protobuf:"varint,110,opt,name=start_timestamps,json=startTimestamps,proto3,enum=muster.cluster.v1.StartTimestamps,oneof" json:"start_timestamps,omitempty"`
 	Query           *QueryOptions    `protobuf:"bytes,111,opt,name=query,proto3" json:"query,omitempty"`
 	// If absent, the default options apply. Requires cluster version 4.
-	Ha            *HAOptions `protobuf:"bytes,112,opt,name=ha,proto3" json:"ha,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Ha *HAOptions `protobuf:"bytes,112,opt,name=ha,proto3" json:"ha,omitempty"`
+	// How long blocks stay in the bucket; 0 means for ever. Requires cluster version 5.
+	BucketRetentionMs *int64 `protobuf:"varint,113,opt,name=bucket_retention_ms,json=bucketRetentionMs,proto3,oneof" json:"bucket_retention_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TenantSpec) Reset() {
@@ -1980,6 +2040,13 @@ func (x *TenantSpec) GetHa() *HAOptions {
 		return x.Ha
 	}
 	return nil
+}
+
+func (x *TenantSpec) GetBucketRetentionMs() int64 {
+	if x != nil && x.BucketRetentionMs != nil {
+		return *x.BucketRetentionMs
+	}
+	return 0
 }
 
 // HAOptions configures the deduplication of samples from identical senders. Absent fields use their
@@ -2475,8 +2542,10 @@ type TenantToken struct {
 	Hash      []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	CreatedMs int64  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	// 0 if the token never expires.
-	ExpiresMs     int64  `protobuf:"varint,40,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
-	CreatedBy     string `protobuf:"bytes,41,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	ExpiresMs int64  `protobuf:"varint,40,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	CreatedBy string `protobuf:"bytes,41,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	// Any value but ACCESS_READ_WRITE requires cluster version 5.
+	Access        TokenAccess `protobuf:"varint,42,opt,name=access,proto3,enum=muster.cluster.v1.TokenAccess" json:"access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2544,6 +2613,13 @@ func (x *TenantToken) GetCreatedBy() string {
 		return x.CreatedBy
 	}
 	return ""
+}
+
+func (x *TenantToken) GetAccess() TokenAccess {
+	if x != nil {
+		return x.Access
+	}
+	return TokenAccess_ACCESS_READ_WRITE
 }
 
 // Tombstone records a deleted tenant, so that it is not recreated automatically.
@@ -2832,8 +2908,10 @@ type Settings struct {
 	QueryConcurrency *int64 `protobuf:"varint,49,opt,name=query_concurrency,json=queryConcurrency,proto3,oneof" json:"query_concurrency,omitempty"`
 	// Applies to the tenants without a retention of their own. Commands do not set it.
 	FormerRetention *FormerRetention `protobuf:"bytes,51,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Like former_retention, for the default bucket retention.
+	FormerBucketRetention *FormerRetention `protobuf:"bytes,52,opt,name=former_bucket_retention,json=formerBucketRetention,proto3" json:"former_bucket_retention,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -3002,6 +3080,13 @@ func (x *Settings) GetQueryConcurrency() int64 {
 func (x *Settings) GetFormerRetention() *FormerRetention {
 	if x != nil {
 		return x.FormerRetention
+	}
+	return nil
+}
+
+func (x *Settings) GetFormerBucketRetention() *FormerRetention {
+	if x != nil {
+		return x.FormerBucketRetention
 	}
 	return nil
 }
@@ -4522,7 +4607,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	" \x03(\v2\x19.muster.cluster.v1.TargetR\atargets\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x93\x05\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xef\x05\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -4543,7 +4628,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"created_by\x180 \x01(\tR\tcreatedBy\x12!\n" +
 	"\fforgotten_ms\x18H \x01(\x03R\vforgottenMs\x12C\n" +
 	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\x12M\n" +
-	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\"O\n" +
+	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
+	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\"O\n" +
 	"\x0fFormerRetention\x12!\n" +
 	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12\x19\n" +
 	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\"\xf0\x01\n" +
@@ -4554,7 +4640,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12\x1a\n" +
 	"\bprevious\x18\x05 \x01(\tR\bprevious\x12\x17\n" +
 	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\x12&\n" +
-	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\x99\x04\n" +
+	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xe6\x04\n" +
 	"\n" +
 	"TenantSpec\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x127\n" +
@@ -4564,11 +4650,13 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\arelabel\x18a \x01(\v2\x1f.muster.cluster.v1.RelabelRulesR\arelabel\x12R\n" +
 	"\x10start_timestamps\x18n \x01(\x0e2\".muster.cluster.v1.StartTimestampsH\x03R\x0fstartTimestamps\x88\x01\x01\x125\n" +
 	"\x05query\x18o \x01(\v2\x1f.muster.cluster.v1.QueryOptionsR\x05query\x12,\n" +
-	"\x02ha\x18p \x01(\v2\x1c.muster.cluster.v1.HAOptionsR\x02haB\x0f\n" +
+	"\x02ha\x18p \x01(\v2\x1c.muster.cluster.v1.HAOptionsR\x02ha\x123\n" +
+	"\x13bucket_retention_ms\x18q \x01(\x03H\x04R\x11bucketRetentionMs\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x19\n" +
 	"\x17_out_of_order_window_msB\x13\n" +
 	"\x11_future_window_msB\x13\n" +
-	"\x11_start_timestamps\"\x82\x02\n" +
+	"\x11_start_timestampsB\x16\n" +
+	"\x14_bucket_retention_ms\"\x82\x02\n" +
 	"\tHAOptions\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12(\n" +
 	"\rreplica_label\x18\x02 \x01(\tH\x01R\freplicaLabel\x88\x01\x01\x12%\n" +
@@ -4632,7 +4720,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\bbegin_ms\x18\x04 \x01(\x03R\abeginMs\x12\x15\n" +
 	"\x06end_ms\x18\x05 \x01(\x03R\x05endMs\x12\x16\n" +
 	"\x06closed\x18\x14 \x01(\x04R\x06closed\x12\x1b\n" +
-	"\tclosed_ms\x18\x15 \x01(\x03R\bclosedMs\"\x8e\x01\n" +
+	"\tclosed_ms\x18\x15 \x01(\x03R\bclosedMs\"\xc6\x01\n" +
 	"\vTenantToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1d\n" +
@@ -4641,7 +4729,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18( \x01(\x03R\texpiresMs\x12\x1d\n" +
 	"\n" +
-	"created_by\x18) \x01(\tR\tcreatedBy\"\xe7\x01\n" +
+	"created_by\x18) \x01(\tR\tcreatedBy\x126\n" +
+	"\x06access\x18* \x01(\x0e2\x1e.muster.cluster.v1.TokenAccessR\x06access\"\xe7\x01\n" +
 	"\tTombstone\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
@@ -4661,7 +4750,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\"?\n" +
 	"\vOtherBlocks\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xeb\a\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xc7\b\n" +
 	"\bSettings\x12%\n" +
 	"\x0edefault_tenant\x18\x01 \x01(\tR\rdefaultTenant\x12!\n" +
 	"\ftenant_label\x18\x02 \x01(\tR\vtenantLabel\x12#\n" +
@@ -4687,7 +4776,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x10query_timeout_ms\x18/ \x01(\x03H\x01R\x0equeryTimeoutMs\x88\x01\x01\x12(\n" +
 	"\rquery_samples\x180 \x01(\x03H\x02R\fquerySamples\x88\x01\x01\x120\n" +
 	"\x11query_concurrency\x181 \x01(\x03H\x03R\x10queryConcurrency\x88\x01\x01\x12M\n" +
-	"\x10former_retention\x183 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetentionB\x14\n" +
+	"\x10former_retention\x183 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
+	"\x17former_bucket_retention\x184 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetentionB\x14\n" +
 	"\x12_deletion_delay_msB\x13\n" +
 	"\x11_query_timeout_msB\x10\n" +
 	"\x0e_query_samplesB\x14\n" +
@@ -4839,7 +4929,11 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x10TENANT_SUSPENDED\x10\x01*;\n" +
 	"\x0fStartTimestamps\x12\x10\n" +
 	"\fSTART_IGNORE\x10\x00\x12\x16\n" +
-	"\x12START_ZERO_SAMPLES\x10\x01*C\n" +
+	"\x12START_ZERO_SAMPLES\x10\x01*G\n" +
+	"\vTokenAccess\x12\x15\n" +
+	"\x11ACCESS_READ_WRITE\x10\x00\x12\x0f\n" +
+	"\vACCESS_READ\x10\x01\x12\x10\n" +
+	"\fACCESS_WRITE\x10\x02*C\n" +
 	"\n" +
 	"TenantAuth\x12\x0e\n" +
 	"\n" +
@@ -4866,7 +4960,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 	return file_clusterpb_state_proto_rawDescData
 }
 
-var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
@@ -4875,102 +4969,106 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(ChoiceReason)(0),         // 3: muster.cluster.v1.ChoiceReason
 	(TenantState)(0),          // 4: muster.cluster.v1.TenantState
 	(StartTimestamps)(0),      // 5: muster.cluster.v1.StartTimestamps
-	(TenantAuth)(0),           // 6: muster.cluster.v1.TenantAuth
-	(TokenRole)(0),            // 7: muster.cluster.v1.TokenRole
-	(*Member)(nil),            // 8: muster.cluster.v1.Member
-	(*Departure)(nil),         // 9: muster.cluster.v1.Departure
-	(*RemovedMember)(nil),     // 10: muster.cluster.v1.RemovedMember
-	(*Store)(nil),             // 11: muster.cluster.v1.Store
-	(*Ring)(nil),              // 12: muster.cluster.v1.Ring
-	(*Move)(nil),              // 13: muster.cluster.v1.Move
-	(*Table)(nil),             // 14: muster.cluster.v1.Table
-	(*Epoch)(nil),             // 15: muster.cluster.v1.Epoch
-	(*Target)(nil),            // 16: muster.cluster.v1.Target
-	(*Tenant)(nil),            // 17: muster.cluster.v1.Tenant
-	(*FormerRetention)(nil),   // 18: muster.cluster.v1.FormerRetention
-	(*SenderGroup)(nil),       // 19: muster.cluster.v1.SenderGroup
-	(*TenantSpec)(nil),        // 20: muster.cluster.v1.TenantSpec
-	(*HAOptions)(nil),         // 21: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 22: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 23: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 24: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 25: muster.cluster.v1.Limits
-	(*Route)(nil),             // 26: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 27: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 28: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 29: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 30: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 31: muster.cluster.v1.Settings
-	(*Token)(nil),             // 32: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 33: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 34: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 35: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 36: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 37: muster.cluster.v1.Cluster
-	(*AcceptedLoss)(nil),      // 38: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 39: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 40: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 41: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 42: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 43: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 44: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 45: muster.cluster.v1.SnapshotFooter
+	(TokenAccess)(0),          // 6: muster.cluster.v1.TokenAccess
+	(TenantAuth)(0),           // 7: muster.cluster.v1.TenantAuth
+	(TokenRole)(0),            // 8: muster.cluster.v1.TokenRole
+	(*Member)(nil),            // 9: muster.cluster.v1.Member
+	(*Departure)(nil),         // 10: muster.cluster.v1.Departure
+	(*RemovedMember)(nil),     // 11: muster.cluster.v1.RemovedMember
+	(*Store)(nil),             // 12: muster.cluster.v1.Store
+	(*Ring)(nil),              // 13: muster.cluster.v1.Ring
+	(*Move)(nil),              // 14: muster.cluster.v1.Move
+	(*Table)(nil),             // 15: muster.cluster.v1.Table
+	(*Epoch)(nil),             // 16: muster.cluster.v1.Epoch
+	(*Target)(nil),            // 17: muster.cluster.v1.Target
+	(*Tenant)(nil),            // 18: muster.cluster.v1.Tenant
+	(*FormerRetention)(nil),   // 19: muster.cluster.v1.FormerRetention
+	(*SenderGroup)(nil),       // 20: muster.cluster.v1.SenderGroup
+	(*TenantSpec)(nil),        // 21: muster.cluster.v1.TenantSpec
+	(*HAOptions)(nil),         // 22: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 23: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 24: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 25: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 26: muster.cluster.v1.Limits
+	(*Route)(nil),             // 27: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 28: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 29: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 30: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 31: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 32: muster.cluster.v1.Settings
+	(*Token)(nil),             // 33: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 34: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 35: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 36: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 37: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 38: muster.cluster.v1.Cluster
+	(*AcceptedLoss)(nil),      // 39: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 40: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 41: muster.cluster.v1.LostHistory
+	(*CARotation)(nil),        // 42: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 43: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 44: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 45: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 46: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
-	9,  // 1: muster.cluster.v1.Member.departure:type_name -> muster.cluster.v1.Departure
+	10, // 1: muster.cluster.v1.Member.departure:type_name -> muster.cluster.v1.Departure
 	2,  // 2: muster.cluster.v1.Ring.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	14, // 3: muster.cluster.v1.Ring.table:type_name -> muster.cluster.v1.Table
-	13, // 4: muster.cluster.v1.Ring.move:type_name -> muster.cluster.v1.Move
+	15, // 3: muster.cluster.v1.Ring.table:type_name -> muster.cluster.v1.Table
+	14, // 4: muster.cluster.v1.Ring.move:type_name -> muster.cluster.v1.Move
 	1,  // 5: muster.cluster.v1.Move.cause:type_name -> muster.cluster.v1.MoveCause
-	15, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
-	16, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
+	16, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
+	17, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
-	20, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	26, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	26, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	27, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	19, // 13: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
-	18, // 14: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	3,  // 15: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	25, // 16: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	23, // 17: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	5,  // 18: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	22, // 19: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	21, // 20: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	24, // 21: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	17, // 22: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	30, // 23: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	6,  // 24: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	20, // 25: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	18, // 26: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	7,  // 27: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	33, // 28: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	35, // 29: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	40, // 30: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	41, // 31: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	42, // 32: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	39, // 33: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	38, // 34: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	44, // 35: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	37, // 36: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	31, // 37: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	8,  // 38: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	10, // 39: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	11, // 40: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	12, // 41: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	17, // 42: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	28, // 43: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	32, // 44: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	34, // 45: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	36, // 46: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	45, // 47: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	29, // 48: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	21, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	27, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	27, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	28, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	20, // 13: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	19, // 14: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	19, // 15: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	3,  // 16: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	26, // 17: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	24, // 18: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 19: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	23, // 20: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	22, // 21: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	25, // 22: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 23: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	18, // 24: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	31, // 25: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 26: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	21, // 27: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	19, // 28: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	19, // 29: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	8,  // 30: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	34, // 31: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	36, // 32: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	41, // 33: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	42, // 34: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	43, // 35: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	40, // 36: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	39, // 37: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	45, // 38: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	38, // 39: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	32, // 40: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	9,  // 41: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	11, // 42: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	12, // 43: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	13, // 44: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	18, // 45: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	29, // 46: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	33, // 47: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	35, // 48: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	37, // 49: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	46, // 50: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	30, // 51: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -5005,7 +5103,7 @@ func file_clusterpb_state_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
-			NumEnums:      8,
+			NumEnums:      9,
 			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,

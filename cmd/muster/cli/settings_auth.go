@@ -26,6 +26,29 @@ func explainTenantAuth(c *cli.Context, std stdio, auth, defaultTenant string) {
 	for _, line := range tenantAuthNotes(auth, defaultTenant, withToken, all) {
 		std.notef("%s\n", line)
 	}
+	if auth != "token" {
+		return
+	}
+	writers, err := tenantIDs(c, url.Values{"with_write_token": {"true"}})
+	if readers := without(withToken, writers); err == nil && len(readers) > 0 {
+		std.notef("tenants that cannot write, because all their tokens are read-only: %s\n", firstNames(readers))
+	}
+}
+
+// warnOfHeaderAuth prints a warning if requests need no credential, so that a read-only or
+// write-only token restricts nobody. It prints nothing if the settings cannot be read.
+func warnOfHeaderAuth(c *cli.Context, std stdio) {
+	if settings, _ := fetch[map[string]any](c, settingsPath); settings["tenant_auth"] == "header" {
+		std.notef("tenant_auth is header, so a request without a token can still read and write; `muster settings set tenant_auth=token` requires tokens\n")
+	}
+}
+
+// without removes the IDs in the sorted list `drop` from ids, in place.
+func without(ids, drop []string) []string {
+	return slices.DeleteFunc(ids, func(id string) bool {
+		_, found := slices.BinarySearch(drop, id)
+		return found
+	})
 }
 
 func tenantIDs(c *cli.Context, query url.Values) ([]string, error) {
@@ -53,12 +76,8 @@ func tenantAuthNotes(auth, defaultTenant string, withToken, all []string) []stri
 			"a request without a token needs a client certificate",
 		)
 	case "token":
-		without := slices.DeleteFunc(all, func(id string) bool {
-			_, has := slices.BinarySearch(withToken, id)
-			return has
-		})
 		return append(notes,
-			"tenants without a token: "+firstNames(without),
+			"tenants without a token: "+firstNames(without(all, withToken)),
 			"a request without a token is refused; `muster tenant token create ID` creates one",
 		)
 	}

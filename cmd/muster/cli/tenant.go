@@ -121,11 +121,9 @@ func tenantToken(std stdio) *cli.Command {
 		Name: "token", Usage: "create, list and revoke tenant tokens",
 		Subcommands: []*cli.Command{
 			{
-				Name: "create", Usage: "create a tenant token and show it once", ArgsUsage: "ID", Flags: changeFlags(ttlFlag("no limit")),
-				Action: func(c *cli.Context) error {
-					id := c.Args().First()
-					return createToken(c, std, tenantPath(id)+"/tokens", map[string]any{})
-				},
+				Name: "create", Usage: "create a tenant token and show it once", ArgsUsage: "ID",
+				Flags:  changeFlags(ttlFlag("no limit"), &cli.StringFlag{Name: "access", Usage: "read, write or read-write", DefaultText: "read-write"}),
+				Action: func(c *cli.Context) error { return createTenantToken(c, std) },
 			},
 			{
 				Name: "list", Usage: "list a tenant's tokens, without their secrets", ArgsUsage: "ID",

@@ -62,24 +62,45 @@ func ttlFlag(byDefault string) cli.Flag {
 	return &cli.StringFlag{Name: "ttl", Aliases: []string{"expires"}, Usage: "token validity period, such as 1h or 30d", DefaultText: byDefault}
 }
 
+func createTenantToken(c *cli.Context, std stdio) error {
+	body := map[string]any{}
+	restricted := c.IsSet("access") && c.String("access") != "read-write"
+	if restricted { // older releases refuse the field
+		body["access"] = c.String("access")
+	}
+	if err := createToken(c, std, tenantPath(c.Args().First())+"/tokens", body); err != nil || !restricted {
+		return err
+	}
+	warnOfHeaderAuth(c, std)
+	return nil
+}
+
 // createToken creates a token and prints only the token to stdout, so that a script can store it.
 func createToken(c *cli.Context, std stdio, path string, body map[string]any) error {
 	if ttl := c.String("ttl"); ttl != "" {
 		body["expires"] = ttl
 	}
 	r := withChangeFlags(c, request{method: http.MethodPost, path: path, body: body})
-	return sendAndPrint(c, std, r, func(t struct{ ID, Token, Expires string }) {
+	return sendAndPrint(c, std, r, func(t struct{ ID, Token, Access, Expires string }) {
 		if r.dryRun {
 			std.changed("created a token", admin.Outcome{DryRun: true})
 			return
 		}
-		std.notef("token %s, shown only once", t.ID)
+		std.notef("token %s%s, shown only once", t.ID, accessSuffix(t.Access))
 		if t.Expires != "" {
 			std.notef(", valid until %s", t.Expires)
 		}
 		std.notef(":\n")
 		std.printf("%s\n", t.Token)
 	})
+}
+
+// accessSuffix returns the text that follows a read-only or write-only token's ID or role.
+func accessSuffix(access string) string {
+	if access == "read" || access == "write" {
+		return ", " + access + "-only"
+	}
+	return ""
 }
 
 func revokeToken(c *cli.Context, std stdio, path, id string) error {
@@ -107,7 +128,7 @@ func listTokens(c *cli.Context, std stdio, path, create string) error {
 				state += fmt.Sprintf("; %d of %d uses left", *t.UsesLeft, t.Uses)
 			}
 			if t.Tenant != "" {
-				role = "tenant"
+				role = "tenant" + accessSuffix(t.Access)
 			}
 			rows = append(rows, []string{t.ID, role, state, t.Created, dash(t.By), cmp.Or(t.Expires, "never")})
 		}

@@ -134,8 +134,9 @@ function TryRelabel({ path, of, id }) {
 function Tokens({ path, id, me }) {
   const tokens = useLive(me.can('viewer') && path + '/tokens', 30000)
   return html`
-    <${Card} title="Tokens" about="credentials for its senders"><${Loaded} of=${tokens}>${({ tokens: all }) => html`
+    <${Card} title="Tokens" about="credentials for its senders and readers"><${Loaded} of=${tokens}>${({ tokens: all }) => html`
       <div class="stack">${all.length === 0 ? html`<p class="soft">This tenant has no tokens.</p>` : html`<ul class="latest">${all.map((t) => html`
-        <li><span class="mono">${t.id}</span><span class="small soft">${t.created && 'created ' + ago(t.created)}${t.created_by && ' by ' + t.created_by}, ${t.expired ? 'expired' : t.expires ? 'expires ' + t.expires.slice(0, 10) : 'never expires'}</span></li>`)}</ul>`}
-        <${Command} text=${`muster tenant token create ${shellWord(id)} > ${shellWord(id)}.token`} /></div>`}<//><//>`
+        <li><span class="mono">${t.id}</span><span class="small soft">${t.access === 'read' || t.access === 'write' ? t.access + '-only' : 'reads and writes'}, ${t.created && 'created ' + ago(t.created)}${t.created_by && ' by ' + t.created_by}, ${t.expired ? 'expired' : t.expires ? 'expires ' + t.expires.slice(0, 10) : 'never expires'}</span></li>`)}</ul>`}
+        <${Command} text=${`muster tenant token create ${shellWord(id)} > ${shellWord(id)}.token`} />
+        <${Command} text=${`muster tenant token create ${shellWord(id)} --access read > ${shellWord(id + '-read.token')}`} /></div>`}<//><//>`
 }
