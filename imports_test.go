@@ -30,6 +30,7 @@ var imports = map[string][]string{
 
 	// The following packages are components of a node. They import little, because
 	// cmd/muster/server injects their dependencies.
+	"api/gateway":               {"api/budget", "cluster/network", "cluster/timing", "proto", "ring", "tsdb"},
 	"api/listener":              {},
 	"api/otlpgrpc":              {"api/listener", "api/store"},
 	"api/ports":                 {"api/admin", "api/listener", "api/otlpgrpc", "api/tlsconfig", "cluster/door", "cluster/network", "cluster/state", "proto"},

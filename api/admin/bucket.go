@@ -2,6 +2,9 @@ package admin
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -93,4 +96,87 @@ func (s clusterView) checkBucket() check {
 		fine = fmt.Sprintf("reachable from all %d nodes; %d blocks are waiting for upload", having, waiting)
 	}
 	return result("bucket", fine, found, "check --objstore.config on these nodes: endpoint, bucket, credentials and permissions")
+}
+
+// gatewayFault is a finding about the Store Gateways, and the first node that it concerns.
+type gatewayFault struct {
+	node, text string
+	// The lasting field is true if queries of old times have been failing for bucketGracePeriod.
+	lasting bool
+}
+
+// gatewayFaults returns the Store Gateways that live members cannot use, and the members that have
+// no gateway although others do. It also returns the most common list of addresses.
+func gatewayFaults(healths []*clusterpb.Health) (faults []gatewayFault, common string) {
+	failing, users := map[string][]*clusterpb.Report{}, map[string][]string{}
+	for _, h := range healths {
+		if !alive(h) {
+			continue
+		}
+		var addresses []string
+		for _, g := range h.GetReport().GetStoreGateways() {
+			if addresses = append(addresses, g.GetAddress()); g.GetError() != "" {
+				failing[g.GetAddress()] = append(failing[g.GetAddress()], h.GetReport())
+			}
+		}
+		list := strings.Join(slices.Sorted(slices.Values(addresses)), ", ")
+		if users[list] = append(users[list], h.GetReport().GetNode()); list != "" && (common == "" || len(users[list]) > len(users[common])) {
+			common = list
+		}
+	}
+	for _, address := range slices.Sorted(maps.Keys(failing)) {
+		faults = append(faults, failingGateway(address, failing[address]))
+	}
+	if without := users[""]; common != "" && len(without) > 0 {
+		faults = append(faults, gatewayFault{node: without[0], text: "no Store Gateway is configured on " + strings.Join(without, ", ") + ", unlike on other nodes: queries there end at the local retention"})
+	}
+	return faults, common
+}
+
+// failingGateway describes a Store Gateway whose polls fail according to the given reports.
+func failingGateway(address string, reports []*clusterpb.Report) gatewayFault {
+	var nodes []string
+	var worst *clusterpb.StoreGateway
+	for _, r := range reports {
+		nodes = append(nodes, r.GetNode())
+		for _, g := range r.GetStoreGateways() {
+			if g.GetAddress() == address && (worst == nil || worst.GetReplaced() && !g.GetReplaced() || worst.GetReplaced() == g.GetReplaced() && g.GetFailingMs() > worst.GetFailingMs()) {
+				worst = g
+			}
+		}
+	}
+	failingFor, effect := time.Duration(worst.GetFailingMs())*time.Millisecond, "queries beyond the local retention get 503"
+	if worst.GetReplaced() {
+		effect = "another gateway serves its blocks"
+	}
+	return gatewayFault{
+		node: nodes[0], lasting: !worst.GetReplaced() && failingFor >= bucketGracePeriod,
+		text: fmt.Sprintf("the Store Gateway %s has been failing for %s on %s: %s; %s", address, failingFor.Round(time.Second), strings.Join(nodes, ", "), worst.GetError(), effect),
+	}
+}
+
+// addGateways adds an alarm for each finding about the Store Gateways.
+func (o *Status) addGateways(healths []*clusterpb.Health) {
+	faults, _ := gatewayFaults(healths)
+	for _, f := range faults {
+		report := o.warn
+		if f.lasting {
+			report = o.problem
+		}
+		report(onNode(f.node, "grep STORE_GATEWAY /etc/muster/muster.env"), "%s", f.text)
+	}
+}
+
+// checkGateways checks that every node can use its Store Gateways. The result has no name if no
+// node has a gateway.
+func (s clusterView) checkGateways() check {
+	faults, addresses := gatewayFaults(s.healths)
+	if addresses == "" {
+		return check{}
+	}
+	var found []string
+	for _, f := range faults {
+		found = append(found, f.text)
+	}
+	return result("gateways", "reachable from all responding nodes: "+addresses, found, "check that `thanos store` is running, and the --store-gateway flags of these nodes")
 }

@@ -180,6 +180,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addRefusals(healths)
 	o.addLosses(healths)
 	o.addSenderGroups(st)
+	o.addGateways(healths)
 	for _, name := range nodesWithoutBucket(healths) {
 		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, unlike other nodes: its blocks stay on its disk", name)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/api/gateway"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 )
@@ -33,6 +34,8 @@ type Config struct {
 	State func() *state.State
 	// Dial connects to the other members' Read service.
 	Dial Dial
+	// Gateway reads the times that the members lack from the bucket. It may be nil.
+	Gateway *gateway.Client
 	// ReadPoint returns a control state revision that includes every change committed before the
 	// call, and blocks until this node has applied it. If it fails, no query result counts as
 	// complete. If ReadPoint is nil, State is assumed to be current.
@@ -114,6 +117,9 @@ func (a *API) limits() state.QuerySettings {
 	}
 	return q
 }
+
+// HasQueue reports whether queries are waiting because the concurrency limit is reached.
+func (a *API) HasQueue() bool { return a.gate.Waiting() > 0 }
 
 // Paths returns the http.ServeMux patterns that the API serves.
 func Paths() []string {

@@ -29,7 +29,7 @@ func (a *API) CheckComplete(ctx context.Context, since time.Time) error {
 		return err
 	}
 	defer cancel()
-	out, v, err := a.run(ctx, scope{all: true}, endpoint{handler: (*API).series}, r, nil)
+	out, v, err := a.run(ctx, scope{all: true, membersOnly: true}, endpoint{handler: (*API).series}, r, nil)
 	if err != nil {
 		return err
 	}

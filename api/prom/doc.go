@@ -35,6 +35,6 @@
 //
 // A query reserves memory from api/budget before using it: cost.go charges for the series that it
 // reads, and meter.go for their evaluation. Samples older than the tenant's retention exist only in
-// the bucket and must be read through a Store Gateway; a response to a query that reaches further
-// back includes an info message about this.
+// the bucket. If Store Gateways are configured, they are one more source of the merge (gateway.go);
+// otherwise a response to a query that reaches further back includes an info message about this.
 package prom

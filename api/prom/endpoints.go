@@ -258,9 +258,13 @@ func truncate[T any](all []T, limit int) *response {
 	return &response{data: all}
 }
 
-// addRetentionInfo adds an info message that points to the Store Gateway if the query reaches
-// further back than the tenant's local retention.
+// addRetentionInfo adds info messages that state which times were read from the bucket or, without a
+// Store Gateway, that the query reaches further back than the tenant's local retention.
 func (a *API) addRetentionInfo(q *query, out *response) {
+	if q.readsBucket() {
+		out.infos = append(out.infos, q.bucket.infos()...)
+		return
+	}
 	if q.scope.all || q.oldest <= minTime.UnixMilli() {
 		return
 	}

@@ -35,8 +35,8 @@ func (q *query) eachTenant(ctx context.Context, ms []*labels.Matcher, f func(ctx
 
 // fanOut calls the request function concurrently for every member that may hold samples of the
 // tenant between mint and maxt. That function returns the stores from which the member read its
-// response.
-func (q *query) fanOut(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64, request func(node string) (*peerpb.Provenance, error)) {
+// response. fanOut returns the record of the read.
+func (q *query) fanOut(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64, request func(node string) (*peerpb.Provenance, error)) *tenantRead {
 	read, nodes := q.startRead(t, mint, maxt)
 	read.markUsed()
 	var asked sync.WaitGroup
@@ -54,4 +54,5 @@ func (q *query) fanOut(ctx context.Context, t *clusterpb.Tenant, mint, maxt int6
 		})
 	}
 	asked.Wait()
+	return read
 }

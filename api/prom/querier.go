@@ -84,8 +84,8 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	return newAllTenantsSet(ctx, q, label, q.tenants(chosen), req, operatorParts(inner, label), sorted)
 }
 
-// selectFrom selects a tenant's series from every member that may hold them. Other members send
-// only the chunks that this node does not have.
+// selectFrom selects a tenant's series from every member that may hold them, and from the bucket.
+// Other members send only the chunks that this node does not have.
 func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template *peerpb.SelectRequest) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
@@ -106,6 +106,9 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 	}
 	for _, n := range others {
 		set.active = append(set.active, cursor{from: q.startStream(ctx, n, read, req)})
+	}
+	if s, ok := q.bucketSelection(ctx, t, req.MinTime, req.MaxTime); ok {
+		set.active = append(set.active, cursor{from: q.startBucket(ctx, read, s, req)})
 	}
 	return set
 }
@@ -170,14 +173,15 @@ func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.
 	return out, nil
 }
 
-// tenantLabels requests a tenant's label names or values from the members and merges the responses.
+// tenantLabels requests a tenant's label names or values from the members and the bucket, and merges
+// the responses.
 func (q *querier) tenantLabels(ctx context.Context, t *clusterpb.Tenant, template *peerpb.LabelsRequest) []string {
 	req := &peerpb.LabelsRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
 		Matchers: template.Matchers, Name: template.Name, Limit: template.Limit,
 	}
 	w := &stringSet{}
-	q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {
+	read := q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {
 		resp, err := q.api.members.fetchLabels(ctx, node, req)
 		if err != nil {
 			return nil, err
@@ -188,6 +192,7 @@ func (q *querier) tenantLabels(ctx context.Context, t *clusterpb.Tenant, templat
 		w.add(resp.GetValues()...)
 		return resp.GetProvenance(), nil
 	})
+	w.add(q.bucketLabels(ctx, t, read, req)...)
 	return w.sorted()
 }
 

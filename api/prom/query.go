@@ -31,6 +31,8 @@ type scope struct {
 	tenant   string
 	all      bool // whether the query covers all tenants, with the tenant label added to each series
 	operator bool // whether the request comes from an operator instead of the tenant
+	// The membersOnly field keeps the query from reading the bucket.
+	membersOnly bool
 }
 
 // query holds the state of one attempt to answer a request; a retry gets a new query. It bases all
@@ -46,6 +48,7 @@ type query struct {
 	account  *budget.Account // tracks the memory that this query uses
 	patterns budget.Patterns // the query's regular expressions, whose memory is charged to its account
 	votes    votes
+	bucket   bucketReads
 
 	mu            sync.Mutex
 	err           error
@@ -177,6 +180,8 @@ type completeness struct {
 	disputed     bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
 	undecided    bool     // whether the result may contain a value whose write was refused
 	lostVotes    int      // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
+	bucketFailed bool     // whether a read from the Store Gateways failed
+	bucketNotes  []string // warnings about samples that may be missing from the bucket's part of the result
 	state        *state.State
 	stateChanged bool // whether the control state changed after the query sent its requests to the members
 }
@@ -196,7 +201,7 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	}
 	v.stateChanged = v.state.Revision() != q.state.Revision()
 	v.outdated = q.hasNewTenants(v.state)
-	v.disputed = q.votes.disputed.Load()
+	v.disputed, v.bucketNotes = q.votes.disputed.Load(), q.bucket.warnings()
 	now := q.api.cfg.Now().UnixMilli()
 	for _, i := range all {
 		i.check(&v, now)

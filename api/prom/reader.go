@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -263,6 +264,9 @@ func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest) (*peerpb
 	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	out := &peerpb.LabelsResponse{}
+	if oldest := r.data.Status(key).MinTime; oldest != math.MinInt64 {
+		out.OldestMs = &oldest
+	}
 	out.Provenance, err = r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) (err error) {
 		var found []string
 		if q = account.Querier(q); req.Name == "" {

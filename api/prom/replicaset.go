@@ -95,7 +95,9 @@ func (s *replicaSet) merge() (size int64) {
 		s.current, size = &s.replicas.keep(replica{labels: ls, period: s.current.period})[0], replicaCost+int64(len(name))
 	}
 	if s.query.votes.mode == countVotes {
-		return size + s.mergeWithMembers()
+		size += s.mergeWithMembers()
+		s.withoutBucketVote()
+		return size
 	}
 	for i, from := range s.active {
 		if from.kept {

@@ -21,6 +21,7 @@ type tenantRead struct {
 	mu      sync.Mutex
 	used    bool // whether the read contributed to the query result
 	answers map[ring.Store][]storeAnswer
+	bucket  *bucketRead // nil if the read did not go to the bucket
 }
 
 // storeAnswer is the status that a node reported for one store, either its own or a departed
@@ -71,7 +72,7 @@ func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (ou
 			out = append(out, coverage.Copy{Node: node, Silent: true})
 		}
 	}
-	return out
+	return append(out, i.bucketCopy(st, s)...)
 }
 
 // hasUnaskedNode reports whether a node that holds store s was not contacted for this read.
@@ -103,6 +104,7 @@ func (i *tenantRead) check(v *completeness, now int64) {
 		}
 		return known[s]
 	}}
+	i.checkBucket(v, view, t)
 	for _, source := range coverage.Sources(st, t, i.period, now) {
 		i.addFaults(v, source, view.Faults(source))
 		if v.disputed {

@@ -53,7 +53,7 @@ func (v completeness) warnings() (texts []string) {
 	if v.undecided {
 		texts = append(texts, undecidedText)
 	}
-	return texts
+	return append(texts, v.bucketNotes...)
 }
 
 // powerCutText returns the warning about samples lost in power failures. Machines that lost power

@@ -169,6 +169,7 @@ func reportPurge(e *edit, c *clusterpb.ReportPurge) (uint64, *clusterpb.Refusal)
 		return 0, Invalid("others", "more than %d groups of other blocks, or a replica label of more than %d bytes", maxReplicas, maxReplicaName)
 	}
 	if c.GetOver() {
+		e.noteNameInBucket(c)
 		e.next.purges = remove(e, e.next.purges, []byte(p.GetTenant()), kindPurge)
 	} else {
 		next := copyOf(p)

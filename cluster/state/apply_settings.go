@@ -42,6 +42,7 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	subtractHash(e, kindSettings, old)
 	addHash(e, kindSettings, next)
 	recomputeWidestWindow(e)
+	e.keepDefaultExpiry(was.ConfiguredRetention)
 	e.changed.Settings = true
 	e.setEvent("settings changed", "", "")
 	return e.rev, nil

@@ -35,6 +35,7 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	}
 	next := copyOf(old)
 	next.State, next.Spec, next.Version = c.GetState(), copyOf(c.GetSpec()), e.rev
+	e.keepExpiry(old, next)
 	next.FormerRetention = nil
 	next.FormerRetention = e.delayRetention(e.next.TenantConfig(old), e.next.TenantConfig(next), old.GetFormerRetention(), c.GetNow())
 	e.setTenant(next)
@@ -60,6 +61,7 @@ func createTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) 
 		e.beginPurge(old.GetTenant(), old.GetIncarnation(), nil)
 		detail = fmt.Sprintf("it ends the delay of the deleted one, incarnation %d", old.GetIncarnation())
 	}
+	e.noteReusedName(t)
 	e.dropTombstone(e.next.Tombstone(c.GetId()))
 	e.setTenant(t)
 	e.widenWindow(e.next.TenantConfig(t).window())

@@ -55,6 +55,9 @@ const (
 	// RecordedFills records, for each group of redundant HA senders, the time up to which samples
 	// from standby senders were stored in place of missed scrapes.
 	RecordedFills Feature = 5
+	// BucketReads records raised retentions and reused tenant IDs, which determine the times that
+	// queries read from the bucket.
+	BucketReads Feature = 5
 	// AcceptedLosses lets an operator accept that samples are lost, so that queries succeed again.
 	AcceptedLosses Feature = 5
 	// Backfill copies the samples of under-replicated past epochs to additional stores (backfill

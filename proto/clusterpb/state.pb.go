@@ -1632,6 +1632,11 @@ type Tenant struct {
 	CreatedBy string `protobuf:"bytes,48,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	// Past routes closed before this time were dropped, although the tenant has unlimited retention.
 	ForgottenMs int64 `protobuf:"varint,72,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`
+	// Nodes may have deleted the samples before this time under an earlier, shorter retention; 0 if
+	// it was never raised. Requires cluster version 5.
+	ExpiredBeforeMs int64 `protobuf:"varint,90,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	// A deleted tenant had the same ID. Requires cluster version 5.
+	NameReused bool `protobuf:"varint,91,opt,name=name_reused,json=nameReused,proto3" json:"name_reused,omitempty"`
 	// Groups of identical senders, sorted by name. Requires cluster version 4.
 	SenderGroups          []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
 	FormerRetention       *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
@@ -1759,6 +1764,20 @@ func (x *Tenant) GetForgottenMs() int64 {
 		return x.ForgottenMs
 	}
 	return 0
+}
+
+func (x *Tenant) GetExpiredBeforeMs() int64 {
+	if x != nil {
+		return x.ExpiredBeforeMs
+	}
+	return 0
+}
+
+func (x *Tenant) GetNameReused() bool {
+	if x != nil {
+		return x.NameReused
+	}
+	return false
 }
 
 func (x *Tenant) GetSenderGroups() []*SenderGroup {
@@ -3570,8 +3589,13 @@ type Cluster struct {
 	LatePeriods []*LatePeriod `protobuf:"bytes,67,rep,name=late_periods,json=latePeriods,proto3" json:"late_periods,omitempty"`
 	// Losses that an operator has accepted. Requires cluster version 5.
 	AcceptedLosses []*AcceptedLoss `protobuf:"bytes,74,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The latest increase of the default retention. Requires cluster version 5.
+	DefaultRaise *RetentionRaise `protobuf:"bytes,90,opt,name=default_raise,json=defaultRaise,proto3" json:"default_raise,omitempty"`
+	// IDs of deleted tenants that have left blocks in the bucket, oldest first. Requires cluster
+	// version 5.
+	NamesInBucket []string `protobuf:"bytes,91,rep,name=names_in_bucket,json=namesInBucket,proto3" json:"names_in_bucket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -3695,6 +3719,74 @@ func (x *Cluster) GetAcceptedLosses() []*AcceptedLoss {
 	return nil
 }
 
+func (x *Cluster) GetDefaultRaise() *RetentionRaise {
+	if x != nil {
+		return x.DefaultRaise
+	}
+	return nil
+}
+
+func (x *Cluster) GetNamesInBucket() []string {
+	if x != nil {
+		return x.NamesInBucket
+	}
+	return nil
+}
+
+// RetentionRaise records an increase of the default retention, for the tenants that used it.
+type RetentionRaise struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Nodes may have deleted the samples before this time, in Unix milliseconds.
+	ExpiredBeforeMs int64 `protobuf:"varint,2,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *RetentionRaise) Reset() {
+	*x = RetentionRaise{}
+	mi := &file_clusterpb_state_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetentionRaise) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetentionRaise) ProtoMessage() {}
+
+func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
+func (*RetentionRaise) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *RetentionRaise) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *RetentionRaise) GetExpiredBeforeMs() int64 {
+	if x != nil {
+		return x.ExpiredBeforeMs
+	}
+	return 0
+}
+
 // AcceptedLoss records that a store's missing samples in a period no longer make queries fail.
 type AcceptedLoss struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3717,7 +3809,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3729,7 +3821,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3742,7 +3834,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -3808,7 +3900,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3820,7 +3912,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3833,7 +3925,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -3872,7 +3964,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +3976,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +3989,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -3942,7 +4034,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3954,7 +4046,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3967,7 +4059,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -4015,7 +4107,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4119,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4132,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -4133,7 +4225,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4145,7 +4237,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4158,7 +4250,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -4393,7 +4485,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4497,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4510,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4446,7 +4538,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4550,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4563,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -4607,7 +4699,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	" \x03(\v2\x19.muster.cluster.v1.TargetR\atargets\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xef\x05\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xbc\x06\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -4626,7 +4718,10 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"created_ms\x18/ \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
 	"created_by\x180 \x01(\tR\tcreatedBy\x12!\n" +
-	"\fforgotten_ms\x18H \x01(\x03R\vforgottenMs\x12C\n" +
+	"\fforgotten_ms\x18H \x01(\x03R\vforgottenMs\x12*\n" +
+	"\x11expired_before_ms\x18Z \x01(\x03R\x0fexpiredBeforeMs\x12\x1f\n" +
+	"\vname_reused\x18[ \x01(\bR\n" +
+	"nameReused\x12C\n" +
 	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\x12M\n" +
 	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
 	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\"O\n" +
@@ -4822,7 +4917,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\xc7\x04\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\xb7\x05\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -4839,7 +4934,12 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"caRotation\x12<\n" +
 	"\x06issued\x18) \x03(\v2$.muster.cluster.v1.IssuedCertificateR\x06issued\x12@\n" +
 	"\flate_periods\x18C \x03(\v2\x1d.muster.cluster.v1.LatePeriodR\vlatePeriods\x12H\n" +
-	"\x0faccepted_losses\x18J \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x0eacceptedLosses\"\xbd\x01\n" +
+	"\x0faccepted_losses\x18J \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x0eacceptedLosses\x12F\n" +
+	"\rdefault_raise\x18Z \x01(\v2!.muster.cluster.v1.RetentionRaiseR\fdefaultRaise\x12&\n" +
+	"\x0fnames_in_bucket\x18[ \x03(\tR\rnamesInBucket\"X\n" +
+	"\x0eRetentionRaise\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
+	"\x11expired_before_ms\x18\x02 \x01(\x03R\x0fexpiredBeforeMs\"\xbd\x01\n" +
 	"\fAcceptedLoss\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x14\n" +
@@ -4961,7 +5061,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -5002,14 +5102,15 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*FieldChange)(nil),       // 36: muster.cluster.v1.FieldChange
 	(*Request)(nil),           // 37: muster.cluster.v1.Request
 	(*Cluster)(nil),           // 38: muster.cluster.v1.Cluster
-	(*AcceptedLoss)(nil),      // 39: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 40: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 41: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 42: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 43: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 44: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 45: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 46: muster.cluster.v1.SnapshotFooter
+	(*RetentionRaise)(nil),    // 39: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 40: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 41: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 42: muster.cluster.v1.LostHistory
+	(*CARotation)(nil),        // 43: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 44: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 45: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 46: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 47: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -5045,30 +5146,31 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	8,  // 30: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
 	34, // 31: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
 	36, // 32: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	41, // 33: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	42, // 34: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	43, // 35: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	40, // 36: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	39, // 37: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	45, // 38: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	38, // 39: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	32, // 40: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	9,  // 41: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	11, // 42: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	12, // 43: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	13, // 44: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	18, // 45: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	29, // 46: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	33, // 47: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	35, // 48: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	37, // 49: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	46, // 50: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	30, // 51: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	42, // 33: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	43, // 34: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	44, // 35: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	41, // 36: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	40, // 37: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	39, // 38: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	46, // 39: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	38, // 40: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	32, // 41: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	9,  // 42: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	11, // 43: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	12, // 44: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	13, // 45: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	18, // 46: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	29, // 47: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	33, // 48: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	35, // 49: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	37, // 50: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	47, // 51: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	30, // 52: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -5082,7 +5184,7 @@ func file_clusterpb_state_proto_init() {
 	file_clusterpb_state_proto_msgTypes[16].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[17].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[23].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[35].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[36].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -5104,7 +5206,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1411,9 +1411,12 @@ func (x *LabelsRequest) GetLimit() int64 {
 }
 
 type LabelsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Values        []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
-	Provenance    *Provenance            `protobuf:"bytes,2,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Values     []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	Provenance *Provenance            `protobuf:"bytes,2,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	// Time of the tenant's oldest sample in the node's own store, in Unix milliseconds; the greatest
+	// int64 if it has none. Unset if it is unknown.
+	OldestMs      *int64 `protobuf:"varint,10,opt,name=oldest_ms,json=oldestMs,proto3,oneof" json:"oldest_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1460,6 +1463,13 @@ func (x *LabelsResponse) GetProvenance() *Provenance {
 		return x.Provenance
 	}
 	return nil
+}
+
+func (x *LabelsResponse) GetOldestMs() int64 {
+	if x != nil && x.OldestMs != nil {
+		return *x.OldestMs
+	}
+	return 0
 }
 
 type ExemplarsRequest struct {
@@ -2048,12 +2058,16 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\bmax_time\x18\x04 \x01(\x03R\amaxTime\x123\n" +
 	"\bmatchers\x18\x05 \x03(\v2\x17.muster.peer.v1.MatcherR\bmatchers\x12\x12\n" +
 	"\x04name\x18\x06 \x01(\tR\x04name\x12\x14\n" +
-	"\x05limit\x18\a \x01(\x03R\x05limit\"d\n" +
+	"\x05limit\x18\a \x01(\x03R\x05limit\"\x94\x01\n" +
 	"\x0eLabelsResponse\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12:\n" +
 	"\n" +
 	"provenance\x18\x02 \x01(\v2\x1a.muster.peer.v1.ProvenanceR\n" +
-	"provenance\"\xba\x01\n" +
+	"provenance\x12 \n" +
+	"\toldest_ms\x18\n" +
+	" \x01(\x03H\x00R\boldestMs\x88\x01\x01B\f\n" +
+	"\n" +
+	"_oldest_ms\"\xba\x01\n" +
 	"\x10ExemplarsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -2213,6 +2227,7 @@ func file_peerpb_peer_proto_init() {
 	if File_peerpb_peer_proto != nil {
 		return
 	}
+	file_peerpb_peer_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -32,17 +32,17 @@ func (n Names) Rename(b *labels.Builder) {
 		if value == "" {
 			continue
 		}
-		to := n.after(name)
+		to := n.After(name)
 		for b.Get(to) != "" {
-			to = n.after(to)
+			to = n.After(to)
 		}
 		b.Del(name).Set(to, value)
 	}
 }
 
-// The after method returns the next name to try when a renamed label's name is taken, by adding
+// After returns the next name to try when a renamed label's name is taken, by adding
 // exported_ prefixes.
-func (n Names) after(name string) string {
+func (n Names) After(name string) string {
 	name = prefix + name
 	for slices.Contains(n, name) {
 		name = prefix + name
@@ -108,7 +108,7 @@ func (n Names) undo(name string, p Part) []Part {
 func (n Names) mentioned(name string, p Part) []string {
 	var all []string
 	last := 0
-	for to := n.after(name); len(all) < maxDepth; to = n.after(to) {
+	for to := n.After(name); len(all) < maxDepth; to = n.After(to) {
 		all = append(all, to)
 		if p.Label == to || slices.ContainsFunc(p.Matchers, func(m *labels.Matcher) bool { return m.Name == to }) {
 			last = len(all)
@@ -128,7 +128,7 @@ func (n Names) List(stored []string, some func(names ...string) (bool, error)) (
 		}
 		shown = slices.DeleteFunc(shown, func(s string) bool { return s == name })
 		with := []string{name}
-		for to := n.after(name); ; to = n.after(to) {
+		for to := n.After(name); ; to = n.After(to) {
 			if !slices.Contains(shown, to) {
 				shown = append(shown, to)
 				break

@@ -41,6 +41,8 @@ func setVariable(f cli.Flag) {
 	switch f := f.(type) {
 	case *cli.StringFlag:
 		f.EnvVars = []string{name}
+	case *cli.StringSliceFlag:
+		f.EnvVars = []string{name}
 	case *cli.BoolFlag:
 		f.EnvVars = []string{name}
 	case *cli.DurationFlag:
@@ -75,6 +77,10 @@ func normalizeValue(f cli.Flag, text string) string {
 		}
 	case *cli.StringFlag:
 		return usertext.Word(text)
+	case *cli.StringSliceFlag:
+		if f.Names()[0] == "store-gateway.address" { // the quotes around A|B remain in some environment files
+			return usertext.Word(text)
+		}
 	}
 	return text
 }

@@ -13,10 +13,12 @@ import (
 	"syscall"
 	"time"
 
+	promconfig "github.com/prometheus/common/config"
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/muster-metrics/muster/api/gateway"
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
@@ -40,6 +42,13 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "zone", Usage: "failure zone of this node"},
 		&cli.StringFlag{Name: "objstore.config", Usage: "object storage configuration, in Thanos' YAML format", DefaultText: "blocks are not uploaded"},
 		&cli.StringFlag{Name: "objstore.config-file", Usage: "file containing --objstore.config"},
+		&cli.StringSliceFlag{Name: "store-gateway.address", Usage: "HOST:PORT of the Thanos Store Gateways through which queries read the bucket; all comma-separated gateways must respond, and one of A|B", DefaultText: "queries read only the nodes"},
+		&cli.DurationFlag{Name: "store-gateway.timeout", Value: gateway.DefaultTimeout, Usage: "how long a query waits for a Store Gateway's next message"},
+		&cli.BoolFlag{Name: "store-gateway.tls", Usage: "use TLS for the Store Gateways; implied by the other --store-gateway.tls flags"},
+		&cli.StringFlag{Name: "store-gateway.tls-ca", Usage: "CA file to verify the Store Gateways", DefaultText: "the system's CAs"},
+		&cli.StringFlag{Name: "store-gateway.tls-cert", Usage: "client certificate file for the Store Gateways"},
+		&cli.StringFlag{Name: "store-gateway.tls-key", Usage: "key file for --store-gateway.tls-cert"},
+		&cli.StringFlag{Name: "store-gateway.tls-server-name", Usage: "name in the Store Gateways' certificates", DefaultText: "the host of each address"},
 		&cli.DurationFlag{Name: "tsdb.block-duration", Value: 2 * time.Hour, Usage: "time range of a block; at least 10s, for tests"},
 		&cli.StringFlag{Name: "tenant-header", Value: "THANOS-TENANT", Usage: "header that identifies the tenant when tenant_auth is header"},
 		&cli.DurationFlag{Name: "write-quorum-timeout", Value: 5 * time.Second, Usage: "how long a write waits for its quorum"},
@@ -147,6 +156,9 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if err := tlsconfig.CheckBucketCAs(cfg.Bucket); err != nil {
 		return cfg, fmt.Errorf("%s: %w", cfg.BucketSource, err)
 	}
+	if cfg.StoreGateway, err = storeGatewayConfig(c); err != nil {
+		return cfg, err
+	}
 	traces, source, err := textOrFile(c, "tracing.config")
 	if err != nil {
 		return cfg, err
@@ -158,6 +170,34 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 		return cfg, fmt.Errorf("--join: %w", err)
 	}
 	return cfg, errors.Join(checkEntry(&cfg), cfg.StoreTLS.Validate())
+}
+
+// storeGatewayConfig parses the --store-gateway flags.
+func storeGatewayConfig(c *cli.Context) (cfg server.StoreGatewayConfig, err error) {
+	if cfg.Shards, err = gateway.ParseAddresses(c.StringSlice("store-gateway.address")); err != nil {
+		return cfg, fmt.Errorf("--store-gateway.address %w", err)
+	}
+	if cfg.Timeout = c.Duration("store-gateway.timeout"); cfg.Timeout <= 0 {
+		return cfg, fmt.Errorf("--store-gateway.timeout %v: want a positive duration, such as 1m", cfg.Timeout)
+	}
+	files := promconfig.TLSConfig{
+		CAFile: c.String("store-gateway.tls-ca"), CertFile: c.String("store-gateway.tls-cert"), KeyFile: c.String("store-gateway.tls-key"),
+		ServerName: c.String("store-gateway.tls-server-name"),
+	}
+	switch on := c.Bool("store-gateway.tls"); {
+	case !on && files == promconfig.TLSConfig{}:
+		return cfg, nil
+	case !on && c.IsSet("store-gateway.tls"):
+		return cfg, errors.New("--store-gateway.tls=false cannot be combined with the other --store-gateway.tls flags")
+	case len(cfg.Shards) == 0:
+		return cfg, errors.New("the --store-gateway.tls flags need --store-gateway.address")
+	case (files.CertFile == "") != (files.KeyFile == ""):
+		return cfg, errors.New("--store-gateway.tls-cert and --store-gateway.tls-key must be given together")
+	}
+	if cfg.TLS, err = tlsconfig.Client(files); err != nil {
+		return cfg, fmt.Errorf("--store-gateway.tls: %w", err)
+	}
+	return cfg, nil
 }
 
 // checkEntry validates the flags that determine how this node creates or joins a cluster.

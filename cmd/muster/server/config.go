@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/muster-metrics/muster/api/gateway"
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
@@ -23,6 +24,8 @@ type (
 	StoreTLS = tlsconfig.Store
 	// EvictMovedConfig controls when series that have moved to other nodes are evicted from memory.
 	EvictMovedConfig = evictmoved.Schedule
+	// StoreGatewayConfig configures the Store Gateways through which queries read the bucket.
+	StoreGatewayConfig = gateway.Config
 	// PurgeConfig controls how often the bucket blocks of deleted tenants are marked for deletion.
 	PurgeConfig = purger.Schedule
 )
@@ -47,7 +50,8 @@ type Config struct {
 	TenantHeader    string
 	WebConfig       string // path of the web configuration; "" means plain HTTP on the write port
 	StoreTLS        StoreTLS
-	Tracing         *tracing.Config // nil disables tracing
+	StoreGateway    StoreGatewayConfig // no gateway is used if it has no addresses
+	Tracing         *tracing.Config    // nil disables tracing
 
 	// Init makes the node create a cluster on its first start. Join lists the addresses of members
 	// through which the node joins an existing cluster, using the token in JoinTokenFile or the

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/custody"
+	"github.com/muster-metrics/muster/api/gateway"
 	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -22,10 +23,11 @@ import (
 // localReport provides this node's health report for heartbeats to the leader. On the leader it also
 // divides the tenants' cluster-wide rate limits among the nodes, as tokens that each allow one sample.
 type localReport struct {
-	state  func() *state.State
-	ready  *readiness
-	ingest *ingest.Ingester
-	tokens *rate.Pool
+	state   func() *state.State
+	ready   *readiness
+	ingest  *ingest.Ingester
+	tokens  *rate.Pool
+	gateway *gateway.Client // nil if no Store Gateway is configured
 
 	dir     *datadir.Dir
 	limits  *oslimit.Limits
@@ -47,7 +49,7 @@ type localReport struct {
 // those components exist. It does not use the report until Open.
 func (n *Node) connectReport() {
 	*n.report = localReport{
-		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{},
+		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{}, gateway: n.gateway,
 		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
 		custodian: n.Custodian, evacuator: n.Evacuator,
 		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
@@ -90,6 +92,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 		out.MissedStores = append(out.MissedStores, &clusterpb.MissedStore{Store: r.state().Store(store).GetId(), Minutes: int64(minutes)})
 	}
 	r.reportLimits(out)
+	r.reportGateways(out)
 	lines := r.ready.Failed()
 	if out.StorageTrouble != "" {
 		lines = append(lines, out.StorageTrouble)

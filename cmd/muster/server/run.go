@@ -103,6 +103,9 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		components = append(components, n.Shipper.Run)
 		g.Go(func() error { n.bucket.Run(ctx, n.warnBucketFails); return nil })
 	}
+	if n.gateway != nil {
+		components = append(components, n.gateway.Run)
+	}
 	for _, run := range components {
 		g.Go(func() error { return run(ctx) })
 	}

@@ -1,0 +1,163 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/muster-metrics/muster/cluster/timing"
+)
+
+// DefaultTimeout is half of the default query timeout, so that a query can still return a partial
+// result.
+const DefaultTimeout = time.Minute
+
+// Config configures a Client.
+type Config struct {
+	// Shards holds the HOST:PORT addresses of the Store Gateways; see ParseAddresses.
+	Shards [][]string
+	// TLS configures the connections. If it is nil, they are not encrypted.
+	TLS *tls.Config
+	// Timeout is how long a read waits for a gateway's next message. Default DefaultTimeout.
+	Timeout time.Duration
+	// Busy reports whether queries are queued on this node. Reads then give up early on a gateway
+	// that responds to no read, and so free their places. It may be nil.
+	Busy   func() bool
+	Timing timing.Timing
+	Log    *slog.Logger
+	Reg    prometheus.Registerer
+}
+
+// Client reads from Store Gateways. It is safe for concurrent use.
+type Client struct {
+	shards [][]*endpoint
+}
+
+// New returns a client, which connects on first use. The caller must close it.
+func New(cfg Config) (*Client, error) {
+	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	c, m := &Client{shards: make([][]*endpoint, len(cfg.Shards))}, newMetrics(cfg.Reg)
+	for i, addresses := range cfg.Shards {
+		for _, address := range addresses {
+			e, err := newEndpoint(address, cfg, m)
+			if err != nil {
+				return nil, errors.Join(fmt.Errorf("set up the Store Gateway %s: %w", address, err), c.Close())
+			}
+			c.shards[i] = append(c.shards[i], e)
+		}
+	}
+	return c, nil
+}
+
+// Run polls the gateways until ctx is canceled.
+func (c *Client) Run(ctx context.Context) error {
+	var polls sync.WaitGroup
+	for _, e := range slices.Concat(c.shards...) {
+		polls.Go(func() { e.poll(ctx) })
+	}
+	polls.Wait()
+	return nil
+}
+
+// Close closes the connections.
+func (c *Client) Close() (err error) {
+	for _, e := range slices.Concat(c.shards...) {
+		err = errors.Join(err, e.conn.Close())
+	}
+	return err
+}
+
+// Status is the result of the latest poll of a gateway.
+type Status struct {
+	Address string
+	// Err is nil if the gateway responded. Since is the time of the first failed poll in a row.
+	Err   error
+	Since time.Time
+	// Replaced is true if another gateway of the same shard responded.
+	Replaced bool
+}
+
+// Statuses returns the status of each gateway.
+func (c *Client) Statuses() (all []Status) {
+	for _, shard := range c.shards {
+		first, working := len(all), false
+		for _, e := range shard {
+			s := e.status()
+			all, working = append(all, s), working || s.Err == nil
+		}
+		for i := first; i < len(all); i++ {
+			all[i].Replaced = working && all[i].Err != nil
+		}
+	}
+	return all
+}
+
+// abortError wraps an error of the caller, such as an exceeded memory limit. Another gateway would
+// not help, so the read ends.
+type abortError struct{ error }
+
+func (e abortError) Unwrap() error { return e.error }
+
+// read is one request to a gateway. It calls received with the size in bytes of each message.
+type read func(ctx context.Context, e *endpoint, received func(bytes int)) error
+
+// eachShard runs a read on all shards concurrently. If a gateway fails, the read runs again on
+// another gateway of its shard, so it must tolerate receiving data twice.
+func (c *Client) eachShard(ctx context.Context, method string, r read) error {
+	errs := make([]error, len(c.shards))
+	var reads sync.WaitGroup
+	for i, shard := range c.shards {
+		reads.Go(func() { errs[i] = tryEach(ctx, byPreference(shard), method, r) })
+	}
+	reads.Wait()
+	var texts []string
+	for _, err := range errs {
+		if errors.As(err, new(abortError)) {
+			return err
+		}
+		if err != nil {
+			texts = append(texts, err.Error())
+		}
+	}
+	if len(texts) > 0 {
+		return cmp.Or(ctx.Err(), errors.New(strings.Join(texts, "; ")))
+	}
+	return nil
+}
+
+// tryEach runs a read on one gateway after the other, until it succeeds.
+func tryEach(ctx context.Context, shard []*endpoint, method string, r read) error {
+	var texts []string
+	for _, e := range shard {
+		err := e.call(ctx, method, r)
+		if err == nil || ctx.Err() != nil || errors.As(err, new(abortError)) {
+			return err
+		}
+		texts = append(texts, fmt.Sprintf("the Store Gateway %s failed: %v", e.address, err))
+	}
+	return errors.New(strings.Join(texts, "; "))
+}
+
+// byPreference returns the gateways of a shard, in random order, with the suspect gateways last.
+func byPreference(shard []*endpoint) []*endpoint {
+	var working, suspect []*endpoint
+	for _, i := range rand.Perm(len(shard)) {
+		if e := shard[i]; e.suspect() {
+			suspect = append(suspect, e)
+		} else {
+			working = append(working, e)
+		}
+	}
+	return append(working, suspect...)
+}

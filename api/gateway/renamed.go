@@ -1,0 +1,75 @@
+package gateway
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/tsdb/exported"
+)
+
+// An upload renames a series' own tenant or replica label to the first free exported_ name (package
+// exported). A tenant must see the same series on both sides of its retention, so reads restore the
+// name. Matchers on these names are applied here, after that, and never reach a gateway, which
+// would apply them to the blocks' external labels.
+
+// added returns the names of the labels that uploads add.
+func (t Tenant) added() exported.Names { return exported.Names{t.Label, t.ReplicaLabel} }
+
+// mayBeRenamed reports whether an upload may have removed or added a label with this name.
+func (t Tenant) mayBeRenamed(name string) bool {
+	for found := true; found; name, found = strings.CutPrefix(name, model.ExportedLabelPrefix) {
+		if name == t.Label || name == t.ReplicaLabel {
+			return true
+		}
+	}
+	return false
+}
+
+// restore reverses the renaming in the labels of a series without external labels. A series that
+// was written with exported_tenant_id is stored like a series that was written with tenant_id, so
+// Selection.WroteAs decides between the two.
+func (s Selection) restore(ls labels.Labels) labels.Labels {
+	names := s.Tenant.added()
+	for _, original := range slices.Backward(names) {
+		last := ""
+		for name := names.After(original); ls.Has(name); name = names.After(name) {
+			last = name
+		}
+		if value := ls.Get(last); last != "" && !s.WroteAs(original, last, value) {
+			ls = labels.NewBuilder(ls).Del(last).Set(original, value).Labels()
+		}
+	}
+	return ls
+}
+
+// split returns disjoint lists of matchers for the gateways, which together select at least the
+// series that match ms, and the matchers that must be checked after restoring the labels.
+func (t Tenant) split(ms []*labels.Matcher) (parts [][]*labels.Matcher, later []*labels.Matcher) {
+	var plain []*labels.Matcher
+	for _, m := range ms {
+		if t.mayBeRenamed(m.Name) {
+			later = append(later, m)
+		} else {
+			plain = append(plain, m)
+		}
+	}
+	for _, original := range t.added() {
+		once := t.added().After(original)
+		twice := t.added().After(once)
+		i := slices.IndexFunc(later, func(m *labels.Matcher) bool { return (m.Name == original || m.Name == once) && !m.Matches("") })
+		if i < 0 {
+			continue
+		}
+		// The value is under the first exported_ name, unless the series also has the second.
+		moved := *later[i]
+		moved.Name = once
+		return [][]*labels.Matcher{
+			slices.Concat(plain, []*labels.Matcher{&moved}, exported.Lacking(twice)),
+			slices.Concat(plain, exported.Having(once, twice)),
+		}, later
+	}
+	return [][]*labels.Matcher{plain}, later
+}

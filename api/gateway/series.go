@@ -1,0 +1,285 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/proto/field"
+	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// Series is a series with the labels that the tenant wrote.
+type Series struct {
+	Labels labels.Labels
+	// Chunks are in any order, and may overlap or repeat.
+	Chunks []Chunk
+	// Charged is the number of bytes that Selection.Charge has reserved for the series.
+	Charged int64
+}
+
+// Chunk is an encoded chunk of raw samples.
+type Chunk struct {
+	MinTime, MaxTime int64
+	Encoding         chunkenc.Encoding
+	Data             []byte
+}
+
+// Estimated memory of a series and of a chunk in bytes, excluding labels and samples.
+const seriesCost, chunkCost = 160, 96
+
+// Series returns the selected series in label order, without chunks if skipChunks is set. If it
+// fails, it also returns the series that it has received.
+//
+// The result is buffered and charged as a whole, because restoring labels changes the order, and so
+// that a gateway can fail in the middle of a response. The limit is not passed on: a gateway applies
+// it before it checks the time range.
+func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*Series, error) {
+	var mu sync.Mutex
+	found := map[string]*Series{}
+	sorted := func() []*Series {
+		return slices.SortedFunc(maps.Values(found), func(a, b *Series) int { return labels.Compare(a.Labels, b.Labels) })
+	}
+	err := c.eachSeries(ctx, s, nil, skipChunks, func(ls labels.Labels, more []Chunk) error {
+		mu.Lock()
+		defer mu.Unlock()
+		one, size := found[string(tsdb.LabelBytes(ls))], int64(0)
+		if one == nil {
+			one, size = &Series{Labels: ls, Chunks: more}, seriesCost+2*int64(ls.ByteSize())
+			found[string(tsdb.LabelBytes(ls))] = one
+		} else {
+			one.Chunks = append(one.Chunks, more...)
+		}
+		for _, c := range more {
+			size += chunkCost + int64(len(c.Data))
+		}
+		if err := s.Charge(size); err != nil {
+			return err
+		}
+		if one.Charged += size; s.Limit > 0 && len(found)/2 > s.Limit {
+			for _, unneeded := range sorted()[s.Limit:] {
+				delete(found, string(tsdb.LabelBytes(unneeded.Labels)))
+				_ = s.Charge(-unneeded.Charged) // releasing memory never fails
+			}
+		}
+		return nil
+	})
+	return sorted(), err
+}
+
+// eachSeries calls take for each selected series whose labels in the block also match inBlock. The
+// calls are concurrent, and may repeat a series.
+func (c *Client) eachSeries(ctx context.Context, s Selection, inBlock []*labels.Matcher, skipChunks bool, take func(labels.Labels, []Chunk) error) error {
+	parts, later := s.Tenant.split(s.Matchers)
+	for _, ms := range parts {
+		req := s.Tenant.seriesRequest(s.minTime(), s.MaxTime, withName(slices.Concat(ms, inBlock)), skipChunks)
+		err := c.stream(ctx, req, func(resp *storepb.SeriesResponse) error {
+			batch := resp.GetBatch().GetSeries()
+			if one := resp.GetSeries(); one != nil {
+				batch = []*storepb.Series{one}
+			}
+			for _, one := range batch {
+				ls, all, err := s.decode(one)
+				if err != nil {
+					return err
+				}
+				if len(all) == 0 && !skipChunks || slices.ContainsFunc(later, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) }) {
+					continue
+				}
+				if err := take(ls, all); err != nil {
+					return abortError{err}
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t Tenant) seriesRequest(mint, maxt int64, ms []*labels.Matcher, skipChunks bool) *storepb.SeriesRequest {
+	// A batch covers about 64 days of one series, so that messages stay small for any time range.
+	const batch, day = 64, float64(24 * time.Hour / time.Millisecond)
+	days := 1.0
+	if !skipChunks {
+		days = max((float64(maxt)-float64(mint))/day, 1)
+	}
+	return &storepb.SeriesRequest{
+		MinTime: mint, MaxTime: maxt, Matchers: t.matchers(ms), Hints: t.hints("SeriesRequestHints"), SkipChunks: skipChunks,
+		Aggregates: []storepb.Aggr{storepb.Aggr_RAW}, WithoutReplicaLabels: []string{t.ReplicaLabel}, ResponseBatchSize: int64(batch / days),
+		PartialResponseDisabled: true, PartialResponseStrategy: storepb.PartialResponseStrategy_ABORT,
+	}
+}
+
+// stream sends a request to every shard, and calls handle concurrently for their messages. A warning
+// means that a gateway has left out data, so it is an error.
+func (c *Client) stream(ctx context.Context, req *storepb.SeriesRequest, handle func(*storepb.SeriesResponse) error) error {
+	if req.MinTime > req.MaxTime {
+		return nil
+	}
+	return c.eachShard(ctx, methodSeries, func(ctx context.Context, e *endpoint, received func(int)) error {
+		stream, err := e.store.Series(ctx, req)
+		for err == nil {
+			var resp *storepb.SeriesResponse
+			if resp, err = stream.Recv(); errors.Is(err, io.EOF) {
+				return nil
+			} else if err != nil {
+				break
+			}
+			if received(resp.SizeVT()); resp.GetWarning() != "" {
+				return errors.New(resp.GetWarning())
+			}
+			err = handle(resp)
+		}
+		return err
+	})
+}
+
+// decode validates a series from a gateway, and returns its original labels and its chunks.
+func (s Selection) decode(in *storepb.Series) (labels.Labels, []Chunk, error) {
+	if valueOf(in.GetLabels(), s.Tenant.Label) != s.Tenant.ID {
+		return labels.EmptyLabels(), nil, fmt.Errorf("it sent a series without the label %s=%q", s.Tenant.Label, s.Tenant.ID)
+	}
+	b := labels.NewScratchBuilder(len(in.GetLabels()))
+	for _, l := range in.GetLabels() {
+		if l.GetName() != s.Tenant.Label && l.GetName() != s.Tenant.ReplicaLabel && l.GetValue() != "" {
+			if len(l.GetName())+len(l.GetValue()) >= maxLabelBytes {
+				return labels.EmptyLabels(), nil, errors.New("it sent a label that is too long")
+			}
+			b.Add(l.GetName(), l.GetValue())
+		}
+	}
+	b.Sort()
+	ls, out := s.restore(b.Labels()), make([]Chunk, 0, len(in.GetChunks()))
+	for _, c := range in.GetChunks() {
+		one, err := chunkOf(c)
+		switch {
+		case err != nil:
+		case s.Tenant.NotBefore != 0 && one.MinTime < s.Tenant.NotBefore:
+			out, err = appendSince(out, one, s.Tenant.NotBefore)
+		default:
+			out = append(out, one)
+		}
+		if err != nil {
+			return ls, nil, fmt.Errorf("series %s: %w", ls, err)
+		}
+	}
+	return ls, out, nil
+}
+
+// maxLabelBytes is the length at which Prometheus' label encoding panics.
+const maxLabelBytes = 1 << 24
+
+// encodings maps the chunk encodings to Prometheus' encodings, and to the size of the header that
+// an iterator reads without bounds checks.
+var encodings = map[storepb.Chunk_Encoding]struct {
+	chunkenc.Encoding
+	headerBytes int
+}{
+	storepb.Chunk_XOR:             {chunkenc.EncXOR, 2},
+	storepb.Chunk_HISTOGRAM:       {chunkenc.EncHistogram, 3},
+	storepb.Chunk_FLOAT_HISTOGRAM: {chunkenc.EncFloatHistogram, 3},
+}
+
+func chunkOf(c *storepb.AggrChunk) (Chunk, error) {
+	raw := c.GetRaw()
+	if raw == nil {
+		return Chunk{}, errors.New("a chunk has no raw samples")
+	}
+	e, known := encodings[raw.GetType()]
+	if !known || len(raw.GetData()) < e.headerBytes {
+		return Chunk{}, fmt.Errorf("malformed chunk: encoding %d, %d bytes", raw.GetType(), len(raw.GetData()))
+	}
+	return Chunk{c.GetMinTime(), c.GetMaxTime(), e.Encoding, raw.GetData()}, nil
+}
+
+// appendSince appends chunks with the samples of c at or after the given time.
+func appendSince(out []Chunk, c Chunk, since int64) ([]Chunk, error) {
+	data, err := chunkenc.FromData(c.Encoding, c.Data)
+	if err != nil {
+		return nil, err
+	}
+	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return sinceIterator{data.Iterator(nil), since} }}
+	var kept []chunks.Meta
+	kept, err = storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
+	for _, m := range kept {
+		out = append(out, Chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), m.Chunk.Bytes()})
+	}
+	return out, err
+}
+
+// sinceIterator is an iterator whose Next method skips the samples before a time.
+type sinceIterator struct {
+	chunkenc.Iterator
+	since int64
+}
+
+func (it sinceIterator) Next() chunkenc.ValueType {
+	for {
+		if kind := it.Iterator.Next(); kind == chunkenc.ValNone || it.AtT() >= it.since {
+			return kind
+		}
+	}
+}
+
+// minDownsampledAge is the length that a block must have before the Compactor downsamples it.
+const minDownsampledAge = 40 * time.Hour
+
+// OnlyDownsampled reports whether the bucket has only downsampled blocks for the oldest selected
+// time that it has any block for, and returns that time. The Compactor deletes the oldest raw blocks
+// first, so otherwise no raw block is missing. The now argument is in Unix milliseconds.
+func (c *Client) OnlyDownsampled(ctx context.Context, s Selection, now int64) (at int64, only bool, err error) {
+	b := c.Blocks(ctx, s.Tenant)
+	first, next := max(s.minTime(), b.All.Begin), int64(math.MaxInt64)
+	for _, start := range b.starts {
+		if start > first {
+			next = min(next, start)
+		}
+	}
+	for _, at := range []int64{first, next} { // the selection may start between two runs of blocks
+		if at > min(s.MaxTime, now-minDownsampledAge.Milliseconds()) {
+			break
+		}
+		for _, resolution := range []time.Duration{0, time.Hour} {
+			if found, err := c.hasBlock(ctx, s.Tenant, at, resolution); found || err != nil {
+				return at, found && resolution > 0, err
+			}
+		}
+	}
+	return 0, false, nil
+}
+
+// noSeries matches no series, so that a gateway responds without reading the bucket.
+var noSeries = labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "muster:no_such_series")
+
+// hasBlock reports whether a gateway has a block of at most the given resolution for a time.
+func (c *Client) hasBlock(ctx context.Context, t Tenant, at int64, resolution time.Duration) (bool, error) {
+	req := t.seriesRequest(at, at, []*labels.Matcher{noSeries}, true)
+	req.MaxResolutionWindow = resolution.Milliseconds()
+	var found atomic.Bool
+	err := c.stream(ctx, req, func(resp *storepb.SeriesResponse) error {
+		return field.Each(resp.GetHints().GetValue(), func(n field.Number, _ uint64, _ []byte) error {
+			if n == hintQueriedBlocks {
+				found.Store(true)
+			}
+			return nil
+		})
+	})
+	return found.Load(), err
+}

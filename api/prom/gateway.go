@@ -1,0 +1,389 @@
+package prom
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/common/model"
+
+	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/exported"
+)
+
+// With Store Gateways, the bucket is one more source of a read, for the times before a border. The
+// members are still read for the entire time range, because only they have late samples and blocks
+// that await their upload. The merge removes the samples that both have.
+
+const (
+	// recentMs is the age below which a time counts as recent. Queries of recent times must work
+	// without a gateway, even if they reach back before the creation of a new tenant.
+	recentMs = int64(3 * time.Hour / time.Millisecond)
+	// syncMs is how long a gateway may need to load a new block, as in ship.DelayedLedger.
+	syncMs = int64(time.Hour / time.Millisecond)
+	// lastScrapeMs is how long before its removal a node received an active tenant's last sample.
+	lastScrapeMs = int64(defaultLookback / time.Millisecond)
+)
+
+// bucketReads holds the state that one query's reads from the bucket share.
+type bucketReads struct {
+	mu      sync.Mutex
+	err     error             // first failure of a gateway; the query's later reads do not wait for it again
+	notes   map[string]string // warnings, by kind
+	until   int64             // latest time that was read from the bucket, if used is true
+	used    bool
+	hidden  int64                         // creation time of a tenant whose older samples were not read, or 0
+	oldest  map[string]int64              // time of each tenant's oldest sample on any member
+	written map[[2]string]func() []string // sorted values by tenant and exported_ label; see wroteAs
+}
+
+// bucketRead is the outcome of the part of a tenantRead that went to the bucket.
+type bucketRead struct {
+	until int64 // end of the time range, inclusive
+	err   error
+}
+
+// warn adds a warning to the response, unless it has one of this kind.
+func (b *bucketReads) warn(kind, format string, args ...any) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.notes == nil {
+		b.notes = map[string]string{}
+	}
+	if b.notes[kind] == "" {
+		b.notes[kind] = fmt.Sprintf(format, args...)
+	}
+}
+
+// readsBucket reports whether the query may read through Store Gateways.
+func (q *query) readsBucket() bool { return q.api.cfg.Gateway != nil && !q.scope.membersOnly }
+
+// bucketSelection returns the part of a read that must go to the bucket, and whether there is one.
+func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64) (gateway.Selection, bool) {
+	if !q.readsBucket() {
+		return gateway.Selection{}, false
+	}
+	settings, p := q.state.Settings(), coverage.PeriodOf(mint, maxt)
+	tenant := gateway.Tenant{ID: t.GetId(), Label: settings.GetTenantLabel(), ReplicaLabel: settings.GetReplicaLabel(), Cluster: q.state.Cluster().GetId()}
+	if q.state.IsNameReused(t) {
+		if tenant.NotBefore = max(t.GetCreatedMs(), 1); p.Begin < min(tenant.NotBefore, q.api.cfg.Now().UnixMilli()-recentMs) {
+			q.bucket.mu.Lock()
+			q.bucket.hidden = tenant.NotBefore
+			q.bucket.mu.Unlock()
+		}
+		p.Begin = max(p.Begin, tenant.NotBefore)
+	}
+	if p.Begin <= p.End {
+		p.End = min(p.End, q.border(ctx, t, tenant, p)-1)
+	}
+	if p.Begin > p.End {
+		return gateway.Selection{}, false
+	}
+	return gateway.Selection{
+		Tenant: tenant, MinTime: p.Begin, MaxTime: p.End,
+		Charge: func(n int64) error {
+			if n < 0 {
+				return q.account.Adjust(n)
+			}
+			return q.chargeRead(n)
+		},
+		WroteAs: func(original, name, value string) bool { return q.wroteAs(ctx, t, original, name, value) },
+	}, true
+}
+
+// border returns the time from which on the members have all of a tenant's samples in a period.
+// They may lack samples that are past the retention, that only a removed node had, or that are
+// older than the tenant or than their own oldest sample.
+func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.Tenant, p ring.Period) int64 {
+	now := q.api.cfg.Now().UnixMilli()
+	recent := now - recentMs
+	border := max(q.state.ExpiredBefore(t, now), min(t.GetCreatedMs(), recent))
+	removedEnd, removedAt := removedUntil(q.state, t, p, now)
+	if border = max(border, removedEnd); p.End < border && removedAt < now-syncMs {
+		return border
+	}
+	blocks := q.api.cfg.Gateway.Blocks(ctx, tenant)
+	if removedAt >= now-syncMs && blocks.All.End < min(p.End, removedAt-lastScrapeMs) {
+		q.bucket.warn("removed", "samples may be missing: a node that was removed at %s left them in the bucket only, and the Store Gateway may not have loaded its last blocks yet", timeText(removedAt))
+	}
+	if p.Begin = max(p.Begin, border); p.Begin > p.End || blocks.Known && !blocks.Foreign.Touches(p) && (p.Begin >= recent || blocks.All.Begin > p.End) {
+		return border
+	}
+	start := max(t.GetCreatedMs(), q.oldestSample(ctx, t, p.Begin))
+	if !blocks.Known || blocks.All.Begin < start {
+		border = max(border, min(start, recent))
+	}
+	// The members still have this cluster's recent blocks, so only other systems' blocks matter.
+	switch young := (ring.Period{Begin: max(p.Begin, recent), End: min(p.End, start-1)}); {
+	case young.Begin > young.End:
+	case blocks.Foreign.Touches(young):
+		border = min(start, blocks.Foreign.End+1)
+	case !blocks.Known:
+		q.bucket.warn("unknown", "imported samples may be missing: the time range starts before the first sample of tenant %s, and a Store Gateway has not responded since this node started", t.GetId())
+	}
+	return border
+}
+
+// inBucketOnly reports whether a removed node's store has left its blocks in the bucket and on no
+// member.
+func inBucketOnly(st *state.State, s ring.Store) bool {
+	store := st.Store(s)
+	return store.GetInBucket() && store.GetLost() == 0 && len(store.GetCustodians()) == 0 && st.Holder(s) == nil
+}
+
+// removedUntil returns the exclusive end of the times in p for which a read quorum needs a store that
+// is in the bucket only, and the latest time at which such a store took writes. Both are
+// -coverage.FarTime if there is no such store.
+func removedUntil(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64) (end, written int64) {
+	end, written = -coverage.FarTime, -coverage.FarTime
+	onMember := func(s ring.Store, _ ring.Period) bool {
+		return st.Holder(s) != nil || len(st.Store(s).GetCustodians()) > 0
+	}
+	for _, source := range coverage.Sources(st, t, p, now) {
+		if source.Kind != coverage.Epochs {
+			continue
+		}
+		for _, m := range source.Ring.Table.Complete(source.Period, st.Reach(), onMember) {
+			backfilled := slices.ContainsFunc(m.Span.Targets, func(to ring.Target) bool { return st.Holder(to.Store) != nil })
+			if !backfilled && slices.ContainsFunc(m.Silent, func(s ring.Store) bool { return inBucketOnly(st, s) }) {
+				end, written = max(end, m.Period.End+1), max(written, min(m.Span.Written.End, now))
+			}
+		}
+	}
+	return end, written
+}
+
+// oldestSample returns the time of a tenant's oldest sample on any member that responds. If this
+// node has a sample at or before enough, it returns that sample's time without a request.
+func (q *query) oldestSample(ctx context.Context, t *clusterpb.Tenant, enough int64) int64 {
+	own := q.api.members.local.data.Status(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}).MinTime
+	if own != math.MinInt64 && own <= enough {
+		return own
+	}
+	b := &q.bucket
+	b.mu.Lock()
+	oldest, known := b.oldest[t.GetId()]
+	b.mu.Unlock()
+	if known {
+		return oldest
+	}
+	oldest = coverage.FarTime
+	for _, resp := range q.inquire(ctx, t, &peerpb.LabelsRequest{MinTime: coverage.FarTime, MaxTime: coverage.FarTime, Name: model.MetricNameLabel}) {
+		if resp.OldestMs != nil {
+			oldest = min(oldest, resp.GetOldestMs())
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.oldest == nil {
+		b.oldest = map[string]int64{}
+	}
+	b.oldest[t.GetId()] = oldest
+	return oldest
+}
+
+// wroteAs implements gateway.Selection.WroteAs with the series that the members have.
+func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name, value string) bool {
+	b, key := &q.bucket, [2]string{t.GetId(), name}
+	b.mu.Lock()
+	if b.written == nil {
+		b.written = map[[2]string]func() []string{}
+	}
+	if b.written[key] == nil {
+		b.written[key] = sync.OnceValue(func() []string {
+			var all stringSet
+			req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: name, Matchers: matchersPB(slices.Concat(exported.Having(name), exported.Lacking(original)))}
+			for _, resp := range q.inquire(ctx, t, req) {
+				all.add(resp.GetValues()...)
+			}
+			return all.sorted()
+		})
+	}
+	values := b.written[key]
+	b.mu.Unlock()
+	_, found := slices.BinarySearch(values(), value)
+	return found
+}
+
+// inquire sends a request for labels to all members that may hold samples of a tenant, and returns
+// their responses. They are not part of the result, so they are not checked for completeness.
+func (q *query) inquire(ctx context.Context, t *clusterpb.Tenant, req *peerpb.LabelsRequest) []*peerpb.LabelsResponse {
+	req.Tenant, req.Incarnation = t.GetId(), t.GetIncarnation()
+	_, nodes := q.startRead(t, -coverage.FarTime, coverage.FarTime)
+	out := make([]*peerpb.LabelsResponse, len(nodes))
+	var asked sync.WaitGroup
+	for i, node := range nodes {
+		asked.Go(func() {
+			if resp, err := q.api.members.fetchLabels(ctx, node, req); err != nil {
+				q.memberFailed(ctx, node, err)
+			} else if q.chargeRead(budget.StringsCost(resp.GetValues())) == nil {
+				out[i] = resp
+			}
+		})
+	}
+	asked.Wait()
+	return slices.DeleteFunc(out, func(resp *peerpb.LabelsResponse) bool { return resp == nil })
+}
+
+// readBucket runs a read on the gateways, and records its outcome for the completeness check.
+func (q *query) readBucket(ctx context.Context, read *tenantRead, s gateway.Selection, ms []*peerpb.Matcher, run func(gateway.Selection) error) {
+	b := &q.bucket
+	b.mu.Lock()
+	err := b.err
+	b.mu.Unlock()
+	if err == nil {
+		if s.Matchers, err = budget.ParseMatchers(nil, ms, matchTypes); err == nil { // no memory account, as in localSeries.read
+			err = run(s)
+		}
+	}
+	read.mu.Lock()
+	read.bucket = &bucketRead{s.MaxTime, err}
+	read.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case err == nil && (!b.used || s.MaxTime > b.until):
+		b.used, b.until = true, s.MaxTime
+	case err != nil && b.err == nil && ctx.Err() == nil && !isOwnLimit(err):
+		b.err = err
+		q.api.log.Warn("read from Store Gateway failed, continuing query without it", "tenant", s.Tenant.ID, "err", err)
+	}
+}
+
+// bucketSeries iterates over the series that a select has read from the bucket.
+type bucketSeries struct {
+	query     *query
+	period    period
+	done      chan struct{} // closed when the field remaining is set
+	remaining []*gateway.Series
+	charged   int64 // bytes that stay reserved until the current series has been merged
+	current   replica
+}
+
+// startBucket reads a select's series from the bucket in a goroutine, for which querier.Close waits.
+func (q *query) startBucket(ctx context.Context, read *tenantRead, s gateway.Selection, req *peerpb.SelectRequest) *bucketSeries {
+	out := &bucketSeries{query: q, period: period{req.MinTime, req.MaxTime}, done: make(chan struct{})}
+	s.Limit = int(req.Limit)
+	q.running.Go(func() {
+		defer close(out.done)
+		q.readBucket(ctx, read, s, req.Matchers, func(s gateway.Selection) (err error) {
+			if out.remaining, err = q.api.cfg.Gateway.Series(ctx, s, req.SkipChunks); err != nil {
+				return err
+			}
+			at, only, err := q.api.cfg.Gateway.OnlyDownsampled(ctx, s, q.api.cfg.Now().UnixMilli())
+			if only {
+				q.bucket.warn("downsampled", "samples are missing: the bucket has only downsampled blocks of tenant %s for %s and possibly later, which only a Thanos Querier reads; see the Compactor's --retention.resolution-raw", s.Tenant.ID, timeText(at))
+			}
+			return err
+		})
+	})
+	return out
+}
+
+// next returns the next series from the bucket, or nil after the last. It implements the source
+// interface.
+func (s *bucketSeries) next() *replica {
+	<-s.done
+	s.query.account.Refund(s.charged)
+	if len(s.remaining) == 0 {
+		return nil
+	}
+	one, all := s.remaining[0], s.current.chunks[:0]
+	s.remaining[0], s.remaining, s.charged = nil, s.remaining[1:], one.Charged
+	for _, c := range one.Chunks {
+		all = append(all, chunk{mint: c.MinTime, maxt: c.MaxTime, encoding: c.Encoding, data: c.Data})
+	}
+	if !disjoint(all) {
+		all = distinct(all)
+	}
+	s.current = replica{labels: one.Labels, chunks: all, period: s.period}
+	return &s.current
+}
+
+// withoutBucketVote removes the bucket from the members that have each chunk of the current series.
+// The bucket is a copy of the replicas, and may have a refused value beside the acknowledged value.
+func (s *replicaSet) withoutBucketVote() {
+	i := slices.IndexFunc(s.active, func(c cursor) bool { _, ok := c.from.(*bucketSeries); return ok })
+	for k := 0; i >= 0 && k < len(s.current.chunks); k++ {
+		s.current.chunks[k].members &^= 1 << (i % 32)
+	}
+}
+
+// bucketLabels returns a tenant's label names or values in the bucket, for the times that the
+// members may lack. The read argument is the members' read of the same request.
+func (q *query) bucketLabels(ctx context.Context, t *clusterpb.Tenant, read *tenantRead, req *peerpb.LabelsRequest) (found []string) {
+	if s, ok := q.bucketSelection(ctx, t, req.MinTime, req.MaxTime); ok {
+		s.Limit = int(req.Limit)
+		q.readBucket(ctx, read, s, req.Matchers, func(s gateway.Selection) (err error) {
+			found, err = q.api.cfg.Gateway.Labels(ctx, s, req.Name)
+			return err
+		})
+	}
+	return found
+}
+
+// bucketCopy returns the bucket as a copy of store s, if the store is in the bucket only and this
+// read has received the bucket's samples.
+func (i *tenantRead) bucketCopy(st *state.State, s ring.Store) []coverage.Copy {
+	if i.bucket == nil || i.bucket.err != nil || !inBucketOnly(st, s) {
+		return nil
+	}
+	return []coverage.Copy{{Node: s, Gaps: []coverage.Gap{{Period: ring.Period{Begin: i.bucket.until + 1, End: coverage.FarTime + 1}}}}}
+}
+
+// checkBucket records in v whether the gateways failed, and which unresponsive members may have
+// samples that are past the retention but not in the bucket yet. Stores that are gone or have lost
+// samples do not count for these times, because they are not repaired.
+func (i *tenantRead) checkBucket(v *completeness, view coverage.View, t *clusterpb.Tenant) {
+	if i.bucket == nil {
+		return
+	}
+	if err := i.bucket.err; err != nil && !v.bucketFailed {
+		v.bucketFailed = true
+		v.missing = append(v.missing, missingPart{note: fmt.Sprintf("samples up to %s must be read from the bucket, but %v", timeText(i.bucket.until), err)})
+	}
+	retention := v.state.TenantConfig(t).Retention
+	if retention == 0 {
+		return
+	}
+	expired := ring.Period{Begin: i.period.Begin, End: min(i.period.End, view.Now-retention-1)}
+	for _, source := range coverage.UnexpiredSources(v.state, t, expired, view.Now, -coverage.FarTime) {
+		if source.Kind == coverage.Epochs {
+			i.addFaults(v, source, slices.DeleteFunc(view.Faults(source), func(p coverage.Part) bool { return p.Verdict != coverage.Unavailable }))
+		}
+	}
+}
+
+// warnings returns the warnings about the bucket, in a fixed order.
+func (b *bucketReads) warnings() (texts []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, text := range b.notes {
+		texts = append(texts, text)
+	}
+	slices.Sort(texts)
+	return texts
+}
+
+// infos returns the info messages that state which times were read from the bucket.
+func (b *bucketReads) infos() (texts []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.used {
+		texts = append(texts, "samples up to "+timeText(b.until)+" were also read from the bucket, through a Store Gateway")
+	}
+	if b.hidden != 0 {
+		texts = append(texts, "samples before "+timeText(b.hidden)+" were not read from the bucket, because a deleted tenant had the same name")
+	}
+	return texts
+}

@@ -1,0 +1,86 @@
+package state
+
+import (
+	"math"
+	"slices"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// ExpiredBefore returns the time before which nodes may have deleted a tenant's samples, under its
+// current or an earlier retention, or math.MinInt64 if there is none. It ignores the delay of a
+// shortened retention, as a node with a full disk does. Times are Unix milliseconds.
+func (s *State) ExpiredBefore(t *clusterpb.Tenant, now int64) int64 {
+	before := int64(math.MinInt64)
+	if recorded := s.recordedExpiry(t); recorded != 0 {
+		before = recorded
+	}
+	if keep := s.TenantConfig(t).ConfiguredRetention; keep > 0 {
+		before = max(before, now-keep+min(keep/10, expirySlack))
+	}
+	return before
+}
+
+// expirySlack allows for nodes that delete a block just after the caller has read its clock, or
+// before they have applied a raised retention.
+const expirySlack = minute
+
+// recordedExpiry returns the time before which an earlier, shorter retention has expired a tenant's
+// samples, or 0.
+func (s *State) recordedExpiry(t *clusterpb.Tenant) int64 {
+	raised := s.cluster.GetDefaultRaise()
+	if spec := t.GetSpec(); spec != nil && spec.RetentionMs != nil || t.GetIncarnation() > raised.GetRevision() {
+		return t.GetExpiredBeforeMs()
+	}
+	return max(t.GetExpiredBeforeMs(), raised.GetExpiredBeforeMs())
+}
+
+// keepExpiry records in the changed tenant next which samples have expired under the retention of
+// old, if the new retention no longer implies it.
+func (e *edit) keepExpiry(old, next *clusterpb.Tenant) {
+	if !e.next.Supports(BucketReads) {
+		return
+	}
+	next.ExpiredBeforeMs = e.next.recordedExpiry(old)
+	if ShorterRetention(e.next.TenantConfig(old).ConfiguredRetention, e.next.TenantConfig(next).ConfiguredRetention) {
+		next.ExpiredBeforeMs = max(e.next.ExpiredBefore(old, e.timeMs), 0)
+	}
+}
+
+// keepDefaultExpiry records which samples have expired under the former default retention, if the
+// command has raised the default.
+func (e *edit) keepDefaultExpiry(was int64) {
+	if !e.next.Supports(BucketReads) || !ShorterRetention(was, e.next.TenantConfig(nil).ConfiguredRetention) {
+		return
+	}
+	e.setCluster(func(c *clusterpb.Cluster) {
+		before := max(c.GetDefaultRaise().GetExpiredBeforeMs(), e.timeMs-was+min(was/10, expirySlack))
+		c.DefaultRaise = &clusterpb.RetentionRaise{Revision: e.rev, ExpiredBeforeMs: before}
+	})
+}
+
+// IsNameReused reports whether the bucket may have blocks of a deleted tenant with the ID of t.
+func (s *State) IsNameReused(t *clusterpb.Tenant) bool {
+	return t.GetNameReused() || s.Purge(t.GetId()) != nil || slices.Contains(s.cluster.GetNamesInBucket(), t.GetId())
+}
+
+// maxNamesInBucket limits Cluster.names_in_bucket. The oldest names are dropped.
+const maxNamesInBucket = 1000
+
+// noteReusedName marks a new tenant whose ID a deleted tenant had. Call it before the tombstone is
+// dropped.
+func (e *edit) noteReusedName(t *clusterpb.Tenant) {
+	t.NameReused = e.next.Supports(BucketReads) && (e.next.Tombstone(t.GetId()) != nil || e.next.IsNameReused(t))
+}
+
+// noteNameInBucket remembers the ID of a deleted tenant whose purge ends with blocks left in the
+// bucket, because its tombstone expires.
+func (e *edit) noteNameInBucket(c *clusterpb.ReportPurge) {
+	if !e.next.Supports(BucketReads) || len(c.GetOthers()) == 0 {
+		return
+	}
+	e.setCluster(func(cl *clusterpb.Cluster) {
+		names := append(slices.DeleteFunc(slices.Clone(cl.GetNamesInBucket()), func(id string) bool { return id == c.GetTenant() }), c.GetTenant())
+		cl.NamesInBucket = names[max(len(names)-maxNamesInBucket, 0):]
+	})
+}
