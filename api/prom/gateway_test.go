@@ -1,0 +1,247 @@
+package prom
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/tsdbutil"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+)
+
+const oneDay = 24 * time.Hour
+
+// seriesAt returns a series m with the given labels, and with one sample for each age.
+func seriesAt(pairs string, ages ...time.Duration) apitest.BlockSeries {
+	c := chunkenc.NewXORChunk()
+	app, _ := c.Appender()
+	for _, age := range ages {
+		app.Append(0, ms(age), 1)
+	}
+	return apitest.BlockSeries{
+		Labels: labels.FromStrings(append([]string{"__name__", "m"}, strings.Fields(pairs)...)...),
+		Chunk:  chunks.Meta{MinTime: ms(ages[0]), MaxTime: ms(ages[len(ages)-1]), Chunk: c},
+	}
+}
+
+func blockOf(tenant, replica string, series ...apitest.BlockSeries) apitest.Block {
+	external := labels.NewBuilder(labels.EmptyLabels()).Set("tenant_id", tenant).Set("receive_replica", replica)
+	return apitest.Block{Created: ms(0), External: external.Labels(), Series: series}
+}
+
+// gatewayCluster returns a cluster that was created 100 days ago and reads from the given addresses.
+func gatewayCluster(t *testing.T, nodes int, addresses string, change ...func(*Config)) *testCluster {
+	shards, err := gateway.ParseAddresses([]string{addresses})
+	require.NoError(t, err)
+	client, err := gateway.New(gateway.Config{Shards: shards})
+	require.NoError(t, err)
+	done := make(chan error)
+	go func() { done <- client.Run(t.Context()) }()
+	t.Cleanup(func() { require.NoError(t, errors.Join(<-done, client.Close())) })
+	b := newTestClusterAt(t, base.Add(-100*oneDay), nodes, 3, append(change, func(c *Config) { c.Gateway = client })...)
+	if b.State().Version() < state.NewestVersion {
+		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
+	}
+	return b
+}
+
+func requireValue(t *testing.T, m *member, tenant, expr string, want int) {
+	t.Helper()
+	require.Contains(t, m.query(tenant, expr+" or vector(0)").requireComplete(t), fmt.Sprintf(`,"%d"]`, want), expr)
+}
+
+func listed(t *testing.T, m *member, tenant, path, selector string) string {
+	t.Helper()
+	form := ""
+	if selector != "" {
+		form = "match[]=" + url.QueryEscape(selector)
+	}
+	return ask(t, m.api.Tenant(tenant), path, form).requireComplete(t)
+}
+
+const countAll = "sum(count_over_time(m[200d]))"
+
+func TestTheBucketAndTheMembersGiveEachSampleOnce(t *testing.T) {
+	for _, nodes := range []int{3, 5} {
+		testkit.Bubble(t, func(t *testing.T) {
+			c := chunkenc.NewHistogramChunk()
+			app, _ := c.Appender()
+			_, _, _, err := app.AppendHistogram(nil, 0, ms(30*oneDay), tsdbutil.GenerateTestHistogram(0), true)
+			require.NoError(t, err)
+			histogram := apitest.BlockSeries{Labels: labels.FromStrings("__name__", "h"), Chunk: chunks.Meta{MinTime: ms(30 * oneDay), MaxTime: ms(30 * oneDay), Chunk: c}}
+			g := apitest.NewGateway(t,
+				blockOf("a", "n1", seriesAt("job x", 20*oneDay, 16*oneDay, 14*oneDay), seriesAt("gone y", 20*oneDay), histogram),
+				blockOf("a", "n2", seriesAt("job x", 20*oneDay, 18*oneDay, 14*oneDay)),
+				blockOf("a", "imported", seriesAt("job x", 150*oneDay)))
+			b := gatewayCluster(t, nodes, g.Address)
+			// The sample of 17 days ago is late, and not in the bucket yet.
+			b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m", "job", "x"), sample{ms(17 * oneDay), 1}, sample{ms(14 * oneDay), 1}, sample{ms(time.Minute), 1})
+			for _, m := range b.members {
+				requireValue(t, m, "a", countAll, 8)
+			}
+			m := b.members[0]
+			requireValue(t, m, "a", "sum(histogram_count(last_over_time(h[40d])))", int(tsdbutil.GenerateTestHistogram(0).Count))
+			require.JSONEq(t, `["__name__","gone","job"]`, listed(t, m, "a", "labels", ""))
+			require.JSONEq(t, `["h","m"]`, listed(t, m, "a", "label/__name__/values", ""))
+			require.JSONEq(t, `[{"__name__":"m","gone":"y"},{"__name__":"m","job":"x"}]`, listed(t, m, "a", "series", "m"))
+			require.Contains(t, m.query("a", countAll).Infos[0], "through a Store Gateway")
+
+			for _, other := range b.members[1:] {
+				other.Stop()
+			}
+			require.Contains(t, m.query("a", "m offset 17d").requireIncomplete(t), "not answer", "the late sample is on the members only")
+		})
+	}
+}
+
+func TestNoMatcherReachesAnotherTenant(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		old := 20 * oneDay
+		g := apitest.NewGateway(t,
+			blockOf("a", "n1", seriesAt("job x", old), seriesAt("exported_tenant_id b", old), seriesAt("exported_tenant_id own", old), seriesAt("exported_exported_tenant_id c exported_tenant_id d", old)),
+			blockOf("b", "n1", seriesAt("secret 1", old)),
+			blockOf("", "n1", seriesAt("secret 2 tenant_id a", old)))
+		b := gatewayCluster(t, 3, g.Address)
+		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m", "exported_tenant_id", "own"), sample{ms(time.Minute), 1})
+		b.AddTenant("b")
+		m := b.members[0]
+		for selector, want := range map[string]int{
+			`m`: 4, `{tenant_id="b"}`: 1, `{tenant_id="a"}`: 0, `{tenant_id=~".+"}`: 2, `m{tenant_id=""}`: 2, `m{tenant_id!="b"}`: 3, `{secret!=""}`: 0,
+			`{receive_replica="n1"}`: 0, `m{receive_replica=""}`: 4, `{exported_tenant_id="own"}`: 1, `{exported_tenant_id="b"}`: 0, `{exported_tenant_id="d",tenant_id="c"}`: 1,
+		} {
+			requireValue(t, m, "a", "count(count_over_time("+selector+"[30d]))", want)
+		}
+		require.JSONEq(t, `["__name__","exported_tenant_id","job","tenant_id"]`, listed(t, m, "a", "labels", ""))
+		require.JSONEq(t, `["b","c"]`, listed(t, m, "a", "label/tenant_id/values", ""))
+		require.JSONEq(t, `[]`, listed(t, m, "a", "label/secret/values", ""))
+		require.JSONEq(t, `[]`, listed(t, m, "a", "label/receive_replica/values", ""))
+		all := ask(t, m.api.AllTenants(), "series", "match[]="+url.QueryEscape(`{secret!=""}`)+"&match[]="+url.QueryEscape(`{exported_tenant_id="b"}`))
+		require.JSONEq(t, `[{"__name__":"m","exported_tenant_id":"b","tenant_id":"a"},{"__name__":"m","secret":"1","tenant_id":"b"}]`, all.requireComplete(t))
+	})
+}
+
+func TestANewTenantDoesNotReadADeletedTenantOfItsName(t *testing.T) {
+	for _, tombstoneExpires := range []bool{false, true} {
+		testkit.Bubble(t, func(t *testing.T) {
+			ahead := blockOf("a", "n1", seriesAt("secret future", 39*oneDay))
+			ahead.Created = ms(40*oneDay) - 1
+			g := apitest.NewGateway(t, ahead, blockOf("a", "", seriesAt("secret merged", 90*oneDay), seriesAt("job x", 90*oneDay, 30*oneDay)))
+			b := gatewayCluster(t, 3, g.Address)
+			first := b.PutTenant("a")
+			end := &clusterpb.ReportPurge{Tenant: "a", Through: first, Done: true, Over: true, Others: []*clusterpb.OtherBlocks{{Blocks: 1}}}
+			if !tombstoneExpires {
+				end.Others = nil
+			}
+			b.ApplyAt(ms(80*oneDay), &clusterpb.DeleteTenant{Id: "a", Now: true}, end)
+			if tombstoneExpires {
+				b.ApplyAt(ms(45*oneDay), &clusterpb.Expire{TombstonesBeforeMs: ms(75 * oneDay)})
+				require.Nil(t, b.State().Tombstone("a"))
+			}
+			b.ApplyAt(ms(40*oneDay), &clusterpb.PutTenant{Id: "a"})
+			b.AddTenant("a")
+			requireValue(t, b.members[0], "a", countAll, 1)
+			require.JSONEq(t, `["__name__","job"]`, listed(t, b.members[0], "a", "labels", ""))
+			require.JSONEq(t, `[]`, listed(t, b.members[0], "a", "label/secret/values", ""))
+		})
+	}
+}
+
+func TestSamplesThatExpiredBeforeTheRetentionWasRaisedAreRead(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		g := apitest.NewGateway(t, blockOf("own", "n1", seriesAt("", 20*oneDay)), blockOf("default", "n1", seriesAt("", 20*oneDay)), blockOf("unrecorded", "n1", seriesAt("", 10*oneDay)))
+		b := gatewayCluster(t, 3, g.Address)
+		m := labels.FromStrings("__name__", "m")
+		b.write(b.AddTenant("own"), m, sample{ms(25 * oneDay), 1}) // older than the expired sample
+		b.write(b.AddTenant("default"), m, sample{ms(25 * oneDay), 1})
+		b.write(b.AddTenant("unrecorded"), m, sample{ms(5 * oneDay), 1})
+		raised, settings := &clusterpb.TenantSpec{RetentionMs: new(60 * state.Day)}, state.DefaultSettings()
+		settings.TenantDefaults = raised
+		b.ApplyAt(ms(time.Hour), &clusterpb.PutTenant{Id: "own", Spec: raised}, &clusterpb.PutSettings{Settings: settings})
+		for _, tenant := range []string{"own", "default", "unrecorded"} {
+			requireValue(t, b.members[0], tenant, countAll, 2)
+		}
+	})
+}
+
+func TestOnlyOldQueriesNeedTheGateway(t *testing.T) {
+	for text, fault := range map[string]func(context.Context) (string, error){
+		"bucket is down":  func(context.Context) (string, error) { return "", errors.New("bucket is down") },
+		"block skipped":   func(context.Context) (string, error) { return "block skipped", nil },
+		"no response for": func(ctx context.Context) (string, error) { <-ctx.Done(); return "", ctx.Err() },
+	} {
+		testkit.Bubble(t, func(t *testing.T) {
+			g := apitest.NewGateway(t, blockOf("a", "n1", seriesAt("", 20*oneDay)), blockOf("imported", "old", seriesAt("", 3*time.Minute)))
+			b := gatewayCluster(t, 3, g.Address)
+			b.ApplyAt(ms(2*time.Minute), &clusterpb.PutTenant{Id: "new"}, &clusterpb.PutTenant{Id: "imported"})
+			for _, tenant := range []string{"a", "new", "imported"} {
+				b.write(b.AddTenant(tenant), labels.FromStrings("__name__", "m"), sample{ms(time.Minute), 1})
+			}
+			m := b.members[0]
+			requireValue(t, m, "imported", "sum(count_over_time(m[1h]))", 2)
+			g.SetFault(fault)
+			requireValue(t, m, "a", "sum(count_over_time(m[1h]))", 1)
+			requireValue(t, m, "new", "sum(count_over_time(m[1h]))", 1)
+			require.Contains(t, m.query("imported", "m").requireIncomplete(t), text)
+			require.Contains(t, m.query("a", countAll).requireIncomplete(t), text)
+			require.Contains(t, ask(t, m.api.Tenant("a"), "labels", "").requireIncomplete(t), text)
+			partial := m.query("a", countAll, "partial_response", "true", "timeout", "10s")
+			require.Contains(t, strings.Join(partial.Warnings, ""), text)
+			require.False(t, partial.complete)
+			require.NoError(t, m.api.CheckComplete(t.Context(), base.Add(-30*oneDay)))
+		})
+	}
+}
+
+func TestOneGatewayOfEachShardMustRespond(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		block := blockOf("a", "n1", seriesAt("", 20*oneDay))
+		first, twin, second := apitest.NewGateway(t, block), apitest.NewGateway(t, block), apitest.NewGateway(t, blockOf("a", "n1", seriesAt("", 30*oneDay)))
+		b := gatewayCluster(t, 3, first.Address+"|"+twin.Address+","+second.Address)
+		b.AddTenant("a")
+		first.SetFault(func(context.Context) (string, error) { return "block skipped", nil })
+		for range 8 {
+			requireValue(t, b.members[0], "a", countAll, 2)
+		}
+		second.Stop()
+		require.Contains(t, b.members[0].query("a", countAll).requireIncomplete(t), second.Address)
+	})
+}
+
+func TestTimesWithOnlyDownsampledBlocksGetAWarning(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		raw, both, only := blockOf("a", "", seriesAt("", 20*oneDay)), blockOf("a", "", seriesAt("", 20*oneDay)), blockOf("a", "", seriesAt("", 50*oneDay))
+		both.Downsampled, only.Downsampled = true, true
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, raw, both, only).Address)
+		b.AddTenant("a")
+		requireValue(t, b.members[0], "a", "sum(count_over_time(m[30d]))", 1)
+		got := b.members[0].query("a", countAll)
+		require.False(t, got.complete)
+		require.Contains(t, got.Warnings[0], "only downsampled")
+	})
+}
+
+func TestReadsFromTheBucketAreCharged(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		block := blockOf("a", "n1")
+		for i := range 100 {
+			block.Series = append(block.Series, seriesAt(fmt.Sprint("i ", i), 20*oneDay))
+		}
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, block).Address, func(c *Config) { c.MaxBytes = 5000 })
+		b.AddTenant("a")
+		require.Contains(t, b.members[0].query("a", countAll).Error, "too many bytes")
+		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "").Error, "too many bytes")
+	})
+}
