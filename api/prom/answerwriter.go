@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
+
+	"github.com/muster-metrics/muster/api/remoteread"
 )
 
 // renderBytes is the size of the buffer in which a JSON response is rendered.
@@ -37,6 +39,18 @@ func (a *API) writeResponse(ctx context.Context, w http.ResponseWriter, out *res
 			}()
 		}
 	}
+	if err := send(ctx, w, out); err != nil {
+		a.log.Debug("failed to send query response", "err", err)
+		panic(http.ErrAbortHandler)
+	}
+	return nil
+}
+
+// send writes the headers and the body of a successful response.
+func send(ctx context.Context, w http.ResponseWriter, out *response) error {
+	if body, ok := out.data.(*remoteread.Response); ok {
+		return sendRemoteRead(ctx, w, body, out)
+	}
 	w.Header().Set("Content-Type", "application/json")
 	r := jsonWriter{ctx: ctx, to: bufio.NewWriterSize(w, renderBytes), values: newValueWriter()}
 	r.values.spill = r.bytes
@@ -44,11 +58,7 @@ func (a *API) writeResponse(ctx context.Context, w http.ResponseWriter, out *res
 	if r.err == nil {
 		r.err = r.to.Flush()
 	}
-	if r.err != nil {
-		a.log.Debug("failed to send query response", "err", r.err)
-		panic(http.ErrAbortHandler)
-	}
-	return nil
+	return r.err
 }
 
 // jsonWriter writes a JSON response. After the first error it stops writing and keeps that error in

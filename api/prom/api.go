@@ -157,6 +157,9 @@ type endpoint struct {
 	post      bool // whether POST is accepted
 	evaluates bool // whether the endpoint evaluates PromQL, which makes an invalid `timeout` parameter an error
 	local     bool // whether the endpoint reads no samples, and therefore works without a leader
+	// The decode function is set for an endpoint whose request is a POST body other than a form. It
+	// reads the body, charges its memory to the account, and returns the handler.
+	decode func(*http.Request, *budget.Account) (handler, error)
 }
 
 var endpoints = []endpoint{
@@ -165,6 +168,7 @@ var endpoints = []endpoint{
 	{name: "query_exemplars", handler: (*API).exemplars, post: true},
 	{name: "series", handler: (*API).series, post: true},
 	{name: "labels", handler: (*API).labelNames, post: true},
+	{name: "read", decode: decodeRemoteRead, post: true},
 	{name: "metadata", handler: (*API).metadata},
 	{name: "format_query", handler: (*API).formatQuery, post: true, local: true},
 	{name: "parse_query", handler: (*API).parseQuery, post: true, local: true},

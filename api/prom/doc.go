@@ -30,6 +30,8 @@
 // value on more replicas wins (votes.go). Otherwise the greater bit pattern wins, and any value
 // wins over a stale marker.
 //
+// Remote read (remoteread.go) selects through the same querier, without the engine.
+//
 // Each request is listed while it runs (runningqueries.go). ClusterQueries lists and cancels the
 // running queries of all members.
 //

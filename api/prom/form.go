@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 
 	"github.com/muster-metrics/muster/api/budget"
 )
@@ -23,6 +24,9 @@ func readForm(w http.ResponseWriter, r *http.Request, account *budget.Account) e
 		return err
 	}
 	r.Body = body
+	if e, _ := endpointOf(r.URL.Path); e.decode != nil {
+		r.PostForm = url.Values{} // keep ParseForm from reading the body, which curl labels as a form by default
+	}
 	if err := r.ParseForm(); err != nil {
 		return badParam("form", err)
 	}

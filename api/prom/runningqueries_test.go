@@ -219,9 +219,11 @@ func TestEveryRouteWaitsAtTheGateAndCanBeCancelled(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			var served sync.WaitGroup
 			w := httptest.NewRecorder()
-			served.Go(func() {
-				a.ServeTenant(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path+"?query=1", nil), "a")
-			})
+			r := httptest.NewRequestWithContext(ctx, http.MethodGet, path+"?query=1", nil)
+			if path == "/api/v1/read" {
+				r = readRequest(t, "", 0, readQuery("m"))
+			}
+			served.Go(func() { a.ServeTenant(w, r, "a") })
 			testkit.Until(t, "the requests wait at the gate", func() bool { return a.gate.Waiting() == 1 })
 			require.True(t, a.Cancel(a.Running(operator, 1)[0].ID, operator))
 			served.Wait()

@@ -21,7 +21,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, s scope) {
 		a.writeError(w, "unknown", apiError{http.StatusNotFound, "not_found", errors.New("page not found")})
 		return
 	}
-	if !checkMethod(w, r, e.post) {
+	if !checkMethod(w, r, e) {
 		return
 	}
 	if err := a.respond(w, r, s, e); err != nil && e.local {
@@ -55,6 +55,12 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	defer form.Close()
 	if err := readForm(w, r, form); err != nil {
 		return err
+	}
+	if e.decode != nil {
+		var err error
+		if e.handler, err = e.decode(r, form); err != nil {
+			return err
+		}
 	}
 	partial, err := boolParam(r, "partial_response")
 	if err != nil && !e.local {
@@ -169,14 +175,17 @@ func (a *API) withDeadline(r *http.Request, strict bool) (context.Context, conte
 	return ctx, cancel, nil
 }
 
-// checkMethod reports whether the method is GET or, if post is true, POST. Otherwise it responds
-// with 405.
-func checkMethod(w http.ResponseWriter, r *http.Request, post bool) bool {
-	if r.Method == http.MethodGet || post && r.Method == http.MethodPost {
+// checkMethod reports whether the endpoint accepts the request's method. Otherwise it responds with
+// 405.
+func checkMethod(w http.ResponseWriter, r *http.Request, e endpoint) bool {
+	get := e.decode == nil
+	if get && r.Method == http.MethodGet || e.post && r.Method == http.MethodPost {
 		return true
 	}
-	w.Header().Set("Allow", http.MethodGet)
-	if post {
+	if get {
+		w.Header().Add("Allow", http.MethodGet)
+	}
+	if e.post {
 		w.Header().Add("Allow", http.MethodPost)
 	}
 	http.Error(w, "method not allowed", http.StatusMethodNotAllowed)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"os"
@@ -18,6 +19,8 @@ import (
 	"github.com/golang/snappy"
 	commonconfig "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
 	"go.opentelemetry.io/otel/exporters/otlp/otlpmetric/otlpmetrichttp"
@@ -207,7 +210,7 @@ func (m manual) use(page, language, text string) {
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		require.Len(t, m.query(0, "-t", "team-a", "visitors"), 1, "%s", out)
-	case begins("remote_write:"), begins("rule_files:"):
+	case begins("remote_write:"), begins("remote_read:"), begins("rule_files:"):
 		m.prometheusUses(page, text)
 	case begins("exporters:\n  otlp_http:"):
 		m.stores(client, true, valueAt(t, text, "exporters", "otlp_http", "metrics_endpoint"), valueAt(t, text, "exporters", "otlp_http", "headers", "Authorization"))
@@ -247,6 +250,18 @@ func (m manual) prometheusUses(page, text string) {
 			authorization = "Bearer " + m.token
 		}
 		m.stores(client, false, write.URL.String(), authorization)
+	}
+	for _, read := range conf.RemoteReadConfigs {
+		m.post(0, "team-a", snappy.Encode(nil, body(batch("remote", 1, time.Now().UnixMilli())...)), "Authorization", "Bearer "+m.token)
+		client, err := remote.NewReadClient(page, &remote.ClientConfig{
+			URL: read.URL, Timeout: read.RemoteTimeout, ChunkedReadLimit: read.ChunkedReadLimit, HTTPClientConfig: read.HTTPClientConfig,
+		})
+		require.NoError(t, err)
+		set, err := client.Read(t.Context(), &prompb.Query{EndTimestampMs: math.MaxInt64, Matchers: []*prompb.LabelMatcher{{Name: "__name__", Value: "remote"}}}, true)
+		require.NoError(t, err)
+		require.True(t, set.Next())
+		require.False(t, set.Next())
+		require.NoError(t, set.Err())
 	}
 	for _, file := range conf.RuleFiles {
 		require.NotEmpty(t, readDoc(t, filepath.Join(filepath.Dir(page), filepath.Base(file))))
