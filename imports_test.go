@@ -43,6 +43,7 @@ var imports = map[string][]string{
 	"cmd/muster/purger":         {"cluster/health", "cluster/state", "cluster/timing", "proto", "ship"},
 	"cmd/muster/quota":          {"cluster/state", "proto", "ring", "tsdb"},
 	"cmd/muster/servicemanager": {},
+	"cmd/muster/shipmembers":    {"api/members", "api/prom", "api/repair", "proto", "ship", "tsdb"},
 	"cmd/muster/tenantdata":     {"cluster/consensus", "cluster/state", "proto", "ship", "tsdb"},
 	"cmd/muster/tracing":        {"api/tlsconfig", "api/usertext"},
 }
@@ -70,6 +71,9 @@ func TestImportsRunDownwards(t *testing.T) {
 		}
 		if strings.HasSuffix(path, "_test.go") {
 			allowed = append(allowed, folder, "scripts") // tests may import the test helpers in scripts
+			if folder == "ship" {
+				allowed = append(allowed, "api/prom") // the merge function that nodes inject
+			}
 			if slices.Contains(imports[folder], "cluster") {
 				allowed = append(allowed, "cluster/pki", "cluster/state/statetest") // packages that create certificates and cluster states for tests
 			}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +18,9 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 	"go.uber.org/goleak"
+
+	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/tsdb"
 )
 
 func TestMain(m *testing.M) {
@@ -79,7 +83,7 @@ func must(tb testing.TB, err error) {
 }
 
 func external(tenant string) labels.Labels {
-	return labels.FromStrings("tenant_id", tenant, "receive_replica", "n1")
+	return labels.FromStrings("tenant_id", tenant, "receive_replica", "c1")
 }
 
 // recorder is a bucket that records the names of uploaded objects, and fails on demand.
@@ -171,7 +175,7 @@ func (b *bed) restart(t *testing.T) {
 	b.ledger, err = OpenLedger(filepath.Join(b.data, "ledger"))
 	must(t, err)
 	b.reg = prometheus.NewRegistry()
-	b.shipper = New(Config{Bucket: b.bucket, Ledger: b.ledger, Sources: func() []Source { return b.sources }, Reg: b.reg})
+	b.shipper = New(Config{Merge: prom.MergeChunks, Bucket: b.bucket, Ledger: b.ledger, Sources: func() []Source { return b.sources }, Reg: b.reg})
 }
 
 func (b *bed) sync(t *testing.T) int {
@@ -183,6 +187,48 @@ func (b *bed) sync(t *testing.T) int {
 
 func (b *bed) safe(i int, id ulid.ULID) bool {
 	return b.ledger.Safe(b.sources[i].Tenant, b.sources[i].Incarnation, id)
+}
+
+// upload writes a block of the i-th tenant, ships it, and returns the ID of the new block in the bucket.
+func (b *bed) upload(t *testing.T, i int, mint int64, series int) ulid.ULID {
+	t.Helper()
+	before := blocksOf(t, b.root)
+	writeBlock(t, b.sources[i].Dir, mint, series)
+	b.sync(t)
+	added := slices.DeleteFunc(blocksOf(t, b.root), func(id ulid.ULID) bool { return slices.Contains(before, id) })
+	if len(added) != 1 {
+		t.Fatalf("%d blocks were uploaded", len(added))
+	}
+	return added[0]
+}
+
+// blocksOf returns the complete blocks in a filesystem bucket.
+func blocksOf(tb testing.TB, root string) (ids []ulid.ULID) {
+	tb.Helper()
+	blocks, _ := tsdb.BlocksIn(root) // the error is about blocks without meta.json
+	for _, b := range blocks {
+		ids = append(ids, b.ULID)
+	}
+	return ids
+}
+
+// onlyBlock returns the directory of the bucket's only block.
+func onlyBlock(tb testing.TB, root string) string {
+	tb.Helper()
+	ids := blocksOf(tb, root)
+	if len(ids) != 1 {
+		tb.Fatalf("the bucket has %d blocks", len(ids))
+	}
+	return filepath.Join(root, ids[0].String())
+}
+
+// samplesIn returns the number of samples in all complete blocks of a filesystem bucket.
+func samplesIn(tb testing.TB, root string) (n int) {
+	tb.Helper()
+	for _, id := range blocksOf(tb, root) {
+		n += readable(tb, root, id)
+	}
+	return n
 }
 
 // readable opens a block in the bucket and returns its number of samples.

@@ -1,29 +1,32 @@
-// Package ship uploads each finished block to object storage once, and records the uploads in a
-// local file, the ledger.
+// Package ship uploads one copy of each tenant's samples to object storage, and records in a local
+// file, the ledger, which local blocks the bucket covers.
 //
-// A block is a directory, named by its ULID, with chunks, index and meta.json. The TSDB renames it
-// into place when it is complete and never modifies it. A block passes through four states:
+// A local block is waiting until the ledger has it, and then shipped. A block is shipped only if the
+// bucket has each of its samples. Only shipped blocks may be deleted. Safety depends on nothing else:
+// if two nodes upload the same samples, that costs bytes but loses nothing.
 //
-//   - On disk: the block is not in the bucket. After a crash, the next scan finds it. It is fully
-//     verified before the upload, so that no damaged block is uploaded.
-//   - Partial: the chunks and then the index are being uploaded. Readers ignore a block without
-//     meta.json. After a crash, the next scan uploads all objects again, with the same names and
-//     content.
-//   - In bucket: meta.json, the last object, has been uploaded. After a crash, the next scan finds
-//     and verifies the block without uploading it.
-//   - Safe: meta.json was read back and matches, every object has the expected size, and the ledger
-//     entry is durable. Only now may the TSDB delete the block.
+// A window is the time range of a block. One node, the builder, uploads a tenant's window for all
+// members:
 //
-// A block fetched from other replicas is safe without an upload if its meta.json records that its
-// samples are in this bucket (blockdir.MarkShipped).
+//  1. Once a window is due, each node that has a waiting block in it asks the other members which
+//     windows they offer to build (schedule.go).
+//  2. The builder is the first of these nodes by a hash of tenant, window and node. It records a new
+//     block ID in the bucket (uploads.go), and confirms that the tenant still exists.
+//  3. It reads all members' blocks of the window, writes the waiting samples minus the shipped
+//     samples as one block, and verifies that block against its inputs (package merge).
+//  4. It uploads the block, with meta.json last, and reads meta.json and the object sizes back.
+//  5. It notifies each member of the waiting blocks that it has read to the end, and the member adds
+//     them to its ledger.
 //
-// If a block's series have a label that collides with an external label, such as tenant_id, a copy
-// of the block with that label renamed is uploaded instead (renamed.go).
+// After a crash before meta.json is uploaded, all blocks still wait. Readers ignore the partial
+// block, and the Thanos Compactor removes it. After a later crash or a lost notification, the next
+// builder subtracts the blocks that are already shipped, and at worst uploads the window twice.
 //
-// A block is never uploaded again once its meta.json is in the bucket. If that file or another
-// object differs from the local block, the block is not safe and an error is counted.
+// A member that is down, runs an older release or uses another bucket is left out, and ships its
+// blocks itself. A block fetched from other replicas is shipped without an upload if its meta.json
+// records that its samples are in this bucket (blockdir.MarkShipped).
 //
 // The ledger is valid for only one bucket, which is identified by a marker object (identity.go). A
-// scan that has blocks to upload starts with a test write (monitor.go), and uploads nothing if that
+// scan that has windows to build starts with a test write (monitor.go), and uploads nothing if that
 // write fails.
 package ship

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -18,9 +17,9 @@ import (
 
 // writeFetched writes a block that looks copied from another replica, with metadata recording that
 // its samples are already in the given bucket.
-func writeFetched(t *testing.T, dir, bucket string) ulid.ULID {
+func writeFetched(t *testing.T, dir string, mint int64, bucket string) ulid.ULID {
 	t.Helper()
-	id := writeBlock(t, dir, 0, 1)
+	id := writeBlock(t, dir, mint, 1)
 	b, err := blockdir.Read(filepath.Join(dir, id.String()), id)
 	require.NoError(t, err)
 	blockdir.MarkShipped(&b.BlockMeta, bucket)
@@ -32,10 +31,11 @@ func TestAFetchedBlockIsUploadedUnlessThisBucketHasItsSamples(t *testing.T) {
 	b := newBed(t, "a")
 	bucket, dir := b.monitor(t, folderAt(t, b.root)), b.sources[0].Dir
 	require.NoError(t, bucket.Probe(t.Context()))
-	shipped, elsewhere, unknown := writeFetched(t, dir, bucket.ID()), writeFetched(t, dir, "other"), writeFetched(t, dir, "")
+	shipped := writeFetched(t, dir, 0, bucket.ID())
+	writeFetched(t, dir, 2*hour, "other")
+	writeFetched(t, dir, 4*hour, "")
 	require.Equal(t, 2, b.sync(t))
-	require.Equal(t, 2*samples, readable(t, b.root, elsewhere)+readable(t, b.root, unknown))
-	require.NoDirExists(t, filepath.Join(b.root, shipped.String()))
+	require.Equal(t, 2*samples, samplesIn(t, b.root))
 	require.True(t, b.safe(0, shipped))
 	require.Zero(t, b.shipper.Pending())
 	require.False(t, DelayedLedger{Ledger: b.ledger}.Safe("a", 7, shipped), "the sources may have uploaded a moment ago")
@@ -44,22 +44,22 @@ func TestAFetchedBlockIsUploadedUnlessThisBucketHasItsSamples(t *testing.T) {
 	next := t.TempDir()
 	require.NoError(t, b.monitor(t, folderAt(t, next)).Probe(t.Context()))
 	require.Equal(t, 3, b.sync(t), "the node has another bucket")
-	require.Equal(t, samples, readable(t, next, shipped))
+	require.Equal(t, 3*samples, samplesIn(t, next))
 }
 
-func TestAdoptedBlocksAreShippedWithTheLabelsOfTheirStore(t *testing.T) {
+func TestAdoptedBlocksAreShipped(t *testing.T) {
 	b := newBed(t, "a")
 	src, old := &b.sources[0], time.Now().Add(-time.Hour)
-	own := writeBlock(t, src.Dir, 0, 1)
+	writeBlock(t, src.Dir, 0, 1)
 	require.NoError(t, os.Chtimes(src.Dir, old, old))
 	b.sync(t)
 	b.sync(t) // after this scan, the shipper rereads the directories only if they change
 
 	dir, damage := t.TempDir(), errors.New("damaged")
-	kept := writeBlock(t, dir, 0, 1)
+	kept := writeBlock(t, dir, 0, 3)
 	require.NoError(t, os.Chtimes(dir, old, old.Add(-time.Hour)))
 	src.Adopted = []AdoptedDir{{
-		Dir: dir, Labels: labels.FromStrings("tenant_id", "a", "receive_replica", "n9"),
+		Dir:   dir,
 		Check: func(context.Context, ulid.ULID) error { return damage },
 	}}
 	_, err := b.shipper.Sync(t.Context())
@@ -67,16 +67,6 @@ func TestAdoptedBlocksAreShippedWithTheLabelsOfTheirStore(t *testing.T) {
 	require.Equal(t, 1, b.shipper.Pending())
 	damage = nil
 	require.Equal(t, 1, b.sync(t))
-	for id, replica := range map[ulid.ULID]string{own: "n1", kept: "n9"} {
-		meta, err := readBack(t.Context(), b.bucket, id.String())
-		require.NoError(t, err)
-		require.Equal(t, replica, meta.Thanos.Labels["receive_replica"])
-		require.True(t, b.safe(0, id))
-	}
-
-	next := newBed(t, "a") // a second node, which has taken over the same blocks from the removed node
-	next.bucket, next.sources[0].Adopted = b.bucket, src.Adopted
-	next.restart(t)
-	require.Zero(t, next.sync(t))
-	require.True(t, next.safe(0, kept))
+	require.True(t, b.safe(0, kept))
+	require.Equal(t, 3*samples, samplesIn(t, b.root), "the series that this node has already shipped is subtracted")
 }

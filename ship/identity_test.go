@@ -65,7 +65,7 @@ func TestAnEmptyMountPointIsNotTheBucket(t *testing.T) {
 			mount()
 			require.Equal(t, 1, b.sync(t))
 			require.NoError(t, failure(bucket))
-			require.Equal(t, samples, readable(t, b.root, second))
+			require.Equal(t, 2*samples, samplesIn(t, b.root))
 			require.True(t, later.Safe("a", 7, first))
 		})
 	}
@@ -76,7 +76,7 @@ func TestABlockIsNotSafeIfTheBucketIsUnmountedDuringTheScan(t *testing.T) {
 	b.monitor(t, b.bucket)
 	id := writeBlock(t, b.sources[0].Dir, 0, 1)
 	b.bucket.refuse = func(op, name string) error {
-		if op == "exists" && strings.HasSuffix(name, metaName) {
+		if op == "upload" && strings.HasSuffix(name, "000001") {
 			b.unmount(t)
 		}
 		return nil
@@ -89,8 +89,7 @@ func TestABlockIsNotSafeIfTheBucketIsUnmountedDuringTheScan(t *testing.T) {
 func TestAnotherBucketGetsAllLocalBlocks(t *testing.T) {
 	b := newBed(t, "a")
 	b.monitor(t, folderAt(t, b.root))
-	id := writeBlock(t, b.sources[0].Dir, 0, 1)
-	b.sync(t)
+	id := b.upload(t, 0, 0, 1)
 
 	moved := filepath.Join(t.TempDir(), "moved")
 	require.NoError(t, os.Rename(b.root, moved))
@@ -105,14 +104,14 @@ func TestAnotherBucketGetsAllLocalBlocks(t *testing.T) {
 	b.sync(t) // scan once before the new bucket has had a health check
 	require.NoError(t, bucket.Probe(t.Context()))
 	b.sync(t)
-	require.Equal(t, samples, readable(t, other, id), "the configuration names another bucket")
+	require.Equal(t, samples, samplesIn(t, other), "the configuration names another bucket")
 
 	require.NoError(t, os.RemoveAll(other))
 	require.Error(t, bucket.Probe(t.Context()))
 	require.NoError(t, os.RemoveAll(filepath.Join(b.data, "ledger")))
 	b.monitor(t, folderAt(t, other))
 	b.sync(t)
-	require.Equal(t, samples, readable(t, other, id), "the operator has followed the error's advice")
+	require.Equal(t, samples, samplesIn(t, other), "the operator has followed the error's advice")
 }
 
 func TestNodesThatStartTogetherAgreeOnTheBucketsID(t *testing.T) {

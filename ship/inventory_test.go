@@ -13,8 +13,7 @@ import (
 // meta.json is read once.
 func TestInventoryCountsTheBlocksOfEachTenant(t *testing.T) {
 	b := newBed(t, "a", "b")
-	first, second := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[1].Dir, 0, 50)
-	b.sync(t)
+	first, second := b.upload(t, 0, 0, 1), b.upload(t, 1, 0, 50)
 	compacted := b.put(t, "a", "")
 	damaged, running := b.put(t, "a", "n1"), b.put(t, "a", "n1")
 	must(t, os.WriteFile(filepath.Join(b.root, damaged.String(), metaName), []byte(`{"ulid":`), 0o600))

@@ -20,12 +20,11 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Ledger durably records which local blocks are safe, meaning uploaded and verified. Its file has
-// one line per block, with a checksum and JSON. Lines are appended, and the file is rewritten when
-// more than half of them refer to deleted blocks.
+// Ledger durably records which local blocks are shipped, meaning that the bucket has their samples.
+// Its file has one line per block, with a checksum and JSON. Lines are appended, and the file is
+// rewritten when more than half of them refer to deleted blocks.
 //
-// A corrupt line is dropped when the file is opened. Its block is then not safe until the next scan
-// finds it in the bucket, verifies it and records it again.
+// A corrupt line is dropped when the file is opened. Its block is then waiting again.
 //
 // A Ledger is safe for concurrent use.
 type Ledger struct {
@@ -51,14 +50,16 @@ type Entry struct {
 	Tenant      string    `json:"tenant"`
 	Incarnation uint64    `json:"incarnation"`
 	Block       ulid.ULID `json:"block"`
-	// Uploaded is the upload time in the block's meta.json, in UTC. It is zero for blocks that need
-	// no upload: empty blocks, and blocks fetched from replicas that had already uploaded the
-	// samples.
+	// Uploaded is when the bucket had all of the block's samples, in UTC. It is zero for empty blocks, and
+	// for blocks fetched from replicas that had already shipped the samples.
 	Uploaded time.Time `json:"uploaded"`
 	// Fetched is true if the block was copied from other replicas that had already uploaded its
 	// samples to the bucket.
 	Fetched bool `json:"fetched,omitempty"`
-	// Verified is when the block's meta.json was read back from the bucket.
+	// Merged is true if the samples are in blocks with other IDs. Older releases uploaded each block
+	// under its own ID.
+	Merged bool `json:"merged,omitempty"`
+	// Verified is when the entry was recorded.
 	Verified time.Time `json:"verified"`
 }
 
@@ -143,8 +144,7 @@ func (l *Ledger) rewrite() error {
 	return l.reopen()
 }
 
-// Safe reports whether a block was uploaded and verified, and may be deleted from this
-// disk.
+// Safe reports whether a block is shipped, and may be deleted from this disk.
 func (l *Ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,11 +152,18 @@ func (l *Ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
 	return ok
 }
 
+// merged reports whether a block was shipped as part of blocks with other IDs.
+func (l *Ledger) merged(tenant string, incarnation uint64, block ulid.ULID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.entries[blockKey{tenant, incarnation, block}].Merged
+}
+
 // Doubted reports whether it is still unconfirmed that the configured bucket is the bucket to which
 // this node uploaded its blocks. No local block may be deleted until that is confirmed.
 func (l *Ledger) Doubted() bool { return l.doubted.Load() }
 
-// LastUpload returns the time of this node's most recent upload, or the zero time if none is known.
+// LastUpload returns when a block of this node was last shipped, or the zero time if that is unknown.
 func (l *Ledger) LastUpload() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -180,8 +187,7 @@ func (l *Ledger) Len() int {
 	return len(l.entries)
 }
 
-// Record durably marks a block as safely uploaded. After an error, the block is not safe until the
-// next scan has verified and recorded it.
+// Record durably marks a block as shipped. After an error, the block is still waiting.
 func (l *Ledger) Record(e Entry) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -194,7 +200,7 @@ func (l *Ledger) Record(e Entry) error {
 		}
 	}
 	// A crash before the fsync completes may leave the block's ledger line partial or missing. The
-	// block is then verified against the bucket again.
+	// block is then shipped again.
 	_, err := l.file.Write(appendLine(nil, e))
 	if err == nil {
 		err = l.file.Sync()

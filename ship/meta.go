@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
@@ -29,7 +30,7 @@ type Meta struct {
 // readers treat as 1.
 type Thanos struct {
 	// Labels are the external labels. At least one is required, because only they distinguish
-	// tenants and replicas in the bucket.
+	// tenants and clusters in the bucket.
 	Labels     map[string]string `json:"labels"`
 	Downsample Downsample        `json:"downsample"`
 	Source     string            `json:"source"`
@@ -62,12 +63,12 @@ const (
 
 var (
 	errNoLabels   = errors.New("no external labels")
-	errDiffers    = errors.New("the bucket already contains a different block with this name")
+	errDiffers    = errors.New("the bucket returned a different meta.json than was uploaded")
 	errIncomplete = errors.New("the block in the bucket is incomplete")
 )
 
-// metaOf builds the meta.json with which a block is uploaded.
-func metaOf(b blockdir.Block, external labels.Labels, now time.Time) (Meta, error) {
+// metaOf builds the meta.json with which a block is uploaded under the given ID.
+func metaOf(b blockdir.Block, id ulid.ULID, external labels.Labels, now time.Time) (Meta, error) {
 	if external.IsEmpty() {
 		return Meta{}, errNoLabels // Thanos refuses blocks without external labels
 	}
@@ -76,9 +77,9 @@ func metaOf(b blockdir.Block, external labels.Labels, now time.Time) (Meta, erro
 		Source:     "receive",
 		UploadTime: now.UTC(),
 	}}
-	// The compaction flags and the tombstone count apply only to the local block, so they are
-	// cleared for the upload.
-	m.Compaction.Failed, m.Compaction.Deletable, m.Stats.NumTombstones = false, false, 0
+	// The block is its own only source. Thanos drops a block whose sources another block lists, and a
+	// later block of the same window lacks the samples that were subtracted from it.
+	m.ULID, m.Compaction, m.Stats.NumTombstones = id, promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}, 0
 	for name, value := range m.Thanos.Labels {
 		if value == "" {
 			return Meta{}, fmt.Errorf("%w: %s is empty", errNoLabels, name)
@@ -113,8 +114,8 @@ func (m Meta) encode() ([]byte, error) {
 	return append(data, '\n'), nil
 }
 
-// sameBlock reports whether two block metas are equal except for their upload time, as when an
-// earlier run of this node uploaded the same files.
+// sameBlock reports whether two block metas are equal except for their upload time, as when the
+// request of an earlier attempt arrives late.
 func sameBlock(a, b Meta) (bool, error) {
 	a.Thanos.UploadTime, b.Thanos.UploadTime = time.Time{}, time.Time{}
 	x, err := a.encode()

@@ -84,6 +84,13 @@ func (b *MonitoredBucket) Failing() (since time.Time, err error) {
 	return time.Time{}, nil
 }
 
+// reachable reports whether no request has failed since the last successful test write.
+func (b *MonitoredBucket) reachable() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.callErr == nil
+}
+
 // note stores a request error or a block upload error in the given field, and tracks when the
 // bucket started failing.
 func (b *MonitoredBucket) note(field *error, err error) {

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -31,7 +32,7 @@ func (b *bed) monitor(t *testing.T, bucket objstore.Bucket) *MonitoredBucket {
 	t.Helper()
 	b.restart(t)
 	m := Monitor(bucket, "muster/probe/n1")
-	b.shipper = New(Config{Bucket: m, Ledger: b.ledger, Sources: func() []Source { return b.sources }})
+	b.shipper = New(Config{Merge: prom.MergeChunks, Bucket: m, Ledger: b.ledger, Sources: func() []Source { return b.sources }})
 	return m
 }
 
@@ -172,12 +173,13 @@ func TestANewBlockNeedsANewConfirmation(t *testing.T) {
 	id := writeBlock(t, b.sources[0].Dir, 2*hour, 1)
 	_, err := b.shipper.Sync(t.Context())
 	require.Error(t, err)
-	require.NoDirExists(t, filepath.Join(b.root, id.String()))
+	require.False(t, b.safe(0, id))
+	require.Len(t, blocksOf(t, b.root), 1)
 }
 
 func TestABlockThatIsArchivedDuringItsUploadIsShipped(t *testing.T) {
 	testkit.Long(t)
-	for _, at := range []string{"exists", "upload"} {
+	for _, at := range []string{"check", "upload"} {
 		t.Run(at, func(t *testing.T) {
 			b := newBed(t, "a")
 			dir := b.sources[0].Dir
@@ -196,8 +198,9 @@ func TestABlockThatIsArchivedDuringItsUploadIsShipped(t *testing.T) {
 				}
 				return nil
 			}
+			b.shipper.cfg.Check = func(context.Context, Source, ulid.ULID) error { return b.bucket.refuse("check", "") }
 			require.Equal(t, 2, b.sync(t))
-			require.Equal(t, 100*samples, readable(t, b.root, ids[0]))
+			require.Equal(t, 101*samples, samplesIn(t, b.root))
 			require.True(t, b.safe(0, ids[0]) && b.safe(0, ids[1]))
 		})
 	}

@@ -96,10 +96,7 @@ func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 	bucket := &policed{b.bucket.Bucket, policy.Statement}
 	b.bucket.Bucket = bucket
 
-	id := writeBlock(t, b.sources[0].Dir, 0, 1)
-	if b.sync(t) != 1 {
-		t.Fatal("the block is not uploaded")
-	}
+	id := b.upload(t, 0, 0, 1)
 	_, err = p.run(t, Purge{Tenant: "a", Through: 7}, nil)
 	must(t, err)
 	if !b.marked(id) {

@@ -13,6 +13,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // purging returns a fixture whose shipper records its uploads, and a Purger for its bucket.
@@ -59,14 +60,12 @@ func (b *bed) marked(id ulid.ULID) bool {
 func TestOnlyBlocksOfThisClusterAreMarked(t *testing.T) {
 	testkit.Long(t)
 	b, p := purging(t)
-	first, second := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[0].Dir, 2*hour, 1)
-	neighbour := writeBlock(t, b.sources[1].Dir, 0, 1)
-	b.sync(t)
+	first, second := b.upload(t, 0, 0, 1), b.upload(t, 0, 2*hour, 1)
+	neighbour := b.upload(t, 1, 0, 1)
 	// Create a new tenant with the same name as the deleted tenant.
 	b.sources[0].Incarnation, b.sources[0].Dir = 9, filepath.Join(b.data, "tenants", "a.9")
 	must(t, os.MkdirAll(b.sources[0].Dir, 0o700))
-	living := writeBlock(t, b.sources[0].Dir, 4*hour, 1)
-	b.sync(t)
+	living := b.upload(t, 0, 4*hour, 1)
 	stranger := b.put(t, "a", "n1")
 	ours := map[ulid.ULID]bool{
 		first: true, second: true, b.put(t, "a", "n1", first, second): true, b.put(t, "a", "", first): true,
@@ -149,9 +148,9 @@ func TestAnInterruptedPurgeContinues(t *testing.T) {
 // bucket when the bucket is listed. It must still get a deletion mark.
 func TestAnUploadThatEndsAfterThePurgeIsMarked(t *testing.T) {
 	b, p := purging(t)
-	late := writeBlock(t, b.sources[0].Dir, 0, 1)
+	writeBlock(t, b.sources[0].Dir, 0, 1)
 	b.bucket.refuse = func(op, name string) error {
-		if op == "upload" && strings.HasPrefix(name, late.String()) {
+		if op == "upload" && !strings.HasPrefix(name, uploadsPrefix) {
 			return errors.New("slow")
 		}
 		return nil
@@ -164,7 +163,7 @@ func TestAnUploadThatEndsAfterThePurgeIsMarked(t *testing.T) {
 	_, err = p.run(t, Purge{Tenant: "a", Through: 7}, nil)
 	must(t, err)
 	b.sync(t)
-	if !b.marked(late) {
+	if !b.marked(blockdir.IDOf(onlyBlock(t, b.root))) {
 		t.Error("the block came without a mark")
 	}
 }
@@ -174,8 +173,7 @@ func TestAnUploadThatEndsAfterThePurgeIsMarked(t *testing.T) {
 func TestAnUploadThatEndsDuringThePurgeIsMarked(t *testing.T) {
 	b, p := purging(t)
 	must(t, p.Inventory.List(t.Context()))
-	late := writeBlock(t, b.sources[0].Dir, 0, 1)
-	b.sync(t)
+	late := b.upload(t, 0, 0, 1)
 	_, err := p.Mark(t.Context(), Purge{Tenant: "a", Through: 7}, nil)
 	must(t, err)
 	if !b.marked(late) {
@@ -187,12 +185,14 @@ func TestAnUploadThatEndsDuringThePurgeIsMarked(t *testing.T) {
 // also records them in the bucket.
 func TestUploadsOfAnOlderReleaseAreRecorded(t *testing.T) {
 	b, p := purging(t)
-	uploads := b.shipper.cfg.Uploads
-	b.shipper.cfg.Uploads = nil
 	old := writeBlock(t, b.sources[0].Dir, 0, 1)
-	b.sync(t)
-	b.restart(t)
-	b.shipper.cfg.Uploads = uploads
+	local, err := blockdir.Read(filepath.Join(b.sources[0].Dir, old.String()), old)
+	must(t, err)
+	m, err := metaOf(local, old, external("a"), time.Now())
+	must(t, err)
+	_, err = upload(t.Context(), b.bucket, local.Dir, m, func() {})
+	must(t, err)
+	must(t, b.ledger.Record(Entry{Tenant: "a", Incarnation: 7, Block: old, Uploaded: time.Now(), Verified: time.Now()}))
 	b.sync(t)
 	got, err := p.run(t, Purge{Tenant: "a", Through: 7}, nil)
 	must(t, err)
@@ -211,7 +211,7 @@ func TestUploadsOfAnOlderReleaseAreRecorded(t *testing.T) {
 func TestUploadsAreRecordedUntilItSucceeds(t *testing.T) {
 	b, p := purging(t)
 	dir := b.sources[0].Dir
-	id := writeBlock(t, dir, 0, 1)
+	writeBlock(t, dir, 0, 1)
 	away := errors.New("the bucket is away")
 	b.bucket.refuse = func(op, name string) error {
 		if op == "upload" && strings.HasPrefix(name, uploadsPrefix) {
@@ -228,7 +228,7 @@ func TestUploadsAreRecordedUntilItSucceeds(t *testing.T) {
 	}
 	b.bucket.refuse = nil
 	b.sync(t)
-	if known, err := p.Uploads.of(t.Context(), "a", 7); err != nil || !known.ended[id] {
+	if known, err := p.Uploads.of(t.Context(), "a", 7); err != nil || !known.ended[blockdir.IDOf(onlyBlock(t, b.root))] {
 		t.Fatalf("recorded are %v (%v)", known.ended, err)
 	}
 }
@@ -255,8 +255,7 @@ func TestANamedReplicaIsPurgedOnlyForTheDeletedTenant(t *testing.T) {
 // deletion marks are being written. Neither may get a mark, which would stay in the bucket forever.
 func TestNoMarksAreLeftOfBlocksThatAreGone(t *testing.T) {
 	b, p := purging(t)
-	merged, going := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[0].Dir, 2*hour, 1)
-	b.sync(t)
+	merged, going := b.upload(t, 0, 0, 1), b.upload(t, 0, 2*hour, 1)
 	left := b.put(t, "a", "n1", merged)
 	must(t, os.RemoveAll(filepath.Join(b.root, merged.String())))
 	b.bucket.refuse = func(op, name string) error {

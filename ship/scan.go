@@ -35,9 +35,6 @@ type Source struct {
 // cluster.
 type AdoptedDir struct {
 	Dir string
-	// Labels are the external labels for this directory's blocks, instead of Source.Labels. Every
-	// node that takes over such a block must use the same labels.
-	Labels labels.Labels
 	// Check verifies the integrity of a block in this directory, instead of Config.Check. Required.
 	Check func(context.Context, ulid.ULID) error
 }
@@ -62,9 +59,88 @@ func (s Source) dirs() []string {
 	return dirs
 }
 
+// list updates a tenant's waiting blocks, and marks those as shipped that need no upload.
+func (s *Shipper) list(ctx context.Context, state *sourceState) (r result) {
+	src, began := state.src, time.Now()
+	s.m.syncs.WithLabelValues(src.Tenant).Inc()
+	if clears := s.cfg.Ledger.clears.Load(); clears != state.clears {
+		state.clears, state.listed = clears, changes{}
+	}
+	changed := lastChanges(src)
+	var f found
+	if state.listed != changed {
+		f, r = s.listDirs(ctx, state)
+		if len(r.errs) == 0 && began.Sub(changed.newest()) >= mtimeMargin {
+			state.listed = changed
+		}
+	} else {
+		s.statesMu.Lock()
+		f.blocks = slices.Clone(state.pending)
+		s.statesMu.Unlock()
+	}
+	for _, b := range f.blocks {
+		r.errs.add(s.skipUpload(src, b))
+	}
+	s.statesMu.Lock()
+	defer s.statesMu.Unlock()
+	state.pending = f.blocks
+	s.updateWindows(state)
+	return r
+}
+
+// listDirs reads a tenant's directories, and checks the blocks whose meta.json is unreadable.
+func (s *Shipper) listDirs(ctx context.Context, state *sourceState) (f found, r result) {
+	src := state.src
+	f, err := scan(src, func(id ulid.ULID) bool { return s.cfg.Ledger.Safe(src.Tenant, src.Incarnation, id) })
+	if err != nil {
+		s.m.corrupted.WithLabelValues(src.Tenant).Inc()
+		r.errs.add(err)
+		for _, id := range f.unread {
+			r.errs.add(s.check(ctx, src, id))
+		}
+	}
+	if r.present = f.present; !state.listedOnce && f.present != nil {
+		state.listedOnce = true
+		for id := range f.present {
+			if !s.cfg.Ledger.merged(src.Tenant, src.Incarnation, id) {
+				state.unrecorded = append(state.unrecorded, id)
+			}
+		}
+	}
+	// The Compactor creates higher-level blocks from blocks that are already uploaded. Such a block
+	// is never uploaded or marked as shipped.
+	listed := len(f.blocks)
+	if f.blocks = slices.DeleteFunc(f.blocks, func(b blockdir.Block) bool { return b.Compaction.Level > 1 }); len(f.blocks) < listed {
+		s.m.skipped.WithLabelValues("compacted").Add(float64(listed - len(f.blocks)))
+	}
+	return f, r
+}
+
+// skipUpload marks a block as shipped if it is empty, or if it was fetched with samples that the bucket
+// already has.
+func (s *Shipper) skipUpload(src Source, b blockdir.Block) error {
+	e := Entry{Tenant: src.Tenant, Incarnation: src.Incarnation, Block: b.ULID, Fetched: s.shippedBySources(b), Verified: s.cfg.Now().UTC()}
+	switch {
+	case e.Fetched:
+		s.m.skipped.WithLabelValues("fetched").Inc()
+	case b.Stats.NumSamples == 0:
+		s.m.skipped.WithLabelValues("empty").Inc()
+	default:
+		return nil
+	}
+	return s.cfg.Ledger.Record(e)
+}
+
+// shippedBySources reports whether a block was fetched from replicas that had already shipped its
+// samples to this node's bucket. If the node now uses a different bucket, the block must be uploaded.
+func (s *Shipper) shippedBySources(b blockdir.Block) bool {
+	m := s.monitor()
+	return m != nil && b.ShippedTo(m.ID())
+}
+
 // found is the result of scanning a tenant's local block directories.
 type found struct {
-	// The blocks field holds the blocks that are not yet uploaded and verified, oldest first.
+	// The blocks field holds the waiting blocks, oldest first.
 	blocks []blockdir.Block
 	// The unread field holds the IDs of blocks whose meta.json cannot be read.
 	unread []ulid.ULID
@@ -112,8 +188,9 @@ func (s *Shipper) check(ctx context.Context, src Source, id ulid.ULID) error {
 	return s.cfg.Check(ctx, src, id)
 }
 
-// removeCopies removes relabeled block copies left over from a crash.
+// removeCopies removes the relabeled block copies that older releases left behind in a crash.
 func removeCopies(dir string) error {
+	const copySuffix = ".tmp-for-upload"
 	var errs []error
 	for _, pattern := range []string{"*" + copySuffix, tsdb.ArchiveName + "/*" + copySuffix} {
 		left, err := fs.Glob(os.DirFS(dir), pattern)

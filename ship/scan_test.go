@@ -28,11 +28,11 @@ func TestArchivedBlocksAreShippedOnce(t *testing.T) {
 	if n := b.sync(t); n != 2 || !b.safe(0, first) || !b.safe(0, second) {
 		t.Fatalf("%d uploaded, safe %v and %v", n, b.safe(0, first), b.safe(0, second))
 	}
-	archiveBlock(t, src, second)
+	must(t, os.Rename(filepath.Join(src.Dir, second.String()), filepath.Join(archiveOf(src), second.String()+".7200000.14400000")))
 	if n := b.sync(t); n != 0 || b.ledger.Len() != 2 {
 		t.Fatalf("%d uploaded again, the ledger knows %d", n, b.ledger.Len())
 	}
-	if n := readable(t, b.root, first); n != 3*samples {
+	if n := samplesIn(t, b.root); n != 6*samples {
 		t.Errorf("%d samples in the bucket", n)
 	}
 	must(t, os.RemoveAll(archiveOf(src)))
@@ -54,7 +54,7 @@ func TestShippedDirectoriesAreReadAgainWhenTheyChange(t *testing.T) {
 	age()
 	b.sync(t)
 	b.sync(t)
-	if b.shipper.states[src.key()].shipped == (changes{}) || !b.safe(0, first) {
+	if b.shipper.states[src.key()].listed == (changes{}) || !b.safe(0, first) {
 		t.Fatal("everything is shipped, and the directory is still read")
 	}
 	if n := b.sync(t); n != 0 || b.ledger.Len() != 1 {

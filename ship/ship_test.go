@@ -16,6 +16,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -32,31 +34,18 @@ func TestBlockIsShippedOnceAndReadable(t *testing.T) {
 	if !b.safe(0, older) || !b.safe(0, newer) {
 		t.Fatal("shipped, but not safe")
 	}
-	for _, id := range []ulid.ULID{older, newer} {
-		if n := readable(t, b.root, id); n != 60*samples {
-			t.Errorf("the bucket's block has %d samples", n)
-		}
+	if n := samplesIn(t, b.root); n != 2*60*samples {
+		t.Errorf("the bucket has %d samples", n)
 	}
 
 	names := b.bucket.names
-	perBlock := len(names) / 2
-	if perBlock < 4 {
-		t.Fatalf("%d objects a block: the test wants several chunk files", perBlock)
-	}
-	for i, id := range []ulid.ULID{older, newer} { // blocks are uploaded oldest first
-		of := names[i*perBlock : (i+1)*perBlock]
-		for j, name := range of {
-			want := id.String() + "/chunks/"
-			switch j {
-			case perBlock - 2:
-				want = id.String() + "/index"
-			case perBlock - 1:
-				want = id.String() + "/meta.json"
-			}
-			if !strings.HasPrefix(name, want) {
-				t.Errorf("object %d is %s, want %s", j, name, want)
-			}
-		}
+	require.Len(t, names, 6)
+	for i, of := range slices.Collect(slices.Chunk(names, 3)) {
+		id, _, _ := strings.Cut(of[0], "/")
+		require.Equal(t, []string{id + "/chunks/000001", id + "/index", id + "/meta.json"}, of)
+		m, err := readBack(t.Context(), b.bucket, id)
+		require.NoError(t, err)
+		require.Equal(t, int64(2*i)*hour, m.MinTime, "windows are uploaded oldest first")
 	}
 
 	for range 2 { // check the in-memory ledger, then the ledger reloaded from disk
@@ -69,17 +58,17 @@ func TestBlockIsShippedOnceAndReadable(t *testing.T) {
 
 func TestMetaCarriesTheThanosSection(t *testing.T) {
 	b := newBed(t, "a")
-	id := writeBlock(t, b.sources[0].Dir, 0, 20)
 	now := time.Date(2026, 11, 22, 12, 0, 0, 5, time.FixedZone("", 3600))
 	b.shipper.cfg.Now = func() time.Time { return now }
-	b.sync(t)
+	id := b.upload(t, 0, 0, 20)
 	m, err := readBack(t.Context(), b.bucket, id.String())
 	must(t, err)
-	if m.ULID != id || m.Version != 1 || m.Stats.NumSamples != 20*samples || m.Compaction.Level != 1 || m.MaxTime > 2*hour {
+	if m.ULID != id || m.Version != 1 || m.Stats.NumSamples != 20*samples || m.MaxTime > 2*hour {
 		t.Errorf("Prometheus' part: %+v", m.BlockMeta)
 	}
+	require.Equal(t, promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}, m.Compaction, "Thanos would drop other blocks with the same sources")
 	th := m.Thanos
-	if th.Labels["tenant_id"] != "a" || th.Labels["receive_replica"] != "n1" || th.Source != "receive" || th.Downsample.Resolution != 0 {
+	if th.Labels["tenant_id"] != "a" || th.Labels["receive_replica"] != "c1" || th.Source != "receive" || th.Downsample.Resolution != 0 {
 		t.Errorf("thanos section: %+v", th)
 	}
 	if !th.UploadTime.Equal(now) || th.UploadTime.Location() != time.UTC {
@@ -92,7 +81,7 @@ func TestMetaCarriesTheThanosSection(t *testing.T) {
 		t.Errorf("files %v, segments %v", th.Files, th.SegmentFiles)
 	}
 	for _, file := range th.Files {
-		st, err := os.Stat(filepath.Join(b.sources[0].Dir, id.String(), file.RelPath))
+		st, err := os.Stat(filepath.Join(b.root, id.String(), file.RelPath))
 		must(t, err)
 		if want := st.Size(); (file.RelPath == metaName) != (file.SizeBytes == 0) || (file.SizeBytes != 0 && file.SizeBytes != want) {
 			t.Errorf("%s has %d bytes, meta.json says %d", file.RelPath, want, file.SizeBytes)
@@ -174,58 +163,62 @@ func edit(t *testing.T, dir string, id ulid.ULID, from, to string) {
 	must(t, os.WriteFile(p, []byte(strings.ReplaceAll(string(data), from, to)), 0o600))
 }
 
-func TestBlockOfTheBucketIsRecordedNotUploaded(t *testing.T) {
-	b := newBed(t, "a")
-	id := writeBlock(t, b.sources[0].Dir, 0, 5)
-	b.sync(t)
-	must(t, os.RemoveAll(filepath.Join(b.data, "ledger"))) // simulate the loss of the upload ledger
-	b.restart(t)
-	if b.safe(0, id) {
-		t.Fatal("an empty ledger knows the block")
-	}
-	if n := b.sync(t); n != 0 || b.bucket.count(metaName) != 1 {
-		t.Fatal("uploaded again")
-	}
-	if !b.safe(0, id) {
-		t.Fatal("verified, but not recorded")
-	}
-	if n := testutil.ToFloat64(b.shipper.m.found); n != 1 {
-		t.Errorf("found %v", n)
-	}
-}
-
-func TestBlockThatDiffersIsNeverSafe(t *testing.T) {
+// The bucket acknowledges the upload but stores something else.
+func TestABlockThatDiffersInTheBucketIsNeverSafe(t *testing.T) {
 	testkit.Long(t)
-	for name, spoil := range map[string]func(t *testing.T, b *bed, id ulid.ULID){
-		"object missing": func(t *testing.T, b *bed, id ulid.ULID) {
-			must(t, os.Remove(filepath.Join(b.root, id.String(), "chunks", "000001")))
+	for name, spoil := range map[string]func(t *testing.T, root string, id ulid.ULID){
+		"object missing": func(t *testing.T, root string, id ulid.ULID) {
+			must(t, os.Remove(filepath.Join(root, id.String(), "chunks", "000001")))
 		},
-		"object short": func(t *testing.T, b *bed, id ulid.ULID) {
-			must(t, os.Truncate(filepath.Join(b.root, id.String(), "index"), 10))
+		"object short": func(t *testing.T, root string, id ulid.ULID) {
+			must(t, os.Truncate(filepath.Join(root, id.String(), "index"), 10))
 		},
-		"of another replica": func(t *testing.T, b *bed, id ulid.ULID) { edit(t, b.root, id, `"n1"`, `"n2"`) },
-		"not JSON": func(t *testing.T, b *bed, id ulid.ULID) {
-			must(t, os.Truncate(filepath.Join(b.root, id.String(), metaName), 20))
+		"of another cluster": func(t *testing.T, root string, id ulid.ULID) { edit(t, root, id, `"c1"`, `"c2"`) },
+		"not JSON": func(t *testing.T, root string, id ulid.ULID) {
+			must(t, os.Truncate(filepath.Join(root, id.String(), metaName), 20))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBed(t, "a")
 			id := writeBlock(t, b.sources[0].Dir, 0, 5)
+			b.bucket.refuse = func(op, name string) error {
+				if op == "get" {
+					spoil(t, b.root, ulid.MustParse(filepath.Dir(name)))
+				}
+				return nil
+			}
+			_, err := b.shipper.Sync(t.Context())
+			require.Error(t, err)
+			require.False(t, b.safe(0, id))
+			require.Equal(t, 1.0, testutil.ToFloat64(b.shipper.m.failures.WithLabelValues("a")))
+
+			b.bucket.refuse = nil
 			b.sync(t)
-			must(t, os.RemoveAll(filepath.Join(b.data, "ledger")))
-			b.restart(t)
-			spoil(t, b, id)
-			if _, err := b.shipper.Sync(t.Context()); err == nil {
-				t.Fatal("no error")
-			}
-			if b.safe(0, id) || b.bucket.count(metaName) != 1 {
-				t.Fatal("safe, or written over")
-			}
-			if n := testutil.ToFloat64(b.shipper.m.failures.WithLabelValues("a")); n != 1 {
-				t.Errorf("counted %v failures", n)
-			}
+			require.True(t, b.safe(0, id))
+			require.Equal(t, 5*samples, samplesIn(t, b.root), "the second upload replaces the spoiled objects")
 		})
 	}
+}
+
+// A request that timed out may reach the bucket later, so an ID is never used for other content.
+func TestAFailedUploadIsNotResumedWithOtherSamples(t *testing.T) {
+	b := newBed(t, "a")
+	writeBlock(t, b.sources[0].Dir, 0, 1)
+	b.bucket.refuse = func(_, name string) error {
+		if strings.HasSuffix(name, metaName) {
+			return errors.New("timeout")
+		}
+		return nil
+	}
+	_, err := b.shipper.Sync(t.Context())
+	require.Error(t, err)
+	b.bucket.refuse = nil
+	writeBlock(t, b.sources[0].Dir, 0, 2)
+	_, err = b.shipper.Sync(t.Context())
+	require.ErrorIs(t, err, errInputsChanged)
+	b.sync(t)
+	require.Equal(t, 2*samples, samplesIn(t, b.root))
+	require.Len(t, slices.Compact(slices.Sorted(slices.Values(b.bucket.names))), len(b.bucket.names), "an object was overwritten")
 }
 
 func TestOneFailingTenantStopsNoOther(t *testing.T) {
@@ -265,7 +258,7 @@ func TestBucketErrorsAreTriedAgain(t *testing.T) {
 	testkit.Long(t)
 	boom := errors.New("bucket is away")
 	for _, c := range []struct{ op, suffix string }{
-		{"exists", metaName}, {"upload", "000002"}, {"upload", indexName}, {"upload", metaName}, {"get", metaName},
+		{"upload", "000001"}, {"upload", indexName}, {"upload", metaName}, {"get", metaName},
 	} {
 		t.Run(c.op+" "+c.suffix, func(t *testing.T) {
 			b := newBed(t, "a")
@@ -287,12 +280,15 @@ func TestBucketErrorsAreTriedAgain(t *testing.T) {
 			}
 			b.bucket.refuse = nil
 			b.sync(t)
-			if !b.safe(0, id) || b.bucket.count(metaName) != 1 || readable(t, b.root, id) != 40*samples {
+			if !b.safe(0, id) || samplesIn(t, b.root) != 40*samples {
 				t.Fatal("not resumed")
 			}
 		})
 	}
 }
+
+// tomorrow is a time at which all new blocks are due.
+func tomorrow() time.Time { return time.Now().Add(24 * time.Hour) }
 
 func TestRunEndsAfterTheBlockInFlight(t *testing.T) {
 	b := newBed(t, "a")
@@ -304,6 +300,7 @@ func TestRunEndsAfterTheBlockInFlight(t *testing.T) {
 		}
 		return nil
 	}
+	b.shipper.cfg.Now = tomorrow
 	must(t, b.shipper.Run(ctx))
 	if !b.safe(0, ids[0]) {
 		t.Error("the block in flight was dropped")
@@ -319,6 +316,7 @@ func TestRunGivesUpWhenTheDrainIsOver(t *testing.T) {
 	b.shipper.cfg.Drain = time.Millisecond
 	ctx, cancel := context.WithCancel(t.Context())
 	b.shipper.cfg.Bucket = hanging{b.bucket, cancel}
+	b.shipper.cfg.Now = tomorrow
 	must(t, b.shipper.Run(ctx))
 	if n := testutil.ToFloat64(b.shipper.m.pending); n != 1 {
 		t.Errorf("pending %v", n)

@@ -6,8 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
+	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -15,6 +16,8 @@ import (
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/muster-metrics/muster/ship/merge"
+	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -24,13 +27,24 @@ type Config struct {
 	// is made before uploads.
 	Bucket objstore.Bucket
 	Ledger *Ledger
+	// Node is this node's name.
+	Node string
+	// Members reaches the other nodes. If it is nil, this node ships only its own blocks.
+	Members Members
+	// Merge chooses the samples of overlapping chunks. Required.
+	Merge merge.Samples
+	// CheckSpace returns an error unless a merge may write the given number of bytes to the disk of the
+	// ledger. If it is nil, no check is made.
+	CheckSpace func(bytes int64) error
+	// BlockDuration is the length of a window. Default 2h.
+	BlockDuration time.Duration
 	// Sources lists the directories to ship from. It is called for each scan. Required.
 	Sources func() []Source
 	// Confirm checks that a tenant still exists before its new blocks are uploaded. After an error,
 	// the blocks wait for the next scan. If Confirm is nil, no check is made.
 	Confirm func(context.Context, Source) error
-	// Check verifies a block before it is uploaded, and when its meta.json cannot be read. After an
-	// error, the block is not uploaded. If Check is nil, blocks are assumed to be intact.
+	// Check verifies a block before it is read, and when its meta.json cannot be read. After an
+	// error, the block is not shipped. If Check is nil, blocks are assumed to be intact.
 	Check func(context.Context, Source, ulid.ULID) error
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of
 	// deleted tenants cannot be distinguished from other clusters' blocks.
@@ -59,53 +73,52 @@ const (
 	// longer has the entry's tenant.
 	forgetAfter = 90 * 24 * time.Hour
 
-	// confirmationTTL is how long failed uploads are retried without checking again that the tenant
-	// exists, which costs a Raft log entry. If the tenant is deleted meanwhile, its blocks are
-	// still found through the upload records in the bucket.
-	confirmationTTL = 15 * time.Minute
-
 	// logFailureEvery is how often a lasting failure is logged.
 	logFailureEvery = 15 * time.Minute
 )
 
-// Shipper uploads the finished blocks of many tenants to one bucket.
+// Shipper ships the finished blocks of many tenants to one bucket.
 type Shipper struct {
 	cfg Config
 	log *slog.Logger
 	m   *metrics
 
-	mu sync.Mutex // serializes calls to Sync
+	scanning semaphore     // serializes scans
+	progress atomic.Uint64 // see Offer.Progress
 
-	statesMu sync.Mutex // guards the per-tenant states and their lists of pending blocks
-	states   map[sourceKey]*sourceState
+	statesMu sync.Mutex // guards states, and the fields of each state up to unconfirmed
+	states   map[tsdb.Key]*sourceState
 }
 
-// sourceState is the state that the shipper keeps for one tenant between scans.
+// sourceState is the state that the shipper keeps for one tenant between scans. Only scans change src.
 type sourceState struct {
-	pending  []blockdir.Block // finished blocks that are not yet uploaded and verified
-	recorded bool             // whether all of the tenant's local blocks are listed in the bucket's upload records
-	// The shipped field holds the modification times of the tenant's directories at the last scan
-	// that found no block to upload. The directories are not scanned again until they change,
-	// because there may be ten thousand, with two hundred blocks each.
-	shipped changes
-	clears  uint64 // ledger reset count at the last scan; a change forces a full rescan
+	src         Source
+	pending     []blockdir.Block // waiting blocks, oldest first
+	windows     map[Window]*attempt
+	building    Window // zero unless a window is being built
+	unconfirmed bool   // whether the last scan could not confirm that the tenant exists
 
-	confirmed   []ulid.ULID // blocks that were pending when the tenant's existence was last checked
+	// The listed field holds the modification times of the tenant's directories when they were last
+	// listed. They are not listed again until they change, because there may be ten thousand, with two
+	// hundred blocks each.
+	listed changes
+	clears uint64 // ledger reset count at the last scan; a change forces a new listing
+
+	listedOnce bool
+	unrecorded []ulid.ULID // IDs to add to the bucket's upload records
+
+	confirmed   []ulid.ULID // IDs that were recorded before the tenant's existence was last checked
 	confirmedAt time.Time
 }
 
-type sourceKey struct {
-	tenant      string
-	incarnation uint64
-}
-
-func (s Source) key() sourceKey { return sourceKey{s.Tenant, s.Incarnation} }
+func (s Source) key() tsdb.Key { return tsdb.Key{Tenant: s.Tenant, Incarnation: s.Incarnation} }
 
 // New returns a Shipper for the given configuration.
 func New(cfg Config) *Shipper {
 	if cfg.Every <= 0 {
 		cfg.Every = 30 * time.Second
 	}
+	cfg.BlockDuration = cmp.Or(cfg.BlockDuration, 2*time.Hour)
 	if cfg.Drain <= 0 {
 		cfg.Drain = 10 * time.Second
 	}
@@ -116,9 +129,9 @@ func New(cfg Config) *Shipper {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	if cfg.Ledger != nil && cfg.Ledger.dropped > 0 {
-		cfg.Log.Warn("ledger had corrupt lines, verifying their blocks again", "lines", cfg.Ledger.dropped)
+		cfg.Log.Warn("ledger had corrupt lines, shipping their blocks again", "lines", cfg.Ledger.dropped)
 	}
-	s := &Shipper{cfg: cfg, log: cfg.Log}
+	s := &Shipper{cfg: cfg, log: cfg.Log, scanning: newSemaphore()}
 	s.m = newMetrics(cfg.Reg, cfg.Ledger, s.pendingBlocks)
 	if m := s.monitor(); m != nil {
 		m.bind(cfg.Ledger)
@@ -132,14 +145,14 @@ func (s *Shipper) monitor() *MonitoredBucket {
 	return m
 }
 
-// Run scans for new blocks and uploads them until ctx is canceled. Running uploads may then
-// continue for the Config.Drain period, and the remaining blocks are uploaded after the next start.
+// Run scans for new blocks and builds this node's due windows until ctx is canceled. Running builds
+// may then continue for the Config.Drain period.
 func (s *Shipper) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Every)
 	defer tick.Stop()
 	var logged time.Time // when a failure was last logged; zero if the last scan succeeded
 	for {
-		switch n, err := s.Sync(ctx); {
+		switch n, err := s.scanAll(ctx, false); {
 		case ctx.Err() != nil:
 		case err != nil && time.Since(logged) >= logFailureEvery:
 			logged = time.Now()
@@ -156,46 +169,92 @@ func (s *Shipper) Run(ctx context.Context) error {
 	}
 }
 
-// Sync ships all blocks that are not yet safe in the bucket, and returns the number of uploads. A
-// failed block does not stop the rest. The error wraps all failures, and its message shows the
-// first few.
-func (s *Shipper) Sync(ctx context.Context) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// Sync ships all of this node's waiting blocks now, without waiting for their windows to be due or for
+// another builder, and returns the number of uploads. A failed window does not stop the rest. The
+// error wraps all failures, and its message shows the first few.
+func (s *Shipper) Sync(ctx context.Context) (int, error) { return s.scanAll(ctx, true) }
+
+// round holds the results that all tenants of one scan share. Each is computed on first use.
+type round struct {
+	forced     bool
+	probe      func() error // makes a test write to the bucket
+	candidates func(tsdb.Key) []candidate
+}
+
+func (s *Shipper) newRound(ctx context.Context, forced bool) *round {
+	probe := once(func() error {
+		if m := s.monitor(); m != nil {
+			return m.Probe(ctx)
+		}
+		return nil
+	})
+	offers := once(func() map[tsdb.Key][]candidate {
+		if s.cfg.Members == nil || forced {
+			return nil
+		}
+		return candidatesByTenant(s.cfg.Members.Offers(ctx), s.bucketID())
+	})
+	return &round{forced, probe, func(key tsdb.Key) []candidate { return offers()[key] }}
+}
+
+// once is like sync.OnceValue, but concurrent callers wait on a channel, so that the virtual clock of
+// testing/synctest advances while f waits for the network.
+func once[T any](f func() T) func() T {
+	lock, value := newSemaphore(), sync.OnceValue(f)
+	return func() T {
+		lock <- struct{}{}
+		defer lock.release()
+		return value()
+	}
+}
+
+// eachTenant calls f with the indexes from 0 to n-1, several at a time.
+func eachTenant(n int, f func(i int)) {
+	var g errgroup.Group
+	g.SetLimit(workers)
+	for i := range n {
+		g.Go(func() error { f(i); return nil })
+	}
+	_ = g.Wait()
+}
+
+// scanAll lists the blocks of all tenants, and then builds windows: all of them if forced is true, and
+// otherwise the due windows for which this node is the builder.
+func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
+	if err := s.scanning.acquire(ctx); err != nil {
+		return 0, err
+	}
+	defer s.scanning.release()
 	began := time.Now()
 	sources := s.cfg.Sources()
 	s.keepStates(sources)
 	results := make([]result, len(sources))
-	var held error // first error from checking that a tenant still exists
-	waiting := 0
+	eachTenant(len(sources), func(i int) { results[i] = s.list(ctx, s.states[sources[i].key()]) })
+	var errs scanErrors
+	errs.add(s.forgetGone(sources, results))
+	errs.add(os.RemoveAll(s.scratchDir())) // a crash may have left a block
 
 	work, done := withGrace(ctx, s.cfg.Drain)
 	defer done()
-	// If the bucket times out, this scan stops uploading and only counts pending blocks.
-	begin, halt := context.WithCancelCause(ctx)
-	defer halt(nil)
-	probe := sync.OnceValue(func() error {
-		if m := s.monitor(); m != nil {
-			return m.Probe(begin)
+	begin, halt := context.WithCancel(ctx) // if the bucket times out, this scan stops uploading
+	defer halt()
+	round := s.newRound(begin, forced)
+	eachTenant(len(sources), func(i int) {
+		if begin.Err() == nil {
+			s.shipTenant(begin, work, s.states[sources[i].key()], round, &results[i])
 		}
-		return nil
+		if results[i].timedOut {
+			halt()
+		}
 	})
-	var scans errgroup.Group
-	scans.SetLimit(workers)
-	for i := range sources {
-		scans.Go(func() error {
-			if results[i] = s.ship(begin, work, sources[i], probe); errors.Is(results[i].errs, errTimeout) {
-				halt(errTimeout)
-			}
-			return nil
-		})
-	}
-	_ = scans.Wait()
 
+	var held error // first error from checking that a tenant still exists
+	waiting := 0
 	uploaded := 0
-	var errs scanErrors
 	for i, r := range results {
-		uploaded += r.uploaded
+		if uploaded += r.uploaded; len(r.errs) > 0 {
+			s.m.syncFailures.WithLabelValues(sources[i].Tenant).Inc()
+		}
 		for _, err := range r.errs {
 			errs.add(fmt.Errorf("tenant %s: %w", sources[i].Tenant, err))
 		}
@@ -207,7 +266,6 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	if held != nil {
 		errs.add(fmt.Errorf("%d tenants have blocks that cannot be uploaded yet: %w", waiting, held))
 	}
-	errs.add(s.forgetGone(sources, results))
 	errs.add(ctx.Err())
 	if m := s.monitor(); m != nil && ctx.Err() == nil {
 		var failed bucketError
@@ -222,7 +280,7 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	return uploaded, nil
 }
 
-// Pending returns the number of known finished blocks that are not yet uploaded and verified.
+// Pending returns the number of known waiting blocks.
 func (s *Shipper) Pending() int {
 	n, _ := s.pendingBlocks()
 	return n
@@ -254,18 +312,21 @@ func (s *Shipper) pendingBlocks() (n int, oldest int64) {
 
 // keepStates drops the scan state and metrics of tenants that this node no longer has.
 func (s *Shipper) keepStates(sources []Source) {
-	states, tenants := make(map[sourceKey]*sourceState, len(sources)), map[string]bool{}
+	states, tenants := make(map[tsdb.Key]*sourceState, len(sources)), map[string]bool{}
 	for _, src := range sources {
 		states[src.key()] = cmp.Or(s.states[src.key()], &sourceState{})
 		tenants[src.Tenant] = true
 	}
 	for key := range s.states {
-		if !tenants[key.tenant] {
-			s.m.forget(key.tenant)
+		if !tenants[key.Tenant] {
+			s.m.forget(key.Tenant)
 		}
 	}
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
+	for _, src := range sources {
+		states[src.key()].src = src
+	}
 	s.states = states
 }
 
@@ -275,129 +336,25 @@ type result struct {
 	present     map[ulid.ULID]bool // IDs of all local blocks; nil if the directories were not fully read
 	errs        scanErrors
 	unconfirmed error // error from checking that the tenant still exists
+	timedOut    bool  // whether a bucket request timed out in this scan
 }
 
-// ship scans one tenant's directories and uploads its blocks. No upload starts after ctx is canceled,
-// but running uploads continue until the second context (work) ends. Pending blocks are counted even
-// if the bucket is down. The probe callback returns the result of this scan's test write to the
-// bucket.
-func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error) (r result) {
-	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTimeout) {
-		return r
-	}
-	s.m.syncs.WithLabelValues(src.Tenant).Inc()
-	began := time.Now()
-	state := s.states[src.key()]
-	if clears := s.cfg.Ledger.clears.Load(); clears != state.clears {
-		state.clears, state.recorded, state.shipped = clears, false, changes{}
-	}
-	changed := lastChanges(src)
-	if state.shipped == changed {
-		return r
-	}
-	found, err := scan(src, func(id ulid.ULID) bool {
-		return s.cfg.Ledger.Safe(src.Tenant, src.Incarnation, id)
-	})
-	r.present = found.present
-	pending := slices.DeleteFunc(slices.Clone(found.blocks), func(b blockdir.Block) bool { return b.Compaction.Level > 1 })
-	s.statesMu.Lock()
-	state.pending = pending
-	s.statesMu.Unlock()
-	if ctx.Err() != nil {
-		return r
-	}
-	defer func() {
-		if len(r.errs) > 0 {
-			s.m.syncFailures.WithLabelValues(src.Tenant).Inc()
-		}
-	}()
-	if err != nil {
-		s.m.corrupted.WithLabelValues(src.Tenant).Inc()
-		r.errs.add(err)
-		for _, id := range found.unread {
-			r.errs.add(s.check(work, src, id))
-		}
-	}
-	if len(pending) > 0 {
-		if err := probe(); err != nil {
-			s.m.failures.WithLabelValues(src.Tenant).Add(float64(len(pending)))
-			r.errs.add(err)
-			return r
-		}
-	}
-	// Record uploads before checking that the tenant exists, so that deleting it finds them all.
-	r.errs.add(s.recordUploads(ctx, src, state, found))
-	if len(r.errs)+len(found.blocks) == 0 && began.Sub(changed.newest()) >= mtimeMargin {
-		state.shipped = changed
-	}
-	// The Compactor creates higher-level blocks from blocks that are already uploaded. Such a block
-	// is never uploaded or marked safe.
-	if compacted := len(found.blocks) - len(pending); compacted > 0 {
-		s.m.skipped.WithLabelValues("compacted").Add(float64(compacted))
-	}
-	if r.unconfirmed = s.confirm(ctx, src, state); r.unconfirmed == nil {
-		s.shipPending(ctx, work, src, state, &r)
-	}
-	return r
-}
-
-// shipPending uploads the pending blocks of one tenant, and adds the outcome to r.
-func (s *Shipper) shipPending(ctx, work context.Context, src Source, state *sourceState, r *result) {
-	var shipped []ulid.ULID
-	for _, b := range slices.Clone(state.pending) {
-		if ctx.Err() != nil {
-			break
-		}
-		uploaded, err := s.shipBlock(work, src, b)
-		if uploaded {
-			r.uploaded++
-		}
-		if err != nil {
-			s.m.failures.WithLabelValues(src.Tenant).Inc()
-			r.errs.add(fmt.Errorf("ship block %s: %w", b.ULID, err))
-			if errors.Is(err, errTimeout) {
-				break
-			}
-			continue
-		}
-		shipped = append(shipped, b.ULID)
-		s.statesMu.Lock()
-		state.pending = slices.DeleteFunc(state.pending, func(o blockdir.Block) bool { return o.ULID == b.ULID })
-		s.statesMu.Unlock()
-	}
-	s.recordEnd(work, src, shipped, state)
-}
-
-// confirm checks that the tenant still exists, unless it was checked recently and no block has
-// become pending since.
-func (s *Shipper) confirm(ctx context.Context, src Source, state *sourceState) error {
-	if time.Since(state.confirmedAt) >= confirmationTTL {
-		state.confirmed = nil
-	}
-	isNew := func(b blockdir.Block) bool { return !slices.Contains(state.confirmed, b.ULID) }
-	if s.cfg.Confirm == nil || !slices.ContainsFunc(state.pending, isNew) {
-		return nil
-	}
-	if err := s.cfg.Confirm(ctx, src); err != nil {
-		return fmt.Errorf("%s.%d: %w", src.Tenant, src.Incarnation, err)
-	}
-	state.confirmed, state.confirmedAt = nil, time.Now()
-	for _, b := range state.pending {
-		state.confirmed = append(state.confirmed, b.ULID)
-	}
-	return nil
+// fail adds an error of this scan, unless it is nil.
+func (r *result) fail(err error) {
+	r.errs.add(err)
+	r.timedOut = r.timedOut || errors.Is(err, errTimeout)
 }
 
 // forgetGone removes blocks that no longer exist from the ledger.
 func (s *Shipper) forgetGone(sources []Source, results []result) error {
-	scanned := make(map[sourceKey]map[ulid.ULID]bool, len(sources))
+	scanned := make(map[tsdb.Key]map[ulid.ULID]bool, len(sources))
 	for i, src := range sources {
 		scanned[src.key()] = results[i].present
 	}
 	s.cfg.Ledger.resetFutureTimes(s.cfg.Now())
 	old := s.cfg.Now().Add(-forgetAfter)
 	return s.cfg.Ledger.Forget(func(e Entry) bool {
-		present, isSource := scanned[sourceKey{e.Tenant, e.Incarnation}]
+		present, isSource := scanned[tsdb.Key{Tenant: e.Tenant, Incarnation: e.Incarnation}]
 		if !isSource {
 			return e.Verified.Before(old)
 		}

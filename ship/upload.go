@@ -14,9 +14,9 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// upload uploads a block, with meta.json last, and returns the number of bytes uploaded. It is safe
-// to repeat after an interruption.
-func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta) (int64, error) {
+// upload uploads a block, with meta.json last, and returns the number of bytes uploaded. It calls
+// progress after each file, and is safe to repeat after an interruption.
+func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta, progress func()) (int64, error) {
 	id := m.ULID.String()
 	meta, err := m.encode()
 	if err != nil {
@@ -24,7 +24,7 @@ func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta) (in
 	}
 	var total int64
 	// The files are sorted: chunks come before the index. A crash among them leaves a partial
-	// block, which readers ignore and the next scan uploads again.
+	// block, which readers ignore.
 	for _, f := range m.Thanos.Files {
 		if f.RelPath == metaName {
 			continue
@@ -33,9 +33,8 @@ func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta) (in
 			return 0, fmt.Errorf("upload %s: %w", f.RelPath, err)
 		}
 		total += f.SizeBytes
+		progress()
 	}
-	// If the process crashes after this upload, or the bucket stores the object but returns an
-	// error, the next scan finds the complete block, verifies it and records it.
 	if err := bucket.Upload(ctx, path.Join(id, metaName), bytes.NewReader(meta)); err != nil {
 		return 0, bucketError{fmt.Errorf("upload %s: %w", metaName, err)}
 	}
@@ -56,18 +55,18 @@ func uploadFile(ctx context.Context, bucket objstore.Bucket, src, dst string) er
 
 // verify checks that the block's meta.json in the bucket equals m except for the upload time, and
 // that every object has the expected size. Otherwise it returns errDiffers or errIncomplete.
-func verify(ctx context.Context, bucket objstore.Bucket, m Meta) (Meta, error) {
+func verify(ctx context.Context, bucket objstore.Bucket, m Meta) error {
 	id := m.ULID.String()
 	got, err := readBack(ctx, bucket, id)
 	if err != nil {
-		return Meta{}, err
+		return err
 	}
 	same, err := sameBlock(got, m)
 	if err != nil {
-		return Meta{}, err
+		return err
 	}
 	if !same {
-		return Meta{}, errDiffers
+		return errDiffers
 	}
 	for _, f := range m.Thanos.Files {
 		if f.RelPath == metaName {
@@ -76,15 +75,15 @@ func verify(ctx context.Context, bucket objstore.Bucket, m Meta) (Meta, error) {
 		attrs, err := bucket.Attributes(ctx, path.Join(id, f.RelPath))
 		if err != nil {
 			if bucket.IsObjNotFoundErr(err) {
-				return Meta{}, fmt.Errorf("%w: no %s", errIncomplete, f.RelPath)
+				return fmt.Errorf("%w: no %s", errIncomplete, f.RelPath)
 			}
-			return Meta{}, fmt.Errorf("get attributes of %s: %w", f.RelPath, err)
+			return fmt.Errorf("get attributes of %s: %w", f.RelPath, err)
 		}
 		if attrs.Size != f.SizeBytes {
-			return Meta{}, fmt.Errorf("%w: %s has %d bytes, not %d", errIncomplete, f.RelPath, attrs.Size, f.SizeBytes)
+			return fmt.Errorf("%w: %s has %d bytes, not %d", errIncomplete, f.RelPath, attrs.Size, f.SizeBytes)
 		}
 	}
-	return got, nil
+	return nil
 }
 
 // readBack reads a block's meta.json from the bucket.

@@ -222,10 +222,26 @@ func BlocksIn(dir string) ([]blockdir.Block, error) {
 
 // SelectBlocks is like BlocksIn, but reads and returns only the blocks for which want returns true.
 func SelectBlocks(dir string, want func(ulid.ULID) bool) ([]blockdir.Block, error) {
+	return selectBlocks(dir, archivedID, want)
+}
+
+// BlocksWithin is like BlocksIn, but returns only the blocks that overlap [mint, maxt].
+func BlocksWithin(dir string, mint, maxt int64) ([]blockdir.Block, error) {
+	within := func(name string) (ulid.ULID, error) { // an archived block's name has its time range
+		if b, ok := parseSpan(name); ok && b.overlaps(mint, maxt) {
+			return b.id, nil
+		}
+		return ulid.ULID{}, ulid.ErrDataSize
+	}
+	all, err := selectBlocks(dir, within, func(ulid.ULID) bool { return true })
+	return slices.DeleteFunc(all, func(b blockdir.Block) bool { return !spanOf(b.BlockMeta).overlaps(mint, maxt) }), err
+}
+
+func selectBlocks(dir string, parseArchived func(name string) (ulid.ULID, error), want func(ulid.ULID) bool) ([]blockdir.Block, error) {
 	// List the archive last, so that a block that is archived concurrently is found twice rather
 	// than missed.
 	plain, err := blockdir.List(dir, ulid.ParseStrict, want)
-	out, errArchive := blockdir.List(filepath.Join(dir, ArchiveName), archivedID, want)
+	out, errArchive := blockdir.List(filepath.Join(dir, ArchiveName), parseArchived, want)
 	for _, b := range plain {
 		if !slices.ContainsFunc(out, func(a blockdir.Block) bool { return a.ULID == b.ULID }) {
 			out = append(out, b)

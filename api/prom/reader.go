@@ -50,6 +50,7 @@ type Reader struct {
 	// shippedTo looks up the bucket that holds a range of samples. If it is nil, no samples count
 	// as uploaded.
 	shippedTo ShippedTo
+	openBlock OpenBlock // nil if this node has no bucket
 	// The watermarks function returns a tenant's backfill watermarks. If it is nil, responses
 	// report none.
 	watermarks func(tsdb.Key) []*peerpb.TenantWatermark
@@ -87,6 +88,9 @@ const (
 func (r *Reader) Select(req *peerpb.SelectRequest, stream grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
 	account := r.memory.Open(req.Tenant)
 	defer account.Close()
+	if len(req.Block) > 0 {
+		return r.sendBlock(stream.Context(), req, chargedSend(account, stream.Send))
+	}
 	return r.read(stream.Context(), req, r.markShipped(req, chargedSend(account, stream.Send)))
 }
 

@@ -81,10 +81,12 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 }
 
 // MergeChunks returns an iterator that merges overlapping chunks in the same way as a query does.
+// Each chunk's Ref is either 0 or has one bit for each member that holds the chunk. Of conflicting
+// values for a timestamp, the value that most members hold wins, and the greatest in a tie.
 func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
-	series := replica{chunks: make([]chunk, len(all)), period: period{math.MinInt64, math.MaxInt64}}
+	series := replica{chunks: make([]chunk, len(all)), period: period{math.MinInt64, math.MaxInt64}, votes: &votes{mode: countVotes}}
 	for i, m := range all {
-		series.chunks[i] = chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), 0, m.Chunk.Bytes()}
+		series.chunks[i] = chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), uint32(m.Ref), m.Chunk.Bytes()}
 	}
 	return series.Iterator(nil)
 }

@@ -1,6 +1,15 @@
 package prom
 
 import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/storage"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -43,4 +52,34 @@ func SharedBucket(sets []*RemoteSeries) (id string) {
 		id = r.shippedTo
 	}
 	return id
+}
+
+// OpenBlock returns the series of one local block, sorted by the labels that they have in the bucket.
+// The series are valid until the closer is called.
+type OpenBlock func(ctx context.Context, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, io.Closer, error)
+
+// ServeBlocks lets members read single blocks, in order to merge and upload them. Call it before the
+// first read.
+func (r *Reader) ServeBlocks(open OpenBlock) { r.openBlock = open }
+
+// sendBlock sends all series of the requested block. Unlike a query, it fails if the block is damaged
+// or no longer exists.
+func (r *Reader) sendBlock(ctx context.Context, req *peerpb.SelectRequest, send func(*peerpb.SelectResponse) error) error {
+	var id ulid.ULID
+	if err := id.UnmarshalBinary(req.Block); err != nil {
+		return status.Errorf(codes.InvalidArgument, "invalid block ID: %v", err)
+	}
+	if r.openBlock == nil {
+		return status.Error(codes.FailedPrecondition, "this node has no bucket")
+	}
+	set, block, err := r.openBlock(ctx, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}, id)
+	if err != nil {
+		return err
+	}
+	defer block.Close()
+	b := batcher{send: send, lastSent: time.Now()}
+	if err := b.sendAll(ctx, set); err != nil {
+		return err
+	}
+	return send(&peerpb.SelectResponse{Provenance: &peerpb.Provenance{}})
 }

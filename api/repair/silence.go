@@ -15,6 +15,12 @@ const defaultRecvTimeout = 5 * time.Minute
 
 var errRecvTimeout = errors.New("timed out waiting for a response")
 
+// WithRecvTimeout returns a connection whose streams fail if the member sends nothing for five
+// minutes.
+func WithRecvTimeout(conn grpc.ClientConnInterface) grpc.ClientConnInterface {
+	return timeoutConn{conn, defaultRecvTimeout}
+}
+
 // timeoutConn cancels any stream on which a member sends nothing for too long.
 type timeoutConn struct {
 	grpc.ClientConnInterface

@@ -688,7 +688,11 @@ type SelectRequest struct {
 	// Fingerprints of the chunks that the caller already has, or of its series with skip_chunks (see
 	// api/prom/known.go). The server may omit them, and may send empty responses to show progress.
 	// Older releases send everything.
-	Known         []byte `protobuf:"bytes,9,opt,name=known,proto3" json:"known,omitempty"`
+	Known []byte `protobuf:"bytes,9,opt,name=known,proto3" json:"known,omitempty"`
+	// The ULID of a block, 16 bytes. If it is set, the response has all series of that block, with the
+	// labels that they have in the bucket, and only tenant and incarnation apply. Older releases ignore
+	// the field, but they also list no blocks to read.
+	Block         []byte `protobuf:"bytes,10,opt,name=block,proto3" json:"block,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -782,6 +786,13 @@ func (x *SelectRequest) GetSlots() *Slots {
 func (x *SelectRequest) GetKnown() []byte {
 	if x != nil {
 		return x.Known
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetBlock() []byte {
+	if x != nil {
+		return x.Block
 	}
 	return nil
 }
@@ -1997,7 +2008,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x02EQ\x10\x00\x12\a\n" +
 	"\x03NEQ\x10\x01\x12\x06\n" +
 	"\x02RE\x10\x02\x12\a\n" +
-	"\x03NRE\x10\x03\"\xae\x02\n" +
+	"\x03NRE\x10\x03\"\xc4\x02\n" +
 	"\rSelectRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -2008,7 +2019,9 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"skipChunks\x12\x14\n" +
 	"\x05limit\x18\a \x01(\x03R\x05limit\x12+\n" +
 	"\x05slots\x18\b \x01(\v2\x15.muster.peer.v1.SlotsR\x05slots\x12\x14\n" +
-	"\x05known\x18\t \x01(\fR\x05known\"/\n" +
+	"\x05known\x18\t \x01(\fR\x05known\x12\x14\n" +
+	"\x05block\x18\n" +
+	" \x01(\fR\x05block\"/\n" +
 	"\x05Slots\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\rR\x05total\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\fR\x03set\"\x9b\x01\n" +

@@ -29,7 +29,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Reports returns a member's information for display. No decision in muster depends on it.
+// Reports exchanges small JSON messages between members: information for display, and the
+// coordination of block uploads.
 type ReportsClient interface {
 	// Get returns the report on one subject. An older release that does not support the subject
 	// returns NOT_FOUND or UNIMPLEMENTED.
@@ -58,7 +59,8 @@ func (c *reportsClient) Get(ctx context.Context, in *ReportRequest, opts ...grpc
 // All implementations must embed UnimplementedReportsServer
 // for forward compatibility.
 //
-// Reports returns a member's information for display. No decision in muster depends on it.
+// Reports exchanges small JSON messages between members: information for display, and the
+// coordination of block uploads.
 type ReportsServer interface {
 	// Get returns the report on one subject. An older release that does not support the subject
 	// returns NOT_FOUND or UNIMPLEMENTED.

@@ -3,27 +3,19 @@ package diff
 import (
 	"context"
 	"errors"
-	"maps"
-	"math"
-	"path/filepath"
-	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 const (
-	// heldBytes is how many bytes of labels and chunk metadata may be buffered before the current
-	// block is finished.
-	heldBytes = 64 << 20
-	// seriesBytes is the memory overhead of a buffered series or chunk reference, excluding labels.
-	seriesBytes = 100
+	// blockEntryBytes is the size of index entries at which a block is finished, so that the caller
+	// can check the free disk space, and an interrupted repair keeps its progress.
+	blockEntryBytes = 64 << 20
 	// segmentBytes is the size of a block's chunk files.
 	segmentBytes = 64 << 20
 )
@@ -44,45 +36,24 @@ func NewMissing(ours, theirs storage.ChunkSeriesSet, in Minutes, merge Merge) *M
 	return &Missing{ours: ours, theirs: theirs, series: subtraction{in: in, merge: merge}}
 }
 
-// block is a block that is being written. Its index is written last, because the index starts with
-// the complete symbol table.
-type block struct {
-	chunks  *chunks.Writer
-	series  []writtenSeries
-	bytes   int
-	stats   promtsdb.BlockStats
-	mint    int64
-	maxt    int64
-	symbols map[string]struct{}
-}
-
-type writtenSeries struct {
-	labels labels.Labels
-	chunks []chunks.Meta
-}
-
 // WriteBlock writes missing samples as a block in dir, and returns the block's metadata instead of
 // writing meta.json. If there are no samples, the content of dir should be discarded. The caller
 // must call WriteBlock again as long as the boolean result is true.
 func (m *Missing) WriteBlock(ctx context.Context, dir string) (meta promtsdb.BlockMeta, more bool, err error) {
-	w, err := chunks.NewWriter(filepath.Join(dir, "chunks"), chunks.WithSegmentSize(segmentBytes))
+	w, err := blockdir.NewWriter(dir, segmentBytes)
 	if err != nil {
 		return meta, false, err
 	}
-	b := &block{chunks: w, mint: math.MaxInt64, maxt: math.MinInt64, symbols: map[string]struct{}{}}
-	more, err = m.writeSeries(ctx, b)
-	if err = errors.Join(err, w.Close()); err != nil || len(b.series) == 0 {
-		return meta, more, err
+	defer w.Close()
+	if more, err = m.writeSeries(ctx, w); err == nil {
+		meta, err = w.Finish(ctx)
 	}
-	if err := b.writeIndex(ctx, filepath.Join(dir, "index")); err != nil {
-		return meta, false, err
-	}
-	return promtsdb.BlockMeta{MinTime: b.mint, MaxTime: b.maxt + 1, Stats: b.stats, Version: 1}, more, nil
+	return meta, more, err
 }
 
 // writeSeries writes the missing chunks of each series until the block is full. It reports whether
 // more series may remain.
-func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err error) {
+func (m *Missing) writeSeries(ctx context.Context, w *blockdir.Writer) (more bool, err error) {
 	if !m.begun {
 		m.begun, m.oursValid, m.theirsValid = true, m.ours.Next(), m.theirs.Next()
 	}
@@ -91,7 +62,7 @@ func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err err
 		if err := ctx.Err(); err != nil {
 			return false, err
 		}
-		if b.bytes >= heldBytes {
+		if w.EntryBytes() >= blockEntryBytes {
 			return true, m.ours.Err()
 		}
 		throttle.Wait()
@@ -105,60 +76,11 @@ func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err err
 		}
 		metas, err := m.series.missing(ours, theirs)
 		if err == nil {
-			err = b.add(theirs.Labels(), metas)
+			err = w.Add(theirs.Labels(), metas)
 		}
 		if err != nil {
 			return false, err
 		}
 	}
 	return false, errors.Join(m.ours.Err(), m.theirs.Err())
-}
-
-// add writes the chunks of a series, if there are any.
-func (b *block) add(ls labels.Labels, metas []chunks.Meta) error {
-	if len(metas) == 0 {
-		return nil
-	}
-	if err := b.chunks.WriteChunks(metas...); err != nil {
-		return err
-	}
-	b.keep(ls.Copy(), metas)
-	return nil
-}
-
-// keep buffers a series' labels and chunk metadata for the index.
-func (b *block) keep(ls labels.Labels, metas []chunks.Meta) {
-	b.stats.NumSeries++
-	b.bytes += seriesBytes
-	ls.Range(func(l labels.Label) {
-		b.bytes += len(l.Name) + len(l.Value)
-		b.symbols[l.Name], b.symbols[l.Value] = struct{}{}, struct{}{}
-	})
-	for i := range metas {
-		c := &metas[i]
-		b.mint, b.maxt = min(b.mint, c.MinTime), max(b.maxt, c.MaxTime)
-		blockdir.CountChunk(&b.stats, c.Chunk)
-		c.Chunk = nil // the chunk has been written to disk
-		b.bytes += seriesBytes
-	}
-	b.series = append(b.series, writtenSeries{ls, slices.Clip(metas)})
-}
-
-func (b *block) writeIndex(ctx context.Context, path string) (err error) {
-	w, err := index.NewWriter(ctx, path)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, w.Close()) }()
-	for _, s := range slices.Sorted(maps.Keys(b.symbols)) {
-		if err := w.AddSymbol(s); err != nil {
-			return err
-		}
-	}
-	for i, s := range b.series {
-		if err := w.AddSeries(storage.SeriesRef(i), s.labels, s.chunks...); err != nil {
-			return err
-		}
-	}
-	return nil
 }

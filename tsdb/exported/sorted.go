@@ -51,6 +51,24 @@ func Sorted(ctx context.Context, set storage.ChunkSeriesSet, from string, show f
 	return &sorted{ctx: ctx, set: set, from: from, show: show, hold: hold}
 }
 
+// SelectAll returns all series of q, renamed and sorted by their new labels. Series whose new labels
+// are equal may be returned separately, one after the other. Only renamed series are buffered,
+// usually one metric at a time.
+func (n Names) SelectAll(ctx context.Context, q storage.ChunkQuerier, hints *storage.SelectHints) storage.ChunkSeriesSet {
+	sets := []storage.ChunkSeriesSet{q.Select(ctx, true, hints, Lacking(n...)...)}
+	b := labels.NewBuilder(labels.EmptyLabels())
+	rename := func(ls labels.Labels) labels.Labels {
+		b.Reset(ls)
+		n.Rename(b)
+		return b.Labels()
+	}
+	for i, name := range n {
+		renamed := q.Select(ctx, true, hints, slices.Concat(Having(name), Lacking(n[:i]...))...)
+		sets = append(sets, Sorted(ctx, renamed, n.Least(), rename, nil))
+	}
+	return storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
+}
+
 // Next advances to the next series, and reads the next group when the current group is exhausted.
 func (s *sorted) Next() bool {
 	if len(s.group) == 0 && s.err == nil {

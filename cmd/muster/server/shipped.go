@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 
 	"github.com/oklog/ulid/v2"
 
@@ -10,6 +11,8 @@ import (
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // mustShip reports whether this node must upload a tenant's blocks that it has taken over from another
@@ -50,11 +53,20 @@ func (n *Node) shippedTenants() []ship.Source {
 	if !n.StateConfirmed.Load() {
 		return nil
 	}
-	return tenantdata.Sources(n.Cluster.State(), n.cfg.Name, n.TSDB, n.Adopted)
+	return tenantdata.Sources(n.Cluster.State(), n.TSDB, n.Adopted)
 }
 
 // confirmUpload checks with the leader that a tenant's blocks may be uploaded. It is a method so
 // that n.Cluster is read at call time, because the shipper is built before n.Cluster is set.
 func (n *Node) confirmUpload(ctx context.Context, s ship.Source) error {
 	return tenantdata.ConfirmUpload(ctx, n.Cluster, s)
+}
+
+// checkMergeSpace returns an error if writing the given number of bytes would leave so little disk
+// space that the node refuses samples.
+func (n *Node) checkMergeSpace(bytes int64) error {
+	if err := n.processLimits.Check(n.DataDir.Join("ledger"), durable.MinFree+bytes); errors.Is(err, oslimit.ErrDiskFull) {
+		return err
+	}
+	return nil
 }

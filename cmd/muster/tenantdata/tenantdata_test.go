@@ -146,11 +146,11 @@ func TestSourcesAreTheTenantsWithData(t *testing.T) {
 	c.deleteNow("replaced")
 	c.create("replaced")
 	data := &fakeData{keys: []tsdb.Key{live, restorable, deleted, replaced}, folders: []adopted.Folder{{Store: statetest.StoreID("n2"), Key: live}}}
-	sources := Sources(c.State(), "n1", data, data)
+	sources := Sources(c.State(), data, data)
 	require.Len(t, sources, 2)
 	tenant, replica := c.State().Settings().GetTenantLabel(), c.State().Settings().GetReplicaLabel()
-	require.Equal(t, map[string]string{tenant: "live", replica: "n1"}, sources[0].Labels.Map())
-	require.Equal(t, map[string]string{tenant: "live", replica: "n2"}, sources[0].Adopted[0].Labels.Map())
+	require.Equal(t, map[string]string{tenant: "live", replica: c.State().Cluster().GetId()}, sources[0].Labels.Map())
+	require.Len(t, sources[0].Adopted, 1)
 	require.Equal(t, "restorable", sources[1].Tenant)
 	require.Empty(t, sources[1].Adopted)
 }

@@ -56,19 +56,15 @@ type AdoptedStores interface {
 	CheckBlock(context.Context, adopted.Folder, ulid.ULID) error
 }
 
-// Sources returns the tenants whose blocks this node uploads, with their external labels; self is the
-// node's name. Deleted tenants that can still be restored are included. Blocks taken over from a
-// removed node get that node's replica label, because they complete its copy of the data in the
-// bucket.
-func Sources(st *state.State, self string, db OpenTenants, stores AdoptedStores) []ship.Source {
+// Sources returns the tenants whose blocks this node ships, with their external labels. Deleted tenants
+// that can still be restored are included. The replica label holds the cluster's ID, so that Thanos
+// treats each tenant as one Prometheus server, and keeps clusters that share a bucket apart.
+func Sources(st *state.State, db OpenTenants, stores AdoptedStores) []ship.Source {
 	settings := st.Settings()
-	labelsOf := func(key tsdb.Key, node string) labels.Labels {
-		return labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), node)
-	}
 	adoptedDirs := map[tsdb.Key][]ship.AdoptedDir{}
 	for _, f := range stores.FoldersToShip() {
 		adoptedDirs[f.Key] = append(adoptedDirs[f.Key], ship.AdoptedDir{
-			Dir: f.Dir, Labels: labelsOf(f.Key, st.StoreByID(f.Store[:]).GetNode()),
+			Dir:   f.Dir,
 			Check: func(ctx context.Context, id ulid.ULID) error { return stores.CheckBlock(ctx, f, id) },
 		})
 	}
@@ -79,7 +75,8 @@ func Sources(st *state.State, self string, db OpenTenants, stores AdoptedStores)
 		}
 		out = append(out, ship.Source{
 			Tenant: key.Tenant, Incarnation: key.Incarnation, Dir: db.Path(key),
-			Labels: labelsOf(key, self), Adopted: adoptedDirs[key],
+			Labels:  labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), st.Cluster().GetId()),
+			Adopted: adoptedDirs[key],
 		})
 	}
 	return out

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // own writes a block with the given series. The i-th series has the values 1000*i, 1000*i+1, and so
@@ -79,7 +77,7 @@ func TestLabelsOfTheTenantAreRenamedInTheBucket(t *testing.T) {
 	if n := b.sync(t); n != 1 || !b.safe(0, id) {
 		t.Fatalf("uploaded %d blocks", n)
 	}
-	wantLines(t, opened(t, filepath.Join(b.root, id.String())),
+	wantLines(t, opened(t, onlyBlock(t, b.root)),
 		`{__name__="orders", exported_exported_tenant_id="initech", exported_tenant_id="hub"} 2000 240`,
 		`{__name__="orders", exported_receive_replica="west", zone="z"} 3000 240`,
 		`{__name__="orders", exported_tenant_id="acme"} 0 240`,
@@ -87,11 +85,6 @@ func TestLabelsOfTheTenantAreRenamedInTheBucket(t *testing.T) {
 		`{__name__="orders", job="j"} 4000 240`,
 		`{__name__="zero"} 5000 240`)
 	wantLines(t, opened(t, filepath.Join(dir, id.String())), before...)
-	m, err := readBack(t.Context(), b.bucket, id.String())
-	must(t, err)
-	if m.ULID != id || !slices.Equal(m.Compaction.Sources, []ulid.ULID{id}) || m.Stats.NumSeries != 6 || m.Stats.NumSamples != 6*samples {
-		t.Errorf("meta.json: %+v", m.BlockMeta)
-	}
 	onlyBlocks(t, dir)
 	b.restart(t)
 	if n := b.sync(t); n != 0 {
@@ -115,77 +108,19 @@ func onlyBlocks(t *testing.T, dir string) {
 // set twice.
 func TestOneSeriesUnderTwoNames(t *testing.T) {
 	b := newBed(t, "shop")
-	id := own(t, b.sources[0].Dir,
+	own(t, b.sources[0].Dir,
 		labels.FromStrings("__name__", "m", "tenant_id", "x"),
 		labels.FromStrings("__name__", "m", "exported_tenant_id", "x"),
 		labels.FromStrings("__name__", "n", "exported_tenant_id", "1", "tenant_id", "2"),
 		labels.FromStrings("__name__", "n", "exported_exported_tenant_id", "2", "tenant_id", "1"))
 	b.sync(t)
-	all := opened(t, filepath.Join(b.root, id.String()))
+	all := opened(t, onlyBlock(t, b.root))
 	if len(all) != 2 || !strings.HasPrefix(all[0], `{__name__="m", exported_tenant_id="x"} `) || !strings.HasSuffix(all[1], " 240") {
 		t.Errorf("%q", all)
 	}
 }
 
-// The bucket already has a complete block that is missing from the upload ledger: either a copy
-// with renamed labels, or the original that an earlier release uploaded.
-func TestACrashAfterARenamedBlock(t *testing.T) {
-	series := labels.FromStrings("__name__", "m", "tenant_id", "x")
-	for _, earlier := range []bool{false, true} {
-		t.Run(fmt.Sprintf("earlier release %v", earlier), func(t *testing.T) {
-			b := newBed(t, "shop")
-			dir := b.sources[0].Dir
-			id := own(t, dir, series)
-			if earlier {
-				local, err := blockdir.Read(filepath.Join(dir, id.String()), id)
-				must(t, err)
-				m, err := metaOf(local, b.sources[0].Labels, b.shipper.cfg.Now())
-				must(t, err)
-				_, err = upload(t.Context(), b.bucket, filepath.Join(dir, id.String()), m)
-				must(t, err)
-			} else {
-				b.bucket.refuse = func(op, name string) error {
-					if op == "get" {
-						return errors.New("the node is gone")
-					}
-					return nil
-				}
-				if _, err := b.shipper.Sync(t.Context()); err == nil || b.safe(0, id) {
-					t.Fatalf("safe before it was verified: %v", err)
-				}
-				b.bucket.refuse = nil
-			}
-			must(t, os.Mkdir(filepath.Join(dir, id.String()+".tmp-for-upload"), 0o700))
-			b.restart(t)
-			if n := b.sync(t); n != 0 || !b.safe(0, id) {
-				t.Errorf("uploaded %d blocks, safe %v", n, b.safe(0, id))
-			}
-			onlyBlocks(t, dir)
-		})
-	}
-}
-
-func TestAnIncompleteRenamedBlockIsNotSafe(t *testing.T) {
-	b := newBed(t, "shop")
-	id := own(t, b.sources[0].Dir, labels.FromStrings("__name__", "m", "tenant_id", "x"))
-	b.bucket.refuse = func(op, _ string) error {
-		if op == "get" {
-			return errors.New("the node is gone")
-		}
-		return nil
-	}
-	_, err := b.shipper.Sync(t.Context())
-	if err == nil {
-		t.Fatal("verified without reading")
-	}
-	b.bucket.refuse = nil
-	must(t, b.bucket.Delete(t.Context(), path.Join(id.String(), indexName)))
-	if _, err := b.shipper.Sync(t.Context()); !errors.Is(err, errIncomplete) || b.safe(0, id) {
-		t.Errorf("without its index: %v", err)
-	}
-}
-
-// Every combination of the test labels is renamed and sorted correctly in the uploaded copy.
+// Every combination of the test labels is renamed and sorted correctly in the uploaded block.
 func TestEveryMixOfLabels(t *testing.T) {
 	testkit.Long(t)
 	names := []string{"a", "exported_receive_replica", "exported_tenant_id", "f", "receive_replica", "tenant_id", "z"}
@@ -210,9 +145,9 @@ func TestEveryMixOfLabels(t *testing.T) {
 		want[labels.FromMap(set).String()] = true
 	}
 	b := newBed(t, "shop")
-	id := own(t, b.sources[0].Dir, all...)
+	own(t, b.sources[0].Dir, all...)
 	b.sync(t)
-	got := opened(t, filepath.Join(b.root, id.String()))
+	got := opened(t, onlyBlock(t, b.root))
 	if len(got) != len(want) || len(got) != len(all) {
 		t.Errorf("%d series of %d, want %d", len(got), len(all), len(want))
 	}
@@ -223,7 +158,7 @@ func TestEveryMixOfLabels(t *testing.T) {
 	}
 }
 
-// A crash leaves a relabeled copy behind, and the original block may be archived or removed before
+// A crash of an older release leaves a relabeled copy behind, and the original block may be archived or removed before
 // the next scan.
 func TestCopiesThatACrashLeftAreRemoved(t *testing.T) {
 	b := newBed(t, "a")
@@ -233,7 +168,7 @@ func TestCopiesThatACrashLeftAreRemoved(t *testing.T) {
 	gone := ulid.MustNew(1, nil).String()
 	var left []string
 	for _, copied := range []string{filepath.Join(src.Dir, id.String()), filepath.Join(archiveOf(src), gone+".0.7200000")} {
-		left = append(left, copyDir(blockdir.Block{Dir: copied}))
+		left = append(left, copied+".tmp-for-upload")
 		must(t, os.MkdirAll(filepath.Join(left[len(left)-1], chunksName), 0o700))
 	}
 	b.sync(t)

@@ -1,0 +1,90 @@
+// Package shipmembers connects a node's shipper to the shippers of the other members, so that one of
+// them can merge and upload the blocks of all. Package ship describes the protocol.
+//
+// Lists of blocks and notices are exchanged as reports (package members), and the blocks' series are
+// streamed by the Read service. A member that runs an older release or has no bucket rejects the
+// reports, and is left out.
+package shipmembers
+
+import (
+	"context"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/storage"
+	"google.golang.org/grpc"
+
+	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/api/repair"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// timeout is how long to wait for a member's response. It is generous, because leaving out a busy
+// member can cause an extra upload.
+const timeout = 30 * time.Second
+
+// Dial connects to a member's cluster port.
+type Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
+
+// Members implements ship.Members. Connect must be called before the shipper runs.
+type Members struct {
+	self     string
+	dial     Dial
+	offers   members.Question[struct{}, ship.Offer]
+	holdings members.Question[ship.Window, ship.Holding]
+	notices  members.Question[ship.Notice, struct{}]
+}
+
+// Connect registers the handlers through which other members call the local shipper.
+func (m *Members) Connect(local *ship.Shipper, group *members.Group, reader *prom.Reader, dial Dial) {
+	m.self, m.dial = group.Self(), dial
+	m.offers = members.Handle(group, "ship-offer", func(context.Context, struct{}) (ship.Offer, error) {
+		return local.Offer(), nil
+	}).Within(timeout)
+	m.holdings = members.Handle(group, "ship-holding", func(_ context.Context, w ship.Window) (ship.Holding, error) {
+		return local.Holding(w), nil
+	}).Within(timeout)
+	m.notices = members.Handle(group, "ship-notice", func(_ context.Context, n ship.Notice) (struct{}, error) {
+		return struct{}{}, local.MarkShipped(n)
+	}).Within(timeout)
+	reader.ServeBlocks(local.OpenBlock)
+}
+
+// Offers implements ship.Members.
+func (m *Members) Offers(ctx context.Context) map[string]ship.Offer {
+	return askOthers(ctx, m.self, m.offers, struct{}{})
+}
+
+// Holdings implements ship.Members.
+func (m *Members) Holdings(ctx context.Context, w ship.Window) map[string]ship.Holding {
+	return askOthers(ctx, m.self, m.holdings, w)
+}
+
+func askOthers[Q, A any](ctx context.Context, self string, q members.Question[Q, A], query Q) map[string]A {
+	answers, _ := q.AskAll(ctx, query)
+	out := map[string]A{}
+	for _, a := range answers {
+		if a.Node != self {
+			out[a.Node] = a.Body
+		}
+	}
+	return out
+}
+
+// OpenBlock implements ship.Members.
+func (m *Members) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error) {
+	conn, err := m.dial(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	return prom.SelectRemote(ctx, repair.WithRecvTimeout(conn), &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:]})
+}
+
+// MarkShipped implements ship.Members.
+func (m *Members) MarkShipped(ctx context.Context, node string, n ship.Notice) error {
+	_, err := m.notices.Ask(ctx, node, n)
+	return err
+}

@@ -1,0 +1,254 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/ship/merge"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/exported"
+)
+
+const (
+	// maxMergeFailures is the number of failed builds of a window after which this node uploads its own
+	// blocks unmerged. A full disk must not stop uploads, because only uploads let retention free it.
+	maxMergeFailures = 3
+
+	// The chunk files of a merged block are preallocated at a size between these limits.
+	minSegmentBytes, maxSegmentBytes = 64 << 10, 512 << 20
+)
+
+// input is a member's block that goes into a merge.
+type input struct {
+	node string
+	HeldBlock
+}
+
+// built is a block that is ready for upload. It has no samples if the bucket already has them all.
+type built struct {
+	blockdir.Block
+	content string  // equal for two blocks only if their files are equal
+	inputs  []input // the blocks that were read to their end
+}
+
+// bucketError marks a shipping error that was caused by the bucket.
+type bucketError struct{ error }
+
+func (e bucketError) Unwrap() error { return e.error }
+
+// scratchDir returns the directory for blocks that are being merged.
+func (s *Shipper) scratchDir() string {
+	return filepath.Join(filepath.Dir(s.cfg.Ledger.path), "merging")
+}
+
+// build merges and uploads a window, and notifies the members. It does nothing if another member is
+// building the window. If one of this node's blocks cannot be read, the other blocks are still shipped,
+// and an error is returned.
+func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploaded bool, err error) {
+	// Announce the build before asking the members, so that of two builders at least one sees the other.
+	s.setBuilding(state, j.Window)
+	defer s.setBuilding(state, Window{})
+	bucket := s.bucketID()
+	inputs, busy := s.listInputs(ctx, j.Window, bucket)
+	if busy && !j.forced && !j.overdue || !slices.ContainsFunc(inputs, s.isOwnWaiting) {
+		return false, nil
+	}
+	dir := filepath.Join(s.scratchDir(), j.id.String())
+	defer os.RemoveAll(dir)
+	b, unread, err := s.mergeReadable(ctx, dir, j, inputs)
+	if err != nil && ctx.Err() == nil && (j.forced || j.failures >= maxMergeFailures) {
+		s.log.Warn("failed to merge blocks, uploading a local block unmerged", "tenant", j.Tenant, "mint", j.MinTime, "err", err)
+		var unmergedErr error
+		if b, unmergedErr = s.ownBlock(ctx, dir, state.src, j, inputs); unmergedErr == nil {
+			err = nil
+		}
+	}
+	if err != nil {
+		return false, err
+	}
+	if uploaded = b.Stats.NumSamples > 0; uploaded {
+		if err := s.uploadBuilt(ctx, state.src, j, b); err != nil {
+			return false, err
+		}
+	}
+	j.id, j.content = ulid.ULID{}, ""
+	return uploaded, errors.Join(unread, s.notify(ctx, j.Window, bucket, b))
+}
+
+func (s *Shipper) setBuilding(state *sourceState, w Window) {
+	s.statesMu.Lock()
+	defer s.statesMu.Unlock()
+	state.building = w
+}
+
+func (s *Shipper) isOwnWaiting(in input) bool { return in.node == s.cfg.Node && !in.Shipped }
+
+// listInputs returns the window's blocks on all members that use the given bucket, and whether another
+// member is building the window. This node's blocks come last, so that the other members verify their
+// blocks while this node opens its own.
+func (s *Shipper) listInputs(ctx context.Context, w Window, bucket string) (inputs []input, busy bool) {
+	var others map[string]Holding
+	if s.cfg.Members != nil {
+		others = s.cfg.Members.Holdings(ctx, w)
+	}
+	add := func(node string, h Holding) {
+		for _, b := range h.Blocks {
+			inputs = append(inputs, input{node, b})
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(others)) {
+		if h := others[node]; h.Bucket == bucket {
+			busy = busy || h.Building
+			add(node, h)
+		}
+	}
+	add(s.cfg.Node, s.Holding(w))
+	return inputs, busy
+}
+
+// mergeReadable merges the inputs. If one cannot be read to its end, the merge starts again without
+// it, and without the other blocks of the same member. That member ships them itself. The unread
+// result holds the errors of this node's own blocks.
+func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs []input) (b built, unread, err error) {
+	for slices.ContainsFunc(inputs, s.isOwnWaiting) {
+		b, err = s.merge(ctx, dir, j, inputs, s.cfg.CheckSpace)
+		var failed *merge.InputError
+		if !errors.As(err, &failed) || ctx.Err() != nil {
+			return b, unread, err
+		}
+		bad := inputs[failed.Index]
+		if bad.node == s.cfg.Node {
+			unread = errors.Join(unread, fmt.Errorf("read block %s: %w", bad.ID, err))
+		} else {
+			s.log.Warn("failed to read a member's block, merging without that member", "tenant", j.Tenant, "member", bad.node, "block", bad.ID.String(), "err", err)
+		}
+		inputs = slices.DeleteFunc(slices.Clone(inputs), func(in input) bool { return in == bad || in.node == bad.node && in.node != s.cfg.Node })
+	}
+	return built{}, nil, unread
+}
+
+// merge makes one attempt to merge the inputs into dir. The checkSpace function may be nil.
+func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, checkSpace func(int64) error) (built, error) {
+	ctx, cancel := context.WithCancel(ctx) // canceling closes the members' streams
+	defer cancel()
+	var size int64
+	for _, in := range inputs {
+		if !in.Shipped {
+			size += in.Bytes
+		}
+	}
+	o := merge.Options{Merge: s.cfg.Merge, SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: func(needed int64) error {
+		if s.progress.Add(1); checkSpace == nil {
+			return nil
+		}
+		return checkSpace(needed)
+	}}
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(s.scratchDir(), 0o700), o.Progress(o.SegmentBytes)); err != nil {
+		return built{}, err
+	}
+	sets := make([]merge.Input, len(inputs))
+	for i, in := range inputs {
+		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Samples: in.Samples}
+		if in.node != s.cfg.Node {
+			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID)
+			if sets[i].Series = series; err != nil {
+				return built{}, &merge.InputError{Index: i, Err: err}
+			}
+			continue
+		}
+		series, block, err := s.OpenBlock(ctx, j.key(), in.ID)
+		if sets[i].Series = series; err != nil {
+			return built{}, &merge.InputError{Index: i, Err: err}
+		}
+		defer block.Close()
+	}
+	result, err := merge.Write(ctx, dir, j.id, sets, o)
+	return built{result.Block, fmt.Sprint(result.Checksum), inputs}, err
+}
+
+// ownBlock returns one of this node's waiting blocks for upload as it is, which needs no disk space. A
+// block with labels that must be renamed is copied instead, using the disk's reserve if necessary.
+func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, inputs []input) (_ built, err error) {
+	for _, in := range inputs {
+		if !s.isOwnWaiting(in) {
+			continue
+		}
+		var b openBlock
+		if b, err = s.open(ctx, src, in.ID); err != nil {
+			continue
+		}
+		names, _, err := b.querier.LabelNames(ctx, nil)
+		collides := slices.ContainsFunc(exported.NamesOf(src.Labels), func(name string) bool { return slices.Contains(names, name) })
+		if err = errors.Join(err, b.Close()); err != nil || collides {
+			return s.merge(ctx, dir, j, []input{in}, nil)
+		}
+		return built{b.Block, in.ID.String(), []input{in}}, nil
+	}
+	return built{}, err
+}
+
+var errInputsChanged = errors.New("the blocks have changed since an upload failed, so the next attempt uses a new block ID")
+
+// uploadBuilt uploads a block under the job's ID and verifies the upload.
+func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) error {
+	if j.content = cmp.Or(j.content, b.content); j.content != b.content {
+		j.id, j.content = ulid.ULID{}, ""
+		return errInputsChanged
+	}
+	want, err := metaOf(b.Block, j.id, src.Labels, s.cfg.Now())
+	if err != nil {
+		return err
+	}
+	n, err := upload(ctx, s.cfg.Bucket, b.Dir, want, func() { s.progress.Add(1) })
+	if err != nil {
+		return err
+	}
+	s.m.uploads.WithLabelValues(src.Tenant).Inc()
+	s.m.bytes.Add(float64(n))
+	err = verify(ctx, s.cfg.Bucket, want)
+	if m := s.monitor(); m != nil && err == nil {
+		err = m.checkIdentity(ctx) // the bucket may have been unmounted since the test write
+	}
+	if err != nil {
+		return bucketError{err}
+	}
+	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", j.id.String(), "inputs", len(b.inputs),
+		"samples", b.Stats.NumSamples, "mint", b.MinTime, "maxt", b.MaxTime)
+	return nil
+}
+
+// notifyTimeout limits how long a member may take to record its shipped blocks.
+const notifyTimeout = 30 * time.Second
+
+// notify marks the waiting inputs of a build as shipped, first on this node. A member that misses its
+// notice builds the window again and subtracts the shipped blocks.
+func (s *Shipper) notify(ctx context.Context, w Window, bucket string, b built) error {
+	shipped := map[string][]ulid.ULID{}
+	for _, in := range b.inputs {
+		if !in.Shipped {
+			shipped[in.node] = append(shipped[in.node], in.ID)
+		}
+	}
+	if b.Stats.NumSamples == 0 {
+		s.m.found.Add(float64(len(shipped[s.cfg.Node])))
+	}
+	err := s.MarkShipped(Notice{w, bucket, shipped[s.cfg.Node]})
+	delete(shipped, s.cfg.Node)
+	for node, blocks := range shipped {
+		ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
+		if err := s.cfg.Members.MarkShipped(ctx, node, Notice{w, bucket, blocks}); err != nil {
+			s.log.Warn("failed to notify a member of its shipped blocks", "tenant", w.Tenant, "member", node, "err", err)
+		}
+		cancel()
+	}
+	return err
+}

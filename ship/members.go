@@ -1,0 +1,246 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/exported"
+)
+
+// Members calls the Shipper methods of the same names on the other members. Offers and Holdings return
+// the responses by node name, and omit the members that did not respond.
+type Members interface {
+	Offers(ctx context.Context) map[string]Offer
+	Holdings(ctx context.Context, w Window) map[string]Holding
+	// OpenBlock returns a stream that ends when ctx is canceled.
+	OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error)
+	MarkShipped(ctx context.Context, node string, n Notice) error
+}
+
+// Window is a tenant's time range [MinTime, MaxTime) in Unix milliseconds. Both ends are multiples of
+// the block duration of the node that created it.
+type Window struct {
+	Tenant      string `json:"tenant"`
+	Incarnation uint64 `json:"incarnation"`
+	MinTime     int64  `json:"min_time"`
+	MaxTime     int64  `json:"max_time"`
+}
+
+func (w Window) key() tsdb.Key { return tsdb.Key{Tenant: w.Tenant, Incarnation: w.Incarnation} }
+
+func (w Window) overlaps(mint, maxt int64) bool { return w.MinTime < maxt && mint < w.MaxTime }
+
+// Offer lists the windows that a node is ready to build.
+type Offer struct {
+	Bucket  string   `json:"bucket"` // ID of the node's bucket
+	Windows []Window `json:"windows"`
+	// Progress increases while the node merges or uploads any block.
+	Progress uint64 `json:"progress"`
+}
+
+// Holding lists a node's blocks that overlap a window.
+type Holding struct {
+	Bucket string      `json:"bucket"` // ID of the bucket that has the samples of the shipped blocks
+	Blocks []HeldBlock `json:"blocks"`
+	// Building is true if the node is building an overlapping window.
+	Building bool `json:"building"`
+}
+
+// HeldBlock is a node's local block.
+type HeldBlock struct {
+	ID      ulid.ULID `json:"id"`
+	Samples uint64    `json:"samples"`
+	Bytes   int64     `json:"bytes"` // size of the chunk files
+	Shipped bool      `json:"shipped"`
+}
+
+// Notice reports to a node that the bucket has all samples of some of its blocks.
+type Notice struct {
+	Window Window      `json:"window"`
+	Bucket string      `json:"bucket"`
+	Blocks []ulid.ULID `json:"blocks"`
+}
+
+// maxHeld limits the number of waiting blocks, and of shipped blocks, that one node contributes to a
+// merge. Each block needs a stream. Further waiting blocks go into the next merge.
+const maxHeld = 32
+
+// Offer returns the due windows in which this node has waiting blocks, unless the bucket fails or the
+// node has recently failed to build the window.
+func (s *Shipper) Offer() Offer {
+	out := Offer{Bucket: s.bucketID(), Progress: s.progress.Load()}
+	if m := s.monitor(); m != nil && !m.reachable() {
+		return out
+	}
+	s.statesMu.Lock()
+	defer s.statesMu.Unlock()
+	for _, state := range s.states {
+		for w, a := range state.windows {
+			if a.due && !state.unconfirmed && (a.err == nil || time.Since(a.failedAt) >= s.cfg.standBack()) {
+				out.Windows = append(out.Windows, w)
+			}
+		}
+	}
+	return out
+}
+
+// Holding returns this node's shipped blocks that overlap the window, and its waiting blocks that lie
+// within the window. The largest blocks come first. Unreadable blocks are omitted, because the scan
+// reports them.
+func (s *Shipper) Holding(w Window) Holding {
+	out := Holding{Bucket: s.bucketID()}
+	src, found := s.source(w.key())
+	if !found {
+		return out
+	}
+	// Read this flag before the ledger: a builder clears it after it has notified all members.
+	s.statesMu.Lock()
+	if state := s.states[w.key()]; state != nil {
+		out.Building = state.building.overlaps(w.MinTime, w.MaxTime) && state.building != Window{}
+	}
+	s.statesMu.Unlock()
+	var blocks []blockdir.Block
+	for _, dir := range src.dirs() {
+		more, _ := tsdb.BlocksWithin(dir, w.MinTime, w.MaxTime-1)
+		blocks = append(blocks, more...)
+	}
+	slices.SortStableFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(b.Stats.NumSamples, a.Stats.NumSamples) })
+	listed := map[bool]int{}
+	for _, b := range blocks {
+		shipped := s.cfg.Ledger.Safe(w.Tenant, w.Incarnation, b.ULID) || s.shippedBySources(b)
+		wanted := shipped || b.Compaction.Level <= 1 && w.MinTime <= b.MinTime && b.MaxTime <= w.MaxTime
+		if wanted && b.Stats.NumSamples > 0 && listed[shipped] < maxHeld {
+			listed[shipped]++
+			out.Blocks = append(out.Blocks, HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped})
+		}
+	}
+	return out
+}
+
+// chunkBytes returns the size of a block's readable chunk files.
+func chunkBytes(b blockdir.Block) (n int64) {
+	entries, _ := os.ReadDir(filepath.Join(b.Dir, chunksName))
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			n += info.Size()
+		}
+	}
+	return n
+}
+
+// OpenBlock verifies a local block and returns its series. A label that collides with an external
+// label is renamed, because in the bucket the external label would override it (see package
+// exported). The series are valid until the closer is called.
+func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, io.Closer, error) {
+	src, found := s.source(key)
+	if !found {
+		return nil, nil, fmt.Errorf("this node has no blocks of tenant %s", key.Tenant)
+	}
+	b, err := s.open(ctx, src, id)
+	if err != nil {
+		return nil, nil, err
+	}
+	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
+	return exported.NamesOf(src.Labels).SelectAll(ctx, b.querier, hints), b, nil
+}
+
+// openBlock is a verified local block that is open for reading.
+type openBlock struct {
+	blockdir.Block
+	files   *promtsdb.Block
+	querier storage.ChunkQuerier
+}
+
+func (b openBlock) Close() error { return errors.Join(b.querier.Close(), b.files.Close()) }
+
+// open verifies and opens a local block. The TSDB may move the block into its archive directory once,
+// at any time, so a failure is retried unless the block is damaged.
+func (s *Shipper) open(ctx context.Context, src Source, id ulid.ULID) (openBlock, error) {
+	b, err := s.openOnce(ctx, src, id)
+	if err != nil && !errors.Is(err, blockdir.ErrDamaged) {
+		return s.openOnce(ctx, src, id)
+	}
+	return b, err
+}
+
+func (s *Shipper) openOnce(ctx context.Context, src Source, id ulid.ULID) (b openBlock, err error) {
+	if err := s.check(ctx, src, id); err != nil {
+		return b, err
+	}
+	for _, dir := range src.dirs() {
+		found, _ := tsdb.SelectBlocks(dir, func(other ulid.ULID) bool { return other == id })
+		if len(found) == 0 {
+			continue
+		}
+		b.Block = found[0]
+		if b.files, err = promtsdb.OpenBlock(nil, b.Dir, nil, nil); err != nil {
+			return b, err
+		}
+		if b.querier, err = promtsdb.NewBlockChunkQuerier(b.files, math.MinInt64, math.MaxInt64); err != nil {
+			return b, errors.Join(err, b.files.Close())
+		}
+		return b, nil
+	}
+	return b, fs.ErrNotExist
+}
+
+// MarkShipped adds the blocks of a notice to the ledger. They may be deleted an hour later, also if
+// nothing was uploaded for them: the upload that has their samples may have just finished.
+func (s *Shipper) MarkShipped(n Notice) error {
+	if id := s.bucketID(); id == "" || id != n.Bucket {
+		return fmt.Errorf("the blocks were uploaded to bucket %s, but this node uses bucket %q", n.Bucket, id)
+	}
+	now := s.cfg.Now().UTC()
+	for _, id := range n.Blocks {
+		if err := s.cfg.Ledger.Record(Entry{Tenant: n.Window.Tenant, Incarnation: n.Window.Incarnation, Block: id, Merged: true, Uploaded: now, Verified: now}); err != nil {
+			return err
+		}
+	}
+	s.statesMu.Lock()
+	defer s.statesMu.Unlock()
+	if state := s.states[n.Window.key()]; state != nil {
+		s.updateWindows(state)
+	}
+	return nil
+}
+
+// bucketID returns the ID of this node's bucket, or "" while the bucket is not confirmed to be the
+// one that the ledger refers to.
+func (s *Shipper) bucketID() string {
+	if m := s.monitor(); m != nil {
+		return m.ID()
+	}
+	return "unmonitored"
+}
+
+// source returns the directories of a tenant, which may be newer than the last scan.
+func (s *Shipper) source(key tsdb.Key) (Source, bool) {
+	s.statesMu.Lock()
+	state, known := s.states[key]
+	if known {
+		defer s.statesMu.Unlock()
+		return state.src, true
+	}
+	s.statesMu.Unlock()
+	for _, src := range s.cfg.Sources() {
+		if src.key() == key {
+			return src, true
+		}
+	}
+	return Source{}, false
+}

@@ -1,0 +1,15 @@
+// Package merge merges the blocks that several nodes have for one tenant and time range into one
+// block for the bucket.
+//
+// An input block is either waiting for upload or shipped, meaning that the bucket has its samples.
+// The output has the samples of the waiting blocks, once each, without the samples of the shipped
+// blocks. A chunk that is identical on all nodes and overlaps no other chunk is copied without
+// decoding.
+//
+// The output becomes the only long-term copy of its samples, so Write verifies it in three steps:
+//
+//   - Each input must deliver at least as many samples as its meta.json lists.
+//   - Each series that needed merging is decoded again and compared with the inputs (verify.go).
+//   - The finished block is read back, and must have exactly the labels and chunks that passed the
+//     second step.
+package merge

@@ -1,0 +1,151 @@
+package ship
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+// standBack returns how long a node leaves a window to other members after it failed to build it: ten
+// minutes with two-hour blocks.
+func (c Config) standBack() time.Duration { return max(c.BlockDuration/12, 2*c.Every) }
+
+// builderTimeout returns how long a node waits for a builder that reports no progress: an hour with
+// two-hour blocks.
+func (c Config) builderTimeout() time.Duration { return max(c.BlockDuration/2, 4*c.Every) }
+
+// isDue reports whether the other replicas have had time to write their copies of a block's samples.
+// With two-hour blocks, replicas compact their heads 60 to 72 minutes after a window's end. A block is
+// due 80 minutes after that end, and at least 15 minutes after its creation, which matters for late
+// samples. A wrong clock delays no block for more than two block durations.
+func (c Config) isDue(b blockdir.Block, windowEnd int64) bool {
+	d, now := c.BlockDuration, c.Now()
+	age := now.Sub(b.ULID.Timestamp())
+	return age < -d/8 || age >= 2*d || age >= d/8 && now.UnixMilli() >= windowEnd+(2*d/3).Milliseconds()
+}
+
+// attempt is the state of a window in which this node has waiting blocks. Shipper.statesMu guards the
+// fields up to failedAt; only the scan uses the rest.
+type attempt struct {
+	due      bool
+	blocks   int   // number of waiting blocks
+	err      error // why the last build failed
+	failedAt time.Time
+
+	failures int
+	// The id field is the ID for the merged block, and content identifies the files whose upload was
+	// started under that ID. An ID is only reused for identical files, because a request that timed
+	// out may still reach the bucket.
+	id      ulid.ULID
+	content string
+	// The awaited field is the member that should build the window, and since is when that member
+	// last reported progress.
+	awaited candidate
+	since   time.Time
+}
+
+// updateWindows drops shipped blocks from a tenant's waiting blocks, and groups the rest into windows.
+// The caller holds statesMu.
+func (s *Shipper) updateWindows(state *sourceState) {
+	src, d := state.src, s.cfg.BlockDuration.Milliseconds()
+	state.pending = slices.DeleteFunc(state.pending, func(b blockdir.Block) bool { return s.cfg.Ledger.Safe(src.Tenant, src.Incarnation, b.ULID) })
+	floor := func(t int64) int64 { return t - (t%d+d)%d }
+	old := state.windows
+	state.windows = nil
+	for rest := state.pending; len(rest) > 0; {
+		w := Window{src.Tenant, src.Incarnation, floor(rest[0].MinTime), floor(rest[0].MinTime) + d}
+		n := 0
+		for ; n < len(rest) && rest[n].MinTime < w.MaxTime; n++ { // a block from before a change of the block duration may extend the window
+			w.MaxTime = max(w.MaxTime, floor(rest[n].MaxTime-1)+d)
+		}
+		a := cmp.Or(old[w], &attempt{})
+		a.blocks, a.due = n, slices.ContainsFunc(rest[:n], func(b blockdir.Block) bool { return s.cfg.isDue(b, w.MaxTime) })
+		if state.windows == nil {
+			state.windows = map[Window]*attempt{}
+		}
+		state.windows[w], rest = a, rest[n:]
+	}
+}
+
+// candidate is a node that offers to build a window.
+type candidate struct {
+	node     string
+	window   Window
+	progress uint64
+}
+
+// compare orders candidates by precedence. If the nodes' block durations differ, the longest window
+// comes first, because it includes the shorter ones.
+func (c candidate) compare(o candidate) int {
+	rank := func(c candidate) uint64 {
+		return xxhash.Sum64String(fmt.Sprintf("%s/%d/%s", c.window.Tenant, c.window.MinTime, c.node))
+	}
+	return cmp.Or(cmp.Compare(o.window.MaxTime-o.window.MinTime, c.window.MaxTime-c.window.MinTime), cmp.Compare(rank(c), rank(o)))
+}
+
+// candidatesByTenant groups the offers of the members that use the given bucket.
+func candidatesByTenant(offers map[string]Offer, bucket string) map[tsdb.Key][]candidate {
+	out := map[tsdb.Key][]candidate{}
+	for node, offer := range offers {
+		for _, w := range offer.Windows {
+			if offer.Bucket == bucket {
+				out[w.key()] = append(out[w.key()], candidate{node, w, offer.Progress})
+			}
+		}
+	}
+	return out
+}
+
+// job is a window that this node may have to build.
+type job struct {
+	Window
+	*attempt
+	// The forced field is true if the node builds the window whether or not it is due.
+	forced bool
+	// The overdue field is true if the node no longer waits for another builder.
+	overdue bool
+}
+
+// dueJobs returns a tenant's due windows, or all of its windows if forced is true, oldest first. It
+// also returns the number of waiting blocks in them.
+func (s *Shipper) dueJobs(state *sourceState, forced bool) (jobs []job, blocks int) {
+	s.statesMu.Lock()
+	defer s.statesMu.Unlock()
+	for _, w := range slices.SortedFunc(maps.Keys(state.windows), func(a, b Window) int { return cmp.Compare(a.MinTime, b.MinTime) }) {
+		if a := state.windows[w]; a.due || forced {
+			jobs, blocks = append(jobs, job{Window: w, attempt: a, forced: forced}), blocks+a.blocks
+		}
+	}
+	return jobs, blocks
+}
+
+// isBuilder reports whether this node should build a window now, given the other members' offers for
+// the tenant. It updates the job's record of the awaited builder.
+func (s *Shipper) isBuilder(j *job, others []candidate) bool {
+	if j.forced {
+		return true
+	}
+	self := candidate{node: s.cfg.Node, window: j.Window}
+	first, standingBack := self, j.err != nil && time.Since(j.failedAt) < s.cfg.standBack()
+	for _, c := range others {
+		if c.window.overlaps(j.MinTime, j.MaxTime) && (standingBack && first == self || c.compare(first) < 0) {
+			first = c
+		}
+	}
+	if first != j.awaited {
+		j.awaited, j.since = first, time.Now()
+	}
+	j.overdue = time.Since(j.since) >= s.cfg.builderTimeout()
+	if j.err != nil && time.Since(j.failedAt) < min(s.cfg.Every<<min(j.failures-1, 10), s.cfg.standBack()) {
+		return false // exponential backoff
+	}
+	return first == self || j.overdue
+}
