@@ -155,13 +155,16 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	var uploaded, distinct int
 	for _, t := range c.tenants {
 		samples := found{}
 		for _, dir := range blocks[t.name] {
-			if err := t.collectBlock(dir, samples); err != nil {
+			n, err := t.collectBlock(dir, samples)
+			if uploaded += n; err != nil {
 				return 0, fmt.Errorf("block %s: %w", filepath.Base(dir), err)
 			}
 		}
+		distinct += len(samples)
 		delete(blocks, t.name)
 		n, err := t.compare(samples, expectation{to: math.MaxInt64, ackedBefore: before.UnixMilli()})
 		if checked += n; err != nil {
@@ -171,6 +174,7 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 	if len(blocks) > 0 {
 		return 0, fmt.Errorf("the deleted tenants %v have blocks without a deletion mark", slices.Collect(maps.Keys(blocks)))
 	}
+	c.t.Logf("the bucket has %.3f copies of each sample", float64(uploaded)/float64(distinct))
 	return checked, nil
 }
 
@@ -199,17 +203,18 @@ func (c *cluster) blocksByTenant() (map[string][]string, error) {
 	return blocks, nil
 }
 
-func (t *tenant) collectBlock(dir string, into found) error {
+// collectBlock reads a block's samples into the given set, and returns their number.
+func (t *tenant) collectBlock(dir string, into found) (int, error) {
 	block, err := promtsdb.OpenBlock(nil, dir, chunkenc.NewPool(), nil)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer block.Close()
 	q, err := promtsdb.NewBlockChunkQuerier(block, math.MinInt64, math.MaxInt64)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return t.collect(q, anyHolder, into)
+	return int(block.Meta().Stats.NumSamples), t.collect(q, anyHolder, into)
 }
 
 // finish runs the final checks on cluster health, stored samples, deleted tenants and the bucket,

@@ -3,7 +3,6 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -15,43 +14,62 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestBlocksReachTheBucket writes to a cluster with a very short block duration, stops writing, and
-// waits until every replica has uploaded the idle tenant's blocks.
-func TestBlocksReachTheBucket(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		bucket := t.TempDir()
-		b := slottedBed(t, 4, 3, fewSlots, func(c *server.Config) {
-			c.BlockDuration = 10 * time.Second
-			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+// TestOneCopyReachesTheBucket writes two windows with a short block duration. A replica is down from
+// the middle of the second window until the others have uploaded it. The bucket must have one block
+// for each window, and each sample once.
+func TestOneCopyReachesTheBucket(t *testing.T) {
+	for _, nodes := range []int{3, 5} {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) { oneCopyReachesTheBucket(t, nodes) })
 		})
-		start := time.Now().UnixMilli()
-		for round := range int64(3) {
-			b.write(int(round), "a", batch("m", 20, start+round)...)
-		}
-		// Each node's blocks must contain exactly the series whose slots the node holds.
-		want := map[string]uint64{}
-		st := b.nodes[0].node.Cluster.State()
-		r := st.RingByID(st.Tenant("a").GetRoute().GetRing())
-		for _, s := range batch("m", 20, start) {
-			for _, n := range b.owners(r, "a", s.labels) {
-				want[fmt.Sprintf("n%d", n+1)] += 3
-			}
-		}
-		testkit.Eventually(b.t, "the samples of each replica are in the bucket", func() error {
-			samples, err := bucketSamples(bucket)
-			if err != nil {
-				return err
-			}
-			if !maps.Equal(samples, want) {
-				return fmt.Errorf("%v, want %v", samples, want)
+	}
+}
+
+func oneCopyReachesTheBucket(t *testing.T, nodes int) {
+	const window = 10 * time.Second
+	bucket := t.TempDir()
+	b := slottedBed(t, nodes, 3, fewSlots, func(c *server.Config) {
+		c.BlockDuration, c.RepairSettle = window, 500*time.Millisecond
+		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+	})
+	written, last := uint64(0), nodes-1
+	write := func() {
+		b.write(0, "a", batch("m", 20, time.Now().UnixMilli())...)
+		written += 20
+		<-time.After(time.Millisecond)
+	}
+	requireOneCopy := func(blocks int, up []*running) {
+		<-time.After(3 * window)
+		testkit.Eventually(b.t, "all blocks are shipped", func() error {
+			for _, n := range up {
+				if waiting := n.node.Shipper.Pending(); waiting > 0 {
+					return fmt.Errorf("%d blocks wait on %s", waiting, n.cfg.Name)
+				}
 			}
 			return nil
 		})
-		// The samples also remain on the nodes, and queries return each sample once.
-		for i := range b.nodes {
-			require.Equal(t, map[string]float64{"{}": 60}, b.query(i, "-t", "a", fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", start/1000+5)))
-		}
-	})
+		samples, err := bucketSamples(bucket)
+		require.NoError(t, err)
+		require.Equal(t, map[string]uint64{b.nodes[0].node.Cluster.State().Cluster().GetId(): written}, samples)
+		require.Len(t, bucketMetas(t, bucket), blocks)
+	}
+	nextWindow := func() { <-time.After(time.Until(time.Now().Truncate(window).Add(window))) }
+	nextWindow()
+	write()
+	write()
+	requireOneCopy(1, b.nodes)
+
+	nextWindow()
+	write()
+	b.stop(last)
+	write()
+	requireOneCopy(2, b.nodes[:last])
+	b.start(last)
+	b.settle()
+	requireOneCopy(2, b.nodes)
+	for i := range b.nodes { // the samples also remain on the nodes
+		require.Equal(t, map[string]float64{"{}": float64(written)}, b.query(i, "-t", "a", "sum(count_over_time(m[1h]))"))
+	}
 }
 
 // bucketSamples counts the samples of tenant "a" in the bucket, by replica label. It returns an

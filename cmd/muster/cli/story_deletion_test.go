@@ -143,9 +143,16 @@ func TestADeletedTenantLeavesTheBucket(t *testing.T) {
 		now := time.Now().UnixMilli()
 		b.write(0, "a", batch("m", 50, now)...)
 		b.write(0, "b", batch("m", 50, now)...)
+		require.NoError(t, b.nodes[2].node.TSDB.Cut(t.Context(), b.keyOf(2, "a")))
+		testkit.Eventually(b.t, "n3 uploads the block", func() error {
+			if n, err := b.nodes[2].node.Shipper.Sync(t.Context()); n == 0 {
+				return fmt.Errorf("nothing was uploaded: %w", err)
+			}
+			return nil
+		})
 		b.cutAndShip("a")
 		ours := markedBlocks(t, bucket)
-		require.Len(t, ours, 3)
+		require.Len(t, ours, 1)
 		b.cutAndShip("b")
 		foreign := foreignBlock(t, bucket, "a", "n1")
 		dead := b.keyOf(0, "a")
@@ -156,7 +163,7 @@ func TestADeletedTenantLeavesTheBucket(t *testing.T) {
 		b.cli(0, "tenant", "delete", "a", "--now")
 		require.NoDirExists(t, filepath.Join(b.nodes[2].cfg.DataDir, "tenants", dead.String()))
 		p := b.purged(0, "a")
-		require.EqualValues(t, 3, p.GetMarked())
+		require.EqualValues(t, 1, p.GetMarked())
 		require.Len(t, p.GetOthers(), 1)
 		require.Equal(t, "n1", p.GetOthers()[0].GetReplica())
 		for id, marked := range markedBlocks(t, bucket) {

@@ -48,12 +48,11 @@ func TestATenantsOwnTenantLabel(t *testing.T) {
 				`{__name__="orders_total", exported_tenant_id="globex", tenant_id="shop"}`: 37,
 			}, b.storeDoor(i, "orders_total"))
 		}
-		testkit.Eventually(b.t, "three replicas of both are in the bucket", func() error {
+		testkit.Eventually(b.t, "both series are in the bucket", func() error {
 			want := map[string]float64{}
-			for _, node := range []string{"n1", "n2", "n3"} {
-				want[fmt.Sprintf(`{__name__="orders_total", exported_tenant_id="acme", receive_replica=%q, tenant_id="shop"}`, node)] = 100
-				want[fmt.Sprintf(`{__name__="orders_total", exported_tenant_id="globex", receive_replica=%q, tenant_id="shop"}`, node)] = 37
-			}
+			cluster := b.nodes[0].node.Cluster.State().Cluster().GetId()
+			want[fmt.Sprintf(`{__name__="orders_total", exported_tenant_id="acme", receive_replica=%q, tenant_id="shop"}`, cluster)] = 100
+			want[fmt.Sprintf(`{__name__="orders_total", exported_tenant_id="globex", receive_replica=%q, tenant_id="shop"}`, cluster)] = 37
 			got, err := inBucket(bucket)
 			if err != nil || !maps.Equal(got, want) {
 				return fmt.Errorf("%v, want %v (%w)", got, want, err)

@@ -246,11 +246,12 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 		l.gone()
 		l.stop(l.last)
 		l.all("a", "solo")
-		require.NotZero(t, blocksOfReplica(t, bucket, "n5"))
+		uploaded := uploadedSamples(t, bucket)
+		require.NotZero(t, uploaded)
 		for _, n := range l.nodes[:l.last] {
 			_, err := n.node.Shipper.Sync(t.Context())
 			require.NoError(t, err)
-			require.Zero(t, blocksOfReplica(t, bucket, n.cfg.Name), n.cfg.Name)
+			require.Equal(t, uploaded, uploadedSamples(t, bucket), n.cfg.Name)
 		}
 
 		l.last--
@@ -263,7 +264,7 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 		require.Zero(t, own.GetLost())
 		l.lacks("solo", "n4 (its former store 4 is in the bucket only: ask the Store Gateway)")
 		l.all("a")
-		require.NotZero(t, blocksOfReplica(t, bucket, "n4"))
+		require.Greater(t, uploadedSamples(t, bucket), uploaded)
 	})
 }
 
@@ -278,20 +279,6 @@ func (l *leaving) lacks(tenant, what string) {
 		}
 		return nil
 	})
-}
-
-// blocksOfReplica counts a node's blocks in the bucket.
-func blocksOfReplica(t *testing.T, bucket, node string) int {
-	t.Helper()
-	metas, err := filepath.Glob(filepath.Join(bucket, "*", "meta.json"))
-	require.NoError(t, err)
-	n := 0
-	for _, m := range metas {
-		if strings.Contains(readText(t, m), fmt.Sprintf("%q: %q", "receive_replica", node)) {
-			n++
-		}
-	}
-	return n
 }
 
 func readText(t *testing.T, path string) string {

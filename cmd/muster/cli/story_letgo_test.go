@@ -76,15 +76,8 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 		_, err := b.nodes[i].node.Shipper.Sync(t.Context())
 		require.NoError(t, err)
 	}
-	early := 0
-	for _, m := range bucketMetas(t, bucket) {
-		require.Equal(t, 1, m.Compaction.Level)
-		if !m.Compaction.FromOutOfOrder() { // out-of-order blocks do not record that they hold only selected series
-			require.True(t, m.Compaction.FromSelectedSeries(), "block %s was cut", m.ULID)
-			early += int(m.Stats.NumSamples)
-		}
-	}
-	require.GreaterOrEqual(t, early, moved)
+	require.GreaterOrEqual(t, uploadedSamples(t, bucket), moved)
+	require.LessOrEqual(t, uploadedSamples(t, bucket), 3*moved, "only the samples of moved series are in blocks")
 	return now
 }
 

@@ -91,26 +91,17 @@ func (l *lostDisk) removeForGood(i int) {
 	})
 }
 
-// samplesOfReplica counts the samples in the bucket's blocks that have a node's replica label.
-func samplesOfReplica(t *testing.T, bucket, node string) (n int) {
+// uploadedSamples counts the samples in all blocks of the bucket.
+func uploadedSamples(t *testing.T, bucket string) (n int) {
 	t.Helper()
-	metas, err := filepath.Glob(filepath.Join(bucket, "*", "meta.json"))
-	require.NoError(t, err)
-	for _, m := range metas {
-		var meta struct {
-			Stats  struct{ NumSamples int }
-			Thanos struct{ Labels map[string]string }
-		}
-		require.NoError(t, json.Unmarshal([]byte(readText(t, m)), &meta))
-		if meta.Thanos.Labels["receive_replica"] == node {
-			n += meta.Stats.NumSamples
-		}
+	for _, m := range bucketMetas(t, bucket) {
+		n += int(m.Stats.NumSamples)
 	}
 	return n
 }
 
 // TestALostDiskComesBack wipes the disk of n3. n3 backfills all samples from the other nodes, and
-// uploads only the samples that were still in their heads. Then n2 is removed by force, and query
+// none of them is uploaded twice. Then n2 is removed by force, and query
 // results must be complete.
 func TestALostDiskComesBack(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
@@ -129,8 +120,7 @@ func TestALostDiskComesBack(t *testing.T) {
 			_, err := l.nodes[i].node.Shipper.Sync(t.Context())
 			require.NoError(t, err)
 		}
-		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n1"))
-		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n3"), "each sample once: half from the lost disk, half backfilled")
+		require.Equal(t, l.samples, uploadedSamples(t, bucket))
 	})
 }
 
@@ -161,7 +151,7 @@ func TestBackfilledSamplesWaitForTheBucket(t *testing.T) {
 			_, err := l.nodes[lastNode].node.Shipper.Sync(t.Context())
 			return err
 		})
-		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n3"))
+		require.Equal(t, l.samples, uploadedSamples(t, bucket))
 	})
 }
 

@@ -20,10 +20,10 @@ import (
 )
 
 // TestBlocksLeaveWhileTheirTenantMoves moves a tenant back and forth between two rings under
-// writes. Each node that loses the tenant's series writes them to blocks and uploads them under its
-// own replica label, while new samples go to it again or to other nodes. No write is refused and
-// every node returns all acknowledged samples. For each node that has evicted all series, the
-// bucket holds exactly that node's samples.
+// writes. Each node that loses the tenant's series writes them to blocks and uploads them,
+// while new samples go to it again or to other nodes. No write is refused and
+// every node returns all acknowledged samples. Once all samples are in blocks, the bucket holds
+// exactly the samples that a query returns.
 func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -53,14 +53,12 @@ func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
 		}
 		p.stopUnrefused()
 		p.complete(0, 1, 2, 3, 4)
-		b.ship()
-		shipped := samplesInBucket(t, bucket, "team")
-		for _, i := range []int{0, 1} { // the nodes that are not in the tenant's final ring
-			held := b.held(i, "team")
-			require.NotEmpty(t, held)
-			require.Equal(t, held, shipped[b.nodes[i].cfg.Name], "n%d", i+1)
+		b.cutAndShip("team")
+		shipped := 0
+		for _, n := range samplesInBucket(t, bucket, "team")[b.nodes[0].node.Cluster.State().Cluster().GetId()] {
+			shipped += n
 		}
-		require.NotEmpty(t, shipped["n4"], "it let go when the tenant went back")
+		require.Equal(t, map[string]float64{"{}": float64(shipped)}, b.query(0, "-t", "team", "--time", fmt.Sprint(time.Now().Add(time.Hour).Unix()), `sum(count_over_time({__name__=~".+"}[1d]))`))
 		require.Empty(t, slices.DeleteFunc(blockLevels(t, bucket), func(level int) bool { return level == 1 }))
 		b.audit()
 	})
