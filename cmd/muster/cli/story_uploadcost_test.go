@@ -1,14 +1,13 @@
 package cli
 
 import (
-	"cmp"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
 	"runtime/metrics"
-	"strconv"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -25,19 +24,20 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// windowSamples is the number of samples of a series in two hours, at one every 15 seconds.
-const windowSamples = 480
+var (
+	uploadSeries  = flag.Int("upload-series", 50, "number of series in TestCostOfAnUpload")
+	uploadSamples = flag.Int("upload-samples", 480, "samples per series in TestCostOfAnUpload, 15 seconds apart; at most 480")
+)
 
 // TestCostOfAnUpload uploads one window with equal replicas, and one in which n2 missed ten minutes
-// and was repaired. Each must cost at most 1.05 times the bytes of one copy, in three objects. With
-// MUSTER_UPLOAD_SERIES=N, it uses N series and prints the CPU time and the heap of all nodes.
+// and was repaired. Each must cost at most 1.05 times the bytes of one copy, in three objects. It logs
+// the CPU time and the heap of all nodes, which are meaningful with a large -upload-series.
 func TestCostOfAnUpload(t *testing.T) {
-	series, _ := strconv.Atoi(os.Getenv("MUSTER_UPLOAD_SERIES"))
 	peakHeap := watchHeap(t)
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			testkit.Long(t)
-			testkit.Bubble(t, func(t *testing.T) { measureUploads(t, nodes, cmp.Or(series, 50), peakHeap) })
+			testkit.Bubble(t, func(t *testing.T) { measureUploads(t, nodes, *uploadSeries, peakHeap) })
 		})
 	}
 }
@@ -72,13 +72,13 @@ func measureUploads(t *testing.T, nodes, series int, peakHeap func() uint64) {
 		cpu, heap = processCPU(t)-cpu, max(peakHeap(), heap)-heap
 		b.ship()
 		require.Equal(t, 1, uploads)
-		require.Equal(t, (w+1)*series*windowSamples, uploadedSamples(t, bucket))
+		require.Equal(t, (w+1)*series*(*uploadSamples), uploadedSamples(t, bucket))
 		for id := range markedBlocks(t, bucket) {
 			if _, old := known[id]; !old {
 				objects, size := filesIn(t, filepath.Join(bucket, id))
 				_, want := filesIn(t, oneCopy)
 				t.Logf("repaired %v: %.3f copies, %.2f CPU-seconds per million samples, %d MiB more live heap",
-					repaired, float64(size)/float64(want), cpu.Seconds()*1e6/float64(series*windowSamples), heap>>20)
+					repaired, float64(size)/float64(want), cpu.Seconds()*1e6/float64(series*(*uploadSamples)), heap>>20)
 				require.Equal(t, 3, objects)
 				require.LessOrEqual(t, float64(size), 1.05*float64(want))
 			}
@@ -96,7 +96,7 @@ func writeWindow(t *testing.T, dir string, start int64, series int, has func(s, 
 		var metas []chunks.Meta
 		var app chunkenc.Appender
 		random, v := rand.New(rand.NewPCG(uint64(s), 0)), 0.0
-		for k := range windowSamples {
+		for k := range *uploadSamples {
 			at := start + int64(k)*15_000
 			if v += float64(random.IntN(100)); !has(s, k) {
 				continue
