@@ -65,7 +65,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	dir := filepath.Join(s.scratchDir(), j.id.String())
 	defer os.RemoveAll(dir)
 	b, unread, err := s.mergeReadable(ctx, dir, j, inputs)
-	if err != nil && ctx.Err() == nil && (j.forced || j.failures >= maxMergeFailures) {
+	if err != nil && ctx.Err() == nil && (j.forced || j.failures >= maxMergeFailures || errors.Is(err, merge.ErrTie)) {
 		s.log.Warn("failed to merge blocks, uploading a local block unmerged", "tenant", j.Tenant, "mint", j.MinTime, "err", err)
 		var unmergedErr error
 		if b, unmergedErr = s.ownBlock(ctx, dir, state.src, j, inputs); unmergedErr == nil {

@@ -175,7 +175,7 @@ func TestTheNodeWithTheLongestBlocksBuilds(t *testing.T) {
 		time.Sleep(8 * time.Hour)
 		for _, n := range c.nodes { // list the blocks, as scans before the windows were due have done
 			n.keepStates(n.cfg.Sources())
-			n.list(t.Context(), n.states[n.src.key()])
+			n.list(t.Context(), n.states[n.src.key()], false)
 		}
 		c.run(t, 2*time.Minute)
 		c.requireOneCopy(t, 2, 1)

@@ -60,7 +60,7 @@ func (s Source) dirs() []string {
 }
 
 // list updates a tenant's waiting blocks, and marks those as shipped that need no upload.
-func (s *Shipper) list(ctx context.Context, state *sourceState) (r result) {
+func (s *Shipper) list(ctx context.Context, state *sourceState, forced bool) (r result) {
 	src, began := state.src, time.Now()
 	s.m.syncs.WithLabelValues(src.Tenant).Inc()
 	if clears := s.cfg.Ledger.clears.Load(); clears != state.clears {
@@ -68,7 +68,8 @@ func (s *Shipper) list(ctx context.Context, state *sourceState) (r result) {
 	}
 	changed := lastChanges(src)
 	var f found
-	if state.listed != changed {
+	// Damage inside a block does not change the directories, so blocks are listed again before a build.
+	if due, _ := s.dueJobs(state, forced); len(due) > 0 || state.listed != changed {
 		f, r = s.listDirs(ctx, state)
 		if len(r.errs) == 0 && began.Sub(changed.newest()) >= mtimeMargin {
 			state.listed = changed

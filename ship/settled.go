@@ -38,6 +38,8 @@ func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) 
 // resetFutureTimes restarts the keepAfterUpload period for blocks that were uploaded while the
 // clock was ahead. The file is not rewritten, because the reset is repeated after a restart.
 func (l *Ledger) resetFutureTimes(now time.Time) {
+	l.writing.Lock() // a rewrite of the file reads the entries without mu
+	defer l.writing.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for key, e := range l.entries {

@@ -172,7 +172,15 @@ func (s *Shipper) Run(ctx context.Context) error {
 // Sync ships all of this node's waiting blocks now, without waiting for their windows to be due or for
 // another builder, and returns the number of uploads. A failed window does not stop the rest. The
 // error wraps all failures, and its message shows the first few.
-func (s *Shipper) Sync(ctx context.Context) (int, error) { return s.scanAll(ctx, true) }
+func (s *Shipper) Sync(ctx context.Context) (uploaded int, err error) {
+	for { // a build may ship only some blocks of its window
+		before := s.progress.Load()
+		n, err := s.scanAll(ctx, true)
+		if uploaded += n; err != nil || s.Pending() == 0 || s.progress.Load() == before {
+			return uploaded, err
+		}
+	}
+}
 
 // round holds the results that all tenants of one scan share. Each is computed on first use.
 type round struct {
@@ -229,7 +237,7 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 	sources := s.cfg.Sources()
 	s.keepStates(sources)
 	results := make([]result, len(sources))
-	eachTenant(len(sources), func(i int) { results[i] = s.list(ctx, s.states[sources[i].key()]) })
+	eachTenant(len(sources), func(i int) { results[i] = s.list(ctx, s.states[sources[i].key()], forced) })
 	var errs scanErrors
 	errs.add(s.forgetGone(sources, results))
 	errs.add(os.RemoveAll(s.scratchDir())) // a crash may have left a block

@@ -47,6 +47,9 @@ func (v *votes) undecided(missing int) bool {
 	return v.mode == skipVotes && v.disputed.Load() || bits.TrailingZeros64(v.leads.Load()) < min(missing, 64)
 }
 
+// Tied reports whether the iterator has met conflicting values that equally many members hold.
+func (m *mergedIterator) Tied() bool { return m.votes != nil && m.votes.leads.Load()&1 != 0 }
+
 // lostVotes returns the highest number of replicas of any slot and time range that have lost
 // samples or no longer exist. Like unresponsive replicas, they may have acknowledged a value other
 // than the returned one.

@@ -40,8 +40,12 @@ func (e *InputError) Error() string { return e.Err.Error() }
 func (e *InputError) Unwrap() error { return e.Err }
 
 // Samples returns an iterator over possibly overlapping chunks that yields one sample per timestamp.
-// Each chunk's Ref has one bit for each node that holds the chunk.
+// Each chunk's Ref has one bit for each node that holds the chunk. If the iterator has a method
+// Tied() bool, that reports whether it met conflicting values that equally many nodes hold.
 type Samples func([]chunks.Meta) chunkenc.Iterator
+
+// ErrTie indicates that the inputs cannot be merged without possibly dropping an acknowledged value.
+var ErrTie = errors.New("replicas have different values for one timestamp, and neither has a majority")
 
 // Options configures Write.
 type Options struct {

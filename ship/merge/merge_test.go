@@ -181,15 +181,23 @@ func TestTwoValuesForOneTimeAreChosenAsInQueries(t *testing.T) {
 		inputs []Input
 		want   []string
 	}{
-		"the majority wins":                 {[]Input{input("a", false, low), input("b", false, high), input("c", false, low)}, []string{"1"}},
-		"two blocks of one node count once": {[]Input{input("a", false, low), input("a", false, low), input("b", false, high)}, []string{"2"}},
-		"the greatest late value wins":      {[]Input{input("a", false, low), input("b", false, low), input("a", false, high)}, []string{"2"}},
-		"a refused value comes later":       {[]Input{input("a", true, low), input("b", true, low), input("c", false, high)}, nil},
-		"a greater late value comes later":  {[]Input{input("a", true, low), input("a", false, high)}, []string{"2"}},
-		"a smaller late value comes later":  {[]Input{input("a", true, high), input("a", false, low)}, nil},
-		"the deciding vote comes later":     {[]Input{input("a", true, low), input("b", true, high), input("c", false, low)}, []string{"1"}},
+		"the majority wins":                {[]Input{input("a", false, low), input("b", false, high), input("c", false, low)}, []string{"1"}},
+		"the greatest late value wins":     {[]Input{input("a", false, low), input("b", false, low), input("a", false, high)}, []string{"2"}},
+		"a refused value comes later":      {[]Input{input("a", true, low), input("b", true, low), input("c", false, high)}, nil},
+		"a greater late value comes later": {[]Input{input("a", true, low), input("a", false, high)}, []string{"2"}},
+		"a smaller late value comes later": {[]Input{input("a", true, high), input("a", false, low)}, nil},
+		"the deciding vote comes later":    {[]Input{input("a", true, low), input("b", true, high), input("c", false, low)}, []string{"1"}},
 	} {
 		require.Equal(t, c.want, slices.Collect(maps.Values(merged(t, c.inputs...))), name)
+	}
+}
+
+func TestATieIsNotMerged(t *testing.T) {
+	low, high := point{t: 1, f: 1}, point{t: 1, f: 2}
+	for _, shipped := range []bool{false, true} {
+		inputs := []Input{input("a", false, low), input("a", false, low), input("b", shipped, high)} // two blocks of one node count once
+		_, err := Write(t.Context(), filepath.Join(t.TempDir(), "block"), ulid.Make(), inputs, options())
+		require.ErrorIs(t, err, ErrTie)
 	}
 }
 

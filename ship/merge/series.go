@@ -114,7 +114,8 @@ func (s *series) mergeGroup(group []chunk) (_ []chunks.Meta, err error) {
 			shipped = append(shipped, c.Meta)
 		}
 	}
-	left := s.merge(all)
+	winners := s.merge(all)
+	left := winners
 	if len(shipped) > 0 {
 		if s.inBucket, err = s.reader.appendAll(s.inBucket[:0], s.merge(shipped)); err != nil {
 			return nil, err
@@ -122,7 +123,11 @@ func (s *series) mergeGroup(group []chunk) (_ []chunks.Meta, err error) {
 		left = &without{left, &s.reader, s.inBucket}
 	}
 	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return left }}
-	return storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
+	merged, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
+	if votes, ok := winners.(interface{ Tied() bool }); ok && votes.Tied() {
+		return nil, ErrTie
+	}
+	return merged, err
 }
 
 // without is an iterator that skips the given samples. Only Next skips them, because the chunk
