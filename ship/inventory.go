@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -16,8 +17,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Inventory caches the tenant and size of every block in the bucket, regardless of who uploaded it.
-// Blocks are immutable, so each meta.json is read once. Only Bytes is safe for concurrent use.
+// Inventory caches the tenant, size and end of every block in the bucket, regardless of who uploaded
+// it. Blocks are immutable, so each meta.json is read once. Only Bytes and EndingBy are safe for
+// concurrent use.
 type Inventory struct {
 	Bucket objstore.Bucket
 	// TenantLabel is the name of the external label that holds a block's tenant.
@@ -29,12 +31,18 @@ type Inventory struct {
 	mu     sync.Mutex // guards the block cache during concurrent reads
 	blocks map[ulid.ULID]inventoried
 
-	bytes atomic.Pointer[map[uint64]int64] // total size by tenant hash; nil before the first Count
+	counted atomic.Pointer[map[uint64][]inventoried] // blocks by tenant hash; nil before the first Count
 }
 
 type inventoried struct {
 	tenant uint64 // hash of the tenant name
 	bytes  int64
+	id     ulid.ULID
+	endMs  int64
+	// firstMs and lastMs are the creation times of the block's oldest and newest source.
+	firstMs, lastMs int64
+	// external is true if neither a receiver nor the Compactor uploaded the block.
+	external bool
 }
 
 // inventoryReaders is the number of bucket objects that are read concurrently.
@@ -85,6 +93,9 @@ func (n *Inventory) read(ctx context.Context, id ulid.ULID) (m Meta, err error) 
 		m = Meta{}
 	}
 	b := inventoried{tenant: xxhash.Sum64String(m.Thanos.Labels[n.TenantLabel]), bytes: int64(len(text))}
+	b.id, b.endMs, b.external = id, m.MaxTime, m.Thanos.Source != "receive" && m.Thanos.Source != "compactor"
+	sources := sourcesOf(id, m)
+	b.firstMs, b.lastMs = int64(slices.MinFunc(sources, ulid.ULID.Compare).Time()), int64(slices.MaxFunc(sources, ulid.ULID.Compare).Time())
 	for _, f := range m.Thanos.Files {
 		b.bytes += f.SizeBytes
 	}
@@ -94,7 +105,15 @@ func (n *Inventory) read(ctx context.Context, id ulid.ULID) (m Meta, err error) 
 	return m, nil
 }
 
-// Count reads the meta.json of all uncached blocks and sums the block sizes per tenant. If ctx is
+// sourcesOf returns the blocks from which a block was compacted, or the block itself if it names none.
+func sourcesOf(id ulid.ULID, m Meta) []ulid.ULID {
+	if len(m.Compaction.Sources) == 0 {
+		return []ulid.ULID{id}
+	}
+	return m.Compaction.Sources
+}
+
+// Count reads the meta.json of all uncached blocks and groups the blocks by tenant. If ctx is
 // canceled, the next call resumes with the unread blocks.
 func (n *Inventory) Count(ctx context.Context) error {
 	unread := slices.DeleteFunc(slices.Clone(n.listed), func(id ulid.ULID) bool {
@@ -108,29 +127,53 @@ func (n *Inventory) Count(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	sums := map[uint64]int64{}
+	byTenant := map[uint64][]inventoried{}
 	for _, b := range n.blocks {
-		sums[b.tenant] += b.bytes
+		byTenant[b.tenant] = append(byTenant[b.tenant], b)
 	}
-	n.bytes.Store(&sums)
+	n.counted.Store(&byTenant)
 	return nil
 }
 
 // Clear forgets all blocks.
 func (n *Inventory) Clear() {
 	n.listed, n.blocks = nil, nil
-	n.bytes.Store(nil)
+	n.counted.Store(nil)
 }
 
 // Bytes returns the total size of a tenant's blocks as of the last Count, or nil if they have not
 // been counted.
 func (n *Inventory) Bytes(tenant string) *int64 {
-	sums := n.bytes.Load()
-	if sums == nil {
+	_, sum, counted := n.EndingBy(map[string]int64{tenant: math.MaxInt64})
+	if !counted {
 		return nil
 	}
-	sum := (*sums)[xxhash.Sum64String(tenant)]
 	return &sum
+}
+
+// EndingBy returns the number and size of the blocks that end at or before their tenant's limit, in
+// Unix milliseconds, as of the last Count.
+func (n *Inventory) EndingBy(limits map[string]int64) (blocks, bytes int64, counted bool) {
+	byTenant := n.counted.Load()
+	if byTenant == nil {
+		return 0, 0, false
+	}
+	for tenant, limit := range limits {
+		for _, b := range (*byTenant)[xxhash.Sum64String(tenant)] {
+			if b.endMs <= limit {
+				blocks, bytes = blocks+1, bytes+b.bytes
+			}
+		}
+	}
+	return blocks, bytes, true
+}
+
+// blocksOf returns a tenant's blocks as of the last Count. The caller must not modify the result.
+func (n *Inventory) blocksOf(tenant string) []inventoried {
+	if byTenant := n.counted.Load(); byTenant != nil {
+		return (*byTenant)[xxhash.Sum64String(tenant)]
+	}
+	return nil
 }
 
 // each calls f for every block, several at a time, until one call fails.

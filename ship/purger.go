@@ -15,14 +15,14 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// Purger writes Thanos deletion marks for the blocks of deleted tenants, and the Thanos Compactor
-// removes the blocks later. A purge can be interrupted and restarted on any node, because marked
+// Purger writes Thanos deletion marks for the blocks of deleted tenants and for expired blocks
+// (retention.go), and the Thanos Compactor removes the blocks later. A purge can be interrupted and restarted on any node, because marked
 // blocks are skipped.
 //
 // A block is marked if this cluster created all of its source blocks, as recorded by Uploads, so
 // blocks compacted from them are marked too. Other blocks with the tenant's label may belong to
-// another cluster or to Thanos Receive. They are only counted, unless an operator declares that
-// their replica label belongs to this cluster.
+// another cluster or to Thanos Receive. They are only counted, unless their replica label is
+// the cluster's ID or an operator declares that it belongs to this cluster.
 type Purger struct {
 	Bucket  objstore.Bucket
 	Uploads *Uploads
@@ -34,6 +34,12 @@ type Purger struct {
 	ReplicaLabel string
 	// Now returns the current time. Default time.Now.
 	Now func() time.Time
+
+	mu sync.Mutex // guards checked during concurrent marking
+	// checked holds the blocks that Expire has marked (true) or has left alone (false), and imports
+	// the blocks that RecordImports has examined. Recheck empties both.
+	checked map[ulid.ULID]bool
+	imports map[ulid.ULID]bool
 }
 
 // Purge selects the blocks of a deleted tenant to mark for deletion.
@@ -87,6 +93,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 			blocks = append(blocks, id)
 		}
 	}
+	details := fmt.Sprintf("tenant %s was deleted, incarnation %d", of.Tenant, of.Through)
 	var mu sync.Mutex
 	err = each(ctx, blocks, func(ctx context.Context, id ulid.ULID) error {
 		verdict, replica, err := p.classify(ctx, id, of, known)
@@ -96,7 +103,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 		fresh := false
 		if verdict == ours {
 			var marked bool
-			if marked, fresh, err = p.mark(ctx, id, of, arriving[id]); err != nil {
+			if marked, fresh, err = p.mark(ctx, id, details, arriving[id]); err != nil {
 				return fmt.Errorf("mark block %s: %w", id, err)
 			}
 			if !marked {
@@ -160,7 +167,7 @@ func (p *Purger) classify(ctx context.Context, id ulid.ULID, of Purge, known rec
 		return foreign, "", err
 	}
 	replica := m.Thanos.Labels[p.ReplicaLabel]
-	claimed := replica != "" && slices.Contains(of.Replicas, replica) && of.covers(id, m.Compaction.Sources)
+	claimed := replica != "" && (replica == p.Uploads.Cluster() || slices.Contains(of.Replicas, replica)) && of.covers(id, m.Compaction.Sources)
 	return classifySources(m.Compaction.Sources, known, claimed), replica, nil
 }
 
@@ -225,7 +232,7 @@ func (p *Purger) isGone(ctx context.Context, id ulid.ULID) (bool, error) {
 // yet, so it is marked even if absent. The no-compact mark is written first, because the Compactor
 // still compacts deletion-marked blocks for a day and would merge them with the blocks of a newer
 // tenant of the same name. After a crash between the two writes, both are repeated.
-func (p *Purger) mark(ctx context.Context, id ulid.ULID, of Purge, arriving bool) (marked, fresh bool, err error) {
+func (p *Purger) mark(ctx context.Context, id ulid.ULID, details string, arriving bool) (marked, fresh bool, err error) {
 	name := path.Join(id.String(), deletionMark)
 	if marked, err = p.Bucket.Exists(ctx, name); err != nil || marked {
 		return marked, false, err
@@ -235,7 +242,6 @@ func (p *Purger) mark(ctx context.Context, id ulid.ULID, of Purge, arriving bool
 			return false, false, err
 		}
 	}
-	details := fmt.Sprintf("tenant %s was deleted, incarnation %d", of.Tenant, of.Through)
 	for _, m := range []struct {
 		name string
 		mark any

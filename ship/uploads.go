@@ -32,7 +32,10 @@ type Uploads struct {
 	Store string
 }
 
-const uploadsPrefix = "muster/uploads/"
+const (
+	uploadsPrefix = "muster/uploads/"
+	monthLayout   = "2006-01"
+)
 
 // uploadRecord is the object that lists one store's blocks for one tenant and month.
 type uploadRecord struct {
@@ -54,7 +57,7 @@ func (u *Uploads) Note(ctx context.Context, src Source, made, uploading []ulid.U
 	}
 	months := map[string]*uploadRecord{}
 	of := func(id ulid.ULID) *uploadRecord {
-		month := time.UnixMilli(int64(id.Time())).UTC().Format("2006-01")
+		month := time.UnixMilli(int64(id.Time())).UTC().Format(monthLayout)
 		if months[month] == nil {
 			months[month] = &uploadRecord{}
 		}
@@ -119,8 +122,16 @@ type recordedBlocks struct {
 
 // The of method reads the records of which blocks each store has uploaded for a tenant.
 func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (recordedBlocks, error) {
+	return u.readRecords(ctx, tenant, through, func(string) bool { return true })
+}
+
+// readRecords is like the of method, but reads only the records whose object names match keep.
+func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64, keep func(name string) bool) (recordedBlocks, error) {
 	m := recordedBlocks{ended: map[ulid.ULID]bool{}, live: map[ulid.ULID]bool{}}
 	err := u.walk(ctx, tenant, func(incarnation uint64, name string) error {
+		if !keep(name) {
+			return nil
+		}
 		r, err := u.read(ctx, name)
 		if err != nil {
 			return err

@@ -85,7 +85,10 @@ type Config struct {
 	// The tenant "" selects all tenants with the default retention. If Expiring is nil, nothing is
 	// counted.
 	Expiring func(ctx context.Context, tenant string, beforeMs int64) Expiring
-	Log      *slog.Logger
+	// ExpiringInBucket counts the blocks in the bucket that end at or before each tenant's limit, in
+	// Unix milliseconds. It returns nil if no member has counted the bucket. It may be nil.
+	ExpiringInBucket func(ctx context.Context, limits map[string]int64) *BucketBlocks
+	Log              *slog.Logger
 }
 
 // api holds the dependencies and helpers that all route handlers share.

@@ -29,6 +29,7 @@ type Tenant struct {
 // specObject holds the settings of one tenant, or the defaults for all tenants.
 type specObject struct {
 	Retention        *duration         `json:"retention,omitempty"`
+	BucketRetention  *duration         `json:"bucket_retention,omitempty"`
 	OutOfOrderWindow *duration         `json:"out_of_order_window,omitempty"`
 	FutureWindow     *duration         `json:"future_window,omitempty"`
 	StartTimestamps  *string           `json:"start_timestamps,omitempty"`
@@ -55,8 +56,9 @@ func specOf(s *clusterpb.TenantSpec) specObject {
 		return specObject{}
 	}
 	return specObject{
-		Retention: durationOrNil(s.RetentionMs), OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)),
-		FutureWindow: durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps),
+		Retention: durationOrNil(s.RetentionMs), BucketRetention: durationOrNil(s.BucketRetentionMs),
+		OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)),
+		FutureWindow:     durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps),
 		Limits: s.GetLimits(), Query: s.GetQuery(), HA: haOf(s.GetHa()), Relabel: relabelOf(s.GetRelabel()),
 	}
 }
@@ -82,14 +84,15 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	starts, err4 := startTimestamps(prefix+"start_timestamps", o.StartTimestamps)
 	rules, err5 := relabelRules(prefix+"relabel", o.Relabel)
 	ha, err6 := o.HA.options(prefix + "ha.")
-	if err := cmp.Or(err1, err2, err3, err4, err5, err6); err != nil {
+	inBucket, err7 := o.BucketRetention.milliseconds(prefix + "bucket_retention")
+	if err := cmp.Or(err1, err2, err3, err4, err5, err6, err7); err != nil {
 		return nil, err
 	}
 	if o.Query != nil && o.Query.ExperimentalFunctions == nil {
 		o.Query = nil // omit empty query options, because older cluster versions do not support the field
 	}
 	spec := &clusterpb.TenantSpec{
-		RetentionMs: retention, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,
+		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,
 		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha,
 	}
 	if r := state.CheckSpecLimits(prefix, spec); r != nil {

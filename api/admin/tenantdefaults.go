@@ -26,7 +26,7 @@ func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
 	c := st.TenantConfig(t)
 	l := &c.Limits
 	spec := &clusterpb.TenantSpec{
-		RetentionMs: &c.Retention, OutOfOrderWindowMs: &c.OutOfOrderWindow, FutureWindowMs: &c.FutureWindow,
+		RetentionMs: &c.Retention, BucketRetentionMs: &c.BucketRetention, OutOfOrderWindowMs: &c.OutOfOrderWindow, FutureWindowMs: &c.FutureWindow,
 		StartTimestamps: clusterpb.StartTimestamps_START_IGNORE.Enum(), Relabel: c.Relabel,
 		Query: &clusterpb.QueryOptions{ExperimentalFunctions: &c.ExperimentalFunctions},
 		Ha:    &clusterpb.HAOptions{Enabled: new(false)},

@@ -59,3 +59,21 @@ func localExpiring(ctx context.Context, st *state.State, usage tsdb.Usage, q exp
 	})
 	return sum, ctx.Err()
 }
+
+// NewExpiringInBucket returns a function that asks the members how many blocks in the bucket end at
+// or before each tenant's limit. Only the member that counts the bucket has a result; on the others,
+// the local function returns nil.
+func NewExpiringInBucket(group *members.Group, local func(limits map[string]int64) *admin.BucketBlocks) func(context.Context, map[string]int64) *admin.BucketBlocks {
+	question := members.Handle(group, "expiring-in-bucket", func(_ context.Context, limits map[string]int64) (*admin.BucketBlocks, error) {
+		return local(limits), nil
+	})
+	return func(ctx context.Context, limits map[string]int64) *admin.BucketBlocks {
+		answers, _ := question.AskAll(ctx, limits)
+		for _, a := range answers {
+			if a.Body != nil {
+				return a.Body
+			}
+		}
+		return nil
+	}
+}

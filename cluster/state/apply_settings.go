@@ -36,9 +36,11 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	next.ChangedMs, next.ChangedBy = e.timeMs, e.requester()
 	e.addFieldChanges("settings", "", settingsEventFields(old), settingsEventFields(next))
 	was := e.next.TenantConfig(nil)
-	next.FormerRetention = nil
+	next.FormerRetention, next.FormerBucketRetention = nil, nil
 	e.next.settings = next
-	next.FormerRetention = e.delayRetention(was, e.next.TenantConfig(nil), old.GetFormerRetention(), c.GetNow())
+	is := e.next.TenantConfig(nil)
+	next.FormerRetention = e.delayRetention(was.local(), is.local(), old.GetFormerRetention(), c.GetNow())
+	next.FormerBucketRetention = e.delayRetention(was.bucket(), is.bucket(), old.GetFormerBucketRetention(), c.GetNow())
 	subtractHash(e, kindSettings, old)
 	addHash(e, kindSettings, next)
 	recomputeWidestWindow(e)

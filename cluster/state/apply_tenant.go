@@ -36,8 +36,10 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	next := copyOf(old)
 	next.State, next.Spec, next.Version = c.GetState(), copyOf(c.GetSpec()), e.rev
 	e.keepExpiry(old, next)
-	next.FormerRetention = nil
-	next.FormerRetention = e.delayRetention(e.next.TenantConfig(old), e.next.TenantConfig(next), old.GetFormerRetention(), c.GetNow())
+	next.FormerRetention, next.FormerBucketRetention = nil, nil
+	was, is := e.next.TenantConfig(old), e.next.TenantConfig(next)
+	next.FormerRetention = e.delayRetention(was.local(), is.local(), old.GetFormerRetention(), c.GetNow())
+	next.FormerBucketRetention = e.delayRetention(was.bucket(), is.bucket(), old.GetFormerBucketRetention(), c.GetNow())
 	e.setTenant(next)
 	e.widenWindow(e.next.TenantConfig(next).window())
 	e.setEvent("tenant changed", next.GetId(), "")
@@ -176,6 +178,7 @@ func specFields(s *clusterpb.TenantSpec) []specField {
 	}
 	all := []specField{
 		{"retention", s.RetentionMs, maxRetention},
+		{"bucket_retention", s.BucketRetentionMs, maxRetention},
 		{"out_of_order_window", s.OutOfOrderWindowMs, maxWindow},
 		{"future_window", s.FutureWindowMs, maxWindow},
 	}

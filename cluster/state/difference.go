@@ -43,7 +43,8 @@ func Compare(live, file *State, prune bool, now int64) *Difference {
 	d.rings(live, file, prune)
 	d.tenants(live, file, prune)
 	d.tokens(live, file, now)
-	d.retentions(live, file)
+	d.retentions(live, file, func(c TenantConfig) int64 { return c.ConfiguredRetention }, "retention", "samples")
+	d.retentions(live, file, TenantConfig.EventualBucketRetention, "bucket retention", "blocks from the bucket")
 	return d
 }
 
@@ -67,7 +68,7 @@ func (d *Difference) settings(live, file *State) {
 		d.notef("the labels %s and %s stay: blocks in the bucket carry them", was.GetTenantLabel(), was.GetReplicaLabel())
 	}
 	is.TenantLabel, is.ReplicaLabel = was.GetTenantLabel(), was.GetReplicaLabel()
-	is.FormerRetention = nil // State.Apply computes this field itself, and older nodes do not support it
+	is.FormerRetention, is.FormerBucketRetention = nil, nil // State.Apply computes these fields itself, and older nodes do not support them
 	detail := describeChanges(settingsEventFields(was), settingsEventFields(is)).String()
 	if detail == "" {
 		return
@@ -77,11 +78,11 @@ func (d *Difference) settings(live, file *State) {
 }
 
 // The retentions method adds a message for the operator about tenants that lose samples because the
-// restore shortens their retention.
-func (d *Difference) retentions(live, file *State) {
+// restore shortens the retention that valueOf selects.
+func (d *Difference) retentions(live, file *State, valueOf func(TenantConfig) int64, name, lost string) {
 	var ids []string
 	live.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		if ShorterRetention(file.TenantConfig(cmp.Or(file.Tenant(t.GetId()), t)).ConfiguredRetention, live.TenantConfig(t).ConfiguredRetention) {
+		if ShorterRetention(valueOf(file.TenantConfig(cmp.Or(file.Tenant(t.GetId()), t))), valueOf(live.TenantConfig(t))) {
 			ids = append(ids, t.GetId())
 		}
 		return true
@@ -93,8 +94,8 @@ func (d *Difference) retentions(live, file *State) {
 	if live.Supports(DelayedRetention) && file.DeletionDelay() > 0 {
 		when = "after deletion_delay"
 	}
-	d.notef("%d tenants get a shorter retention, which deletes their older samples %s: %s; `muster tenant set ID --retention R --dry-run` says how much",
-		len(ids), when, Truncate(strings.Join(ids, ", "), 300))
+	d.notef("%d tenants get a shorter %s, which deletes their older %s %s: %s; `muster tenant set ID --%s R --dry-run` says how much",
+		len(ids), name, lost, when, Truncate(strings.Join(ids, ", "), 300), strings.ReplaceAll(name, " ", "-"))
 }
 
 func (d *Difference) rings(live, file *State, prune bool) {

@@ -67,6 +67,8 @@ const (
 	// RestrictedTokens enables tenant tokens that only read or only write. An older node would
 	// accept such a token for both.
 	RestrictedTokens Feature = 5
+	// BucketRetention enables the setting that limits how long a tenant's blocks stay in the bucket.
+	BucketRetention Feature = 5
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -105,6 +107,7 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(Relabelling, prefix+"start_timestamps", s != nil && s.StartTimestamps != nil)
 		needs(ExperimentalFunctions, prefix+"query.experimental_functions", s.GetQuery() != nil)
 		needs(SenderGroups, prefix+"ha", s.GetHa() != nil)
+		needs(BucketRetention, prefix+"bucket_retention", s != nil && s.BucketRetentionMs != nil)
 	}
 	settings := func(s *clusterpb.Settings) {
 		if s == nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -123,4 +124,42 @@ func TestARestoreNamesTheTenantsWhoseRetentionItShortens(t *testing.T) {
 	h.do(retain("own", 0))
 	require.Contains(t, Compare(h.state, file, false, h.now).Notes[0], "1 tenants get a shorter retention, which deletes their older samples after deletion_delay: own;")
 	require.Empty(t, Compare(file, h.state, false, h.now).Notes)
+}
+
+func TestEveryWayToShortenABucketRetentionWaitsForTheDeletionDelay(t *testing.T) {
+	own := func(local, bucket int64) *clusterpb.PutTenant {
+		put := retain("own", local)
+		put.Spec.BucketRetentionMs = &bucket
+		return put
+	}
+	byDefault := retainByDefault(15 * Day)
+	byDefault.Settings.TenantDefaults.BucketRetentionMs = new(30 * Day)
+	for name, c := range map[string]struct {
+		before, change proto.Message
+		from           int64
+	}{
+		"its own":               {own(Day, 90*Day), own(Day, 30*Day), 90 * Day},
+		"from unlimited":        {retain("own", Day), own(Day, 30*Day), 0},
+		"the default":           {&clusterpb.PutTenant{Id: "own"}, byDefault, 0},
+		"the longer retention":  {own(90*Day, 30*Day), own(Day, 30*Day), 90 * Day},
+		"down to the retention": {own(30*Day, 90*Day), own(30*Day, Day), 90 * Day},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newRetentionCluster(t)
+			h.do(c.before)
+			h.pass(Day)
+			h.do(c.change)
+			require.Equal(t, h.now+Day, h.state.BucketRetentionDelayedUntil(h.state.Tenant("own")))
+			h.pass(23 * hour)
+			h.do(&clusterpb.PutTenant{Id: "own", Spec: h.state.Tenant("own").GetSpec()})
+			h.do(&clusterpb.PutSettings{Settings: h.state.Settings()})
+			require.Equal(t, c.from, h.state.TenantConfig(h.state.Tenant("own")).BucketRetention)
+			h.pass(hour)
+			require.Equal(t, 30*Day, h.state.TenantConfig(h.state.Tenant("own")).BucketRetention)
+			require.False(t, h.state.HasExpiredRetentionDelay(h.now))
+		})
+	}
+	h := newCluster(t, 1, 1)
+	h.do(&clusterpb.RaiseVersion{Version: uint32(BucketRetention) - 1})
+	require.Contains(t, CheckFeatures(h.state, command(byDefault)).GetMessage(), "tenant_defaults.bucket_retention needs cluster version 5")
 }

@@ -14,6 +14,14 @@ type TenantConfig struct {
 	Retention int64
 	// ConfiguredRetention is the retention that the operator has set.
 	ConfiguredRetention int64
+	// BucketRetention is how long blocks stay in the bucket, in milliseconds; 0 means for ever. It is
+	// never shorter than Retention, because nodes rely on the bucket's copy of their blocks. Like
+	// Retention, it keeps its previous value until the deletion delay has passed.
+	BucketRetention int64
+	// ConfiguredBucketRetention is the bucket retention that the operator has set.
+	ConfiguredBucketRetention int64
+	// delayedBucketRetention is BucketRetention before it is raised to Retention.
+	delayedBucketRetention int64
 	// OutOfOrderWindow is how far out of order samples may arrive, in milliseconds. It is at least
 	// ten minutes.
 	OutOfOrderWindow int64
@@ -109,11 +117,9 @@ func (s *tenantSet) DeletedByToken(hash []byte) *clusterpb.Tombstone {
 func (s *State) TenantConfig(t *clusterpb.Tenant) TenantConfig {
 	c := resolveConfig(t.GetSpec(), s.settings.GetTenantDefaults())
 	c.ConfiguredRetention = c.Retention
-	for _, former := range s.formerRetentions(t) {
-		if former != nil && ShorterRetention(c.Retention, former.GetRetentionMs()) {
-			c.Retention = former.GetRetentionMs()
-		}
-	}
+	c.Retention = longestInForce(c.Retention, s.formerRetentions(t))
+	c.delayedBucketRetention = longestInForce(c.ConfiguredBucketRetention, s.formerBucketRetentions(t))
+	c.BucketRetention = longerRetention(c.delayedBucketRetention, c.Retention)
 	return c
 }
 
@@ -130,6 +136,7 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 		FutureWindow:     firstSet(10*minute, spec.FutureWindowMs, defaults.FutureWindowMs),
 		Limits:           limits.Resolve(spec.GetLimits(), defaults.GetLimits()),
 	}
+	c.ConfiguredBucketRetention = firstSet(0, spec.BucketRetentionMs, defaults.BucketRetentionMs)
 	if c.Relabel = spec.GetRelabel(); c.Relabel == nil {
 		c.Relabel = defaults.GetRelabel()
 	}

@@ -115,6 +115,11 @@ groups:
         for: 2h
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has a block that ended {{ $value | humanizeDuration }} ago and is not in the bucket: muster cluster status"}
+      - alert: MusterBucketRetentionFails
+        expr: increase(muster_bucket_retention_failures_total[1h]) > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot mark expired blocks in the bucket: check its log"}
       - alert: MusterBlockNotWritten
         expr: increase(muster_tsdb_cut_failures_total[1h]) > 0
         labels: {severity: warning}

@@ -43,3 +43,36 @@ func (s stdio) shorterRetention(tenant string, r *admin.ShorterRetention, dryRun
 	}
 	s.notef("  The deletion is delayed until %s, unless a disk is full.\n  `%s%s` undoes the change; `%s%s --now` deletes immediately.\n", r.Until, command, r.From, command, r.To)
 }
+
+// bucketRetention is like shorterRetention, for the blocks in the bucket.
+func (s stdio) bucketRetention(tenant string, o admin.BucketOutcome, dryRun bool) {
+	if o.BucketRetentionNote != "" {
+		s.notef("%s.\n", o.BucketRetentionNote)
+	}
+	r := o.ShorterBucketRetention
+	if r == nil {
+		return
+	}
+	whose, command := "tenant "+tenant, "muster tenant set "+tenant+" --"+strings.ReplaceAll(r.Field, "_", "-")+" "
+	if tenant == "" {
+		whose, command = fmt.Sprintf("%d tenants", r.Tenants), "muster settings set tenant_defaults."+r.Field+"="
+	}
+	verb, from := "drops", fmt.Sprint(r.From)
+	if dryRun {
+		verb = "would drop"
+	}
+	if strings.HasPrefix(from, "0") {
+		from = "unlimited"
+	}
+	s.notef("The bucket retention of %s %s from %s to %s. This deletes the blocks that end before %s from the bucket:\n", whose, verb, from, r.To, r.Before)
+	if r.AtMost == nil {
+		s.notef("  The amount is unknown, because no node has counted the bucket's blocks.\n")
+	} else {
+		s.notef("  up to %s in %d blocks\n", humanize.IBytes(uint64(r.AtMost.Bytes)), r.AtMost.Blocks)
+	}
+	if r.Until == "" {
+		s.notef("  The deletion starts immediately and cannot be undone.\n")
+		return
+	}
+	s.notef("  The deletion is delayed until %s.\n  `%s%s` undoes the change; repeating it with --now deletes immediately.\n", r.Until, command, r.From)
+}

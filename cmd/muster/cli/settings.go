@@ -61,6 +61,7 @@ func setSettings(c *cli.Context, std stdio) error {
 			std.printf("  %s\n", line)
 		}
 		std.shorterRetention("", a.ShorterRetention, a.DryRun)
+		std.bucketRetention("", a.BucketOutcome, a.DryRun)
 	})
 	if err == nil && settings["tenant_auth"] != auth {
 		explainTenantAuth(c, std, fmt.Sprint(settings["tenant_auth"]), fmt.Sprint(settings["default_tenant"]))

@@ -83,6 +83,7 @@ type tenantChange struct {
 	Fields []string `json:"fields"`
 	// ShorterRetention is set if the change deletes samples by shortening the retention.
 	ShorterRetention *admin.ShorterRetention `json:"shorter_retention,omitempty"`
+	admin.BucketOutcome
 
 	query    url.Values
 	version  int64
@@ -122,7 +123,7 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 	check := func(t *tenantChange) error {
 		var a admin.PutOutcome
 		err := cl.do(c.Context, t.request(true), &a)
-		t.ShorterRetention = a.ShorterRetention
+		t.ShorterRetention, t.BucketOutcome = a.ShorterRetention, a.BucketOutcome
 		return err
 	}
 	if t, _, err := forEachTenant(plan.Tenants, check, func(*tenantChange) {}); err != nil {
@@ -278,6 +279,7 @@ func (s stdio) tenantPlan(p *tenantPlan) {
 	s.printf("%d created, %d changed, %d deleted, %d unchanged\n", p.Created, p.Changed, p.Deleted, p.Unchanged)
 	for _, t := range p.Tenants {
 		s.shorterRetention(t.ID, t.ShorterRetention, p.DryRun)
+		s.bucketRetention(t.ID, t.BucketOutcome, p.DryRun)
 	}
 	if p.Deleted > 0 {
 		s.notef("Deleting a tenant also deletes its samples. `muster tenant list --deleted` shows how long `muster tenant undelete ID` can restore them.\n")

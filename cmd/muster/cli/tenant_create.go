@@ -36,6 +36,7 @@ func putTenant(c *cli.Context, std stdio, done string, r request) error {
 	return sendAndPrint(c, std, withChangeFlags(c, r), func(a admin.PutOutcome) {
 		std.changed(done, a.Outcome)
 		std.shorterRetention(c.Args().First(), a.ShorterRetention, a.DryRun)
+		std.bucketRetention(c.Args().First(), a.BucketOutcome, a.DryRun)
 		if a.EndedDeletion == "" {
 			return
 		}

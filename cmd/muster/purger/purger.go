@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
@@ -66,6 +68,7 @@ type Config struct {
 	Marker *ship.Purger
 	Timing timing.Timing
 	Log    *slog.Logger
+	Reg    prometheus.Registerer
 }
 
 // Purger marks the bucket blocks of deleted tenants for deletion, one tenant at a time. The control
@@ -81,12 +84,15 @@ type Purger struct {
 	// count is complete.
 	listedAt time.Time
 	counted  bool
+
+	retention retentionPass
+	metrics   retentionMetrics
 }
 
 // New returns a Purger, which does nothing until Run is called.
 func New(cfg Config) *Purger {
 	cfg.Schedule = cfg.withDefaults()
-	return &Purger{cfg: cfg, checkedAt: map[string]time.Time{}}
+	return &Purger{cfg: cfg, checkedAt: map[string]time.Time{}, metrics: newRetentionMetrics(cfg.Reg)}
 }
 
 // Run checks for pending purges until ctx is canceled.
@@ -133,11 +139,13 @@ func (p *Purger) runDue(ctx context.Context, now time.Time) error {
 	case worker != p.cfg.Node:
 		p.cfg.Marker.Inventory.Clear() // another member counts the bucket's blocks, so drop this node's counts
 		p.listedAt, p.counted = time.Time{}, false
+		p.resetRetention()
 		return nil
 	}
 	p.cfg.Marker.Inventory.TenantLabel, p.cfg.Marker.ReplicaLabel = st.Settings().GetTenantLabel(), st.Settings().GetReplicaLabel()
 	err := p.purgeAll(ctx, due, now)
 	p.count(ctx, now)
+	p.applyRetention(ctx, now)
 	return err
 }
 

@@ -18,7 +18,7 @@ func (n *Node) newControllers() {
 	})
 	purge := purger.Config{
 		Schedule: n.cfg.Purge, Node: n.cfg.Name, Cluster: n.Cluster, Confirmed: n.StateConfirmed.Load,
-		DeletionTime: n.deletionTime, Timing: n.cfg.Timing, Log: n.component("ship"),
+		DeletionTime: n.deletionTime, Timing: n.cfg.Timing, Log: n.component("ship"), Reg: n.Reg,
 	}
 	if n.bucket != nil {
 		purge.Marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}

@@ -86,7 +86,8 @@ func (n *Node) operatorRoutes() http.Handler {
 	mux.Handle("/api/v1/", compressed(admin.New(n.Cluster, admin.Config{
 		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Log: n.component("admin"),
 		Reports: n.newReports(), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
-		ReadTimeout: t.Wait, ChangeTimeout: t.Ask + t.Wait,
+		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
+		ReadTimeout:      t.Wait, ChangeTimeout: t.Ask + t.Wait,
 	})))
 	mux.Handle("GET /{$}", console.Handler())
 	mux.Handle("GET /console/", console.Handler())
@@ -147,4 +148,17 @@ func must[T any](v T, err error) T {
 		panic(err)
 	}
 	return v
+}
+
+// expiringInBucket counts the blocks in the bucket that end at or before each tenant's limit. It
+// returns nil if this node does not count the bucket's blocks.
+func (n *Node) expiringInBucket(limits map[string]int64) *admin.BucketBlocks {
+	if n.inventory == nil {
+		return nil
+	}
+	blocks, bytes, counted := n.inventory.EndingBy(limits)
+	if !counted {
+		return nil
+	}
+	return &admin.BucketBlocks{Blocks: blocks, Bytes: bytes}
 }

@@ -95,6 +95,7 @@ const Settings = ({ of, id }) => html`
       <dt>ring</dt><dd><a class="link" href=${to('slots', { ring: t.ring })}>${t.ring || 'none'}</a></dd>
       <dt>state</dt><dd>${t.state}</dd>
       <dt>local retention</dt><dd>${t.retention || 'cluster default'}</dd>
+      <dt>bucket retention</dt><dd>${t.bucket_retention === '0s' ? 'forever' : t.bucket_retention || 'cluster default'}</dd>
       <dt>out-of-order window</dt><dd>${t.out_of_order_window || 'cluster default'}</dd>
       <dt>identical senders</dt><dd>${t.ha ? (t.ha.enabled ? 'deduplicated' : 'not deduplicated') : 'cluster default'}</dd>
       <dt>relabel rules</dt><dd>${t.relabel ? t.relabel.length || 'none' : 'cluster default'}</dd>

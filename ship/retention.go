@@ -1,0 +1,186 @@
+package ship
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/thanos-io/objstore"
+)
+
+// Expiry selects the blocks of a tenant that are past its bucket retention.
+type Expiry struct {
+	Tenant      string
+	Incarnation uint64
+	// Limit returns the time at or before which a block must end to be marked, in Unix milliseconds,
+	// or 0 if no block may be marked. It gets the bucket's clock, which it must not run ahead of. It
+	// is called concurrently, before each mark, so that a raised retention applies at once.
+	Limit func(bucketTime time.Time) int64
+}
+
+// Expired is the result of marking a tenant's expired blocks.
+type Expired struct {
+	// New is the number of blocks that this call marked. LeftAlone is the number of expired blocks
+	// that have the tenant's label but may hold data of another cluster.
+	New, LeftAlone int
+}
+
+// farFuture stands in for the bucket's clock while that is unknown.
+var farFuture = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// Expire writes deletion marks for a tenant's expired blocks, as of the inventory's last count. It
+// makes no requests unless a block has expired since the previous call.
+func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error) {
+	limit := of.Limit(farFuture)
+	var due []inventoried
+	var ids []ulid.ULID
+	for _, b := range p.Inventory.blocksOf(of.Tenant) {
+		switch marked, checked := p.checked[b.id]; {
+		case !hasExpired(b.endMs, limit):
+		case !checked:
+			due, ids = append(due, b), append(ids, b.id)
+		case !marked:
+			out.LeftAlone++
+		}
+	}
+	if len(due) == 0 {
+		return out, nil
+	}
+	bucketTime, err := p.bucketTime(ctx)
+	if err != nil {
+		return out, fmt.Errorf("read the bucket's clock: %w", err)
+	}
+	known, err := p.Uploads.readRecords(ctx, of.Tenant, of.Incarnation, func(name string) bool { return mayList(name, due) })
+	if err != nil {
+		return out, fmt.Errorf("read the upload records: %w", err)
+	}
+	if p.checked == nil {
+		p.checked = map[ulid.ULID]bool{}
+	}
+	err = each(ctx, ids, func(ctx context.Context, id ulid.ULID) error {
+		m, err := p.Inventory.read(ctx, id)
+		if err != nil || m.Thanos.Labels[p.Inventory.TenantLabel] != of.Tenant || !hasExpired(m.MaxTime, of.Limit(bucketTime)) {
+			return err
+		}
+		own, fresh := classifySources(sourcesOf(id, m), known, p.hasClusterLabel(m)) == ours, false
+		if own {
+			if _, fresh, err = p.mark(ctx, id, "past the bucket_retention of tenant "+of.Tenant, false); err != nil {
+				return fmt.Errorf("mark block %s: %w", id, err)
+			}
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.checked[id] = own
+		if fresh {
+			out.New++
+		} else if !own {
+			out.LeftAlone++
+		}
+		return nil
+	})
+	return out, err
+}
+
+// hasExpired reports whether a block ended by the limit. A block without an end never expires.
+func hasExpired(endMs, limitMs int64) bool { return endMs > 0 && endMs <= limitMs }
+
+func (p *Purger) hasClusterLabel(m Meta) bool {
+	replica := m.Thanos.Labels[p.ReplicaLabel]
+	return replica != "" && replica == p.Uploads.Cluster()
+}
+
+// bucketTime returns the modification time that the bucket gives to a new object. It is independent
+// of the members' clocks, which can all be wrong together.
+func (p *Purger) bucketTime(ctx context.Context) (time.Time, error) {
+	name := "muster/probe/clock-" + p.Uploads.Store
+	if err := p.Bucket.Upload(ctx, name, strings.NewReader("A test write of muster; it may be deleted.\n")); err != nil {
+		return time.Time{}, err
+	}
+	attrs, err := p.Bucket.Attributes(ctx, name)
+	_ = p.Bucket.Delete(ctx, name) // the next call overwrites an object that remains
+	if attrs.LastModified.IsZero() {
+		return farFuture, err
+	}
+	return attrs.LastModified, err
+}
+
+// monthOf returns the bounds of the ULID times that an upload record lists.
+func monthOf(name string) (begin, end time.Time, ok bool) {
+	begin, err := time.Parse(monthLayout+".json", path.Base(name))
+	return begin, begin.AddDate(0, 1, 0), err == nil
+}
+
+// mayList reports whether an upload record may list a source of one of the blocks.
+func mayList(name string, blocks []inventoried) bool {
+	begin, end, ok := monthOf(name)
+	return !ok || slices.ContainsFunc(blocks, func(b inventoried) bool { return b.firstMs < end.UnixMilli() && begin.UnixMilli() <= b.lastMs })
+}
+
+// RecordImports adds to the upload records the blocks that an operator imported for a tenant with
+// the cluster's ID as their replica label. A Compactor that deduplicates by that label removes it,
+// and only the records then show that the compacted blocks belong to this cluster.
+func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation uint64) error {
+	var examined, sources []ulid.ULID
+	for _, b := range p.Inventory.blocksOf(tenant) {
+		if !b.external || p.imports[b.id] {
+			continue
+		}
+		m, err := p.Inventory.read(ctx, b.id)
+		if err != nil {
+			return err
+		}
+		if examined = append(examined, b.id); m.Thanos.Labels[p.Inventory.TenantLabel] == tenant && p.hasClusterLabel(m) {
+			sources = append(sources, sourcesOf(b.id, m)...)
+		}
+	}
+	own := *p.Uploads
+	own.Store += "-imported" // the shipper writes this store's other records concurrently
+	if err := own.Note(ctx, Source{Tenant: tenant, Incarnation: incarnation}, sources, nil); err != nil {
+		return err
+	}
+	if p.imports == nil {
+		p.imports = map[ulid.ULID]bool{}
+	}
+	for _, id := range examined {
+		p.imports[id] = true
+	}
+	return nil
+}
+
+// Recheck forgets which blocks Expire and RecordImports have examined. This releases the entries of
+// deleted blocks, and finds blocks whose upload was recorded late.
+func (p *Purger) Recheck() { p.checked, p.imports = nil, nil }
+
+// recordGracePeriod is how long after the end of its month an upload record is always kept, because
+// its blocks may still be arriving.
+const recordGracePeriod = 7 * 24 * time.Hour
+
+// PruneRecords deletes the upload records of past months from which no block in the bucket has a
+// source, whether those blocks were deleted or never arrived.
+func (p *Purger) PruneRecords(ctx context.Context, now time.Time) error {
+	if err := p.Inventory.Count(ctx); err != nil {
+		return err
+	}
+	folder := uploadsPrefix + p.Uploads.Cluster() + "/"
+	var unused []string
+	err := p.Bucket.Iter(ctx, folder, func(name string) error {
+		tenant, _, _ := strings.Cut(strings.TrimPrefix(name, folder), "/")
+		if _, end, ok := monthOf(name); ok && now.Sub(end) > recordGracePeriod && !mayList(name, p.Inventory.blocksOf(tenant)) {
+			unused = append(unused, name)
+		}
+		return nil
+	}, objstore.WithRecursiveIter())
+	if err != nil {
+		return fmt.Errorf("list the upload records: %w", err)
+	}
+	for _, name := range unused {
+		if err := p.Bucket.Delete(ctx, name); err != nil && !p.Bucket.IsObjNotFoundErr(err) {
+			return fmt.Errorf("delete %s: %w", name, err)
+		}
+	}
+	return nil
+}
