@@ -1,4 +1,4 @@
-//go:build integration && thanos
+//go:build integration
 
 package cli
 
@@ -20,7 +20,7 @@ import (
 // TestThanosAsTheManualRunsIt runs the manual's Queriers, Store Gateways and Compactor.
 func TestThanosAsTheManualRunsIt(t *testing.T) {
 	t.Parallel()
-	testkit.Program(t, "thanos")
+	needThanos(t)
 	b, oneTenant, compact := blocksForThanos(t)
 	b.shows(b.run(commandsIn(sectionOf(t, "docs/query.md", "Thanos Querier"))), "team-a", "team-b")
 	for i, n := range b.nodes {
@@ -77,7 +77,15 @@ func (b thanosBed) run(commands []string) (api string) {
 	return api
 }
 
-func (b thanosBed) startThanos(args []string) {
+// needThanos skips a test unless thanos is on the PATH, also in CI.
+func needThanos(t *testing.T) {
+	t.Helper()
+	if _, err := exec.LookPath("thanos"); err != nil {
+		t.Skip("this test needs thanos on the PATH")
+	}
+}
+
+func (b thanosBed) startThanos(args []string) *exec.Cmd {
 	if args[0] != "query" {
 		args = append(args, "--data-dir", b.t.TempDir())
 	}
@@ -91,6 +99,7 @@ func (b thanosBed) startThanos(args []string) {
 			b.t.Logf("thanos %v:\n%s", args, log.String())
 		}
 	})
+	return cmd
 }
 
 // The shows method waits until a Thanos Querier is connected to the three nodes and the Store
