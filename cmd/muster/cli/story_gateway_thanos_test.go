@@ -169,7 +169,7 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 	})}
 	b.save("bucket.yaml", conf)
 	bucket, window := openBucket(t, conf), time.Now().Truncate(2*time.Hour)
-	older, shipped, recent := counter(window.Add(-96*time.Hour), 480), counter(window.Add(-72*time.Hour), 600), counter(time.Now().Truncate(time.Second).Add(-5*time.Minute), 20)
+	older, shipped := counter(window.Add(-96*time.Hour), 480), counter(window.Add(-72*time.Hour), 600)
 	for _, n := range b.nodes {
 		uploadBlock(t, bucket, map[string]string{"tenant_id": "team-a", "receive_replica": n.cfg.Name}, older)
 	}
@@ -179,14 +179,14 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 
 	b.cli(0, "tenant", "create", "team-a", "--out-of-order-window", "4d", "--retention", "84h")
 	own := sample{labels.FromStrings("__name__", "own", "tenant_id", "team-b"), shipped[0].t, 1}
-	for _, part := range [][]sample{slices.Concat(shipped[:200], shipped[220:], []sample{own}), shipped[200:220]} {
-		b.write(0, "team-a", part...)
-		testkit.Eventually(t, "all replicas have the series", func() error { return b.placed("team-a", 2) })
-		b.cutAndShip("team-a")
-	}
-	b.write(0, "team-a", recent...)
+	late := slices.Clone(shipped[200:220])
+	shipped = slices.Delete(shipped, 200, 220)
+	b.write(0, "team-a", append([]sample{own}, shipped...)...)
+	testkit.Eventually(t, "all replicas have the series", func() error { return b.placed("team-a", 2) })
+	b.cutAndShip("team-a")
 
 	var nodes []string
+	var recent []sample // written after the last cut, so that only the nodes have them
 	for _, n := range b.nodes {
 		nodes = append(nodes, n.cfg.GRPC)
 	}
@@ -224,6 +224,15 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 		}
 	}
 	check(" before the Compactor")
+
+	// A Querier skips the samples of a late block until the Compactor has merged it (docs/query.md).
+	b.write(0, "team-a", late...)
+	b.cutAndShip("team-a")
+	shipped, recent = append(shipped, late...), counter(time.Now().Truncate(time.Second).Add(-5*time.Minute), 20)
+	b.write(0, "team-a", recent...)
+	_, stop := b.startGateway(gateway)
+	b.exact("over a late block", b.nodes[0].cfg.Write, "c_total", slices.Concat(older, shipped, recent))
+	stop()
 	compact := exec.CommandContext(t.Context(), "thanos", "compact", "--objstore.config-file", "bucket.yaml", "--data-dir", t.TempDir(), "--http-address", freeAddress(t, b.net+".9"),
 		"--compact.enable-vertical-compaction", "--deduplication.replica-label=receive_replica", "--consistency-delay=0s", "--delete-delay=0s")
 	compact.Dir = b.dir
