@@ -259,7 +259,7 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 
 // TestGatewayQueryCPU measures the figure in docs/performance.md if MUSTER_GATEWAY_SERIES is set.
 func TestGatewayQueryCPU(t *testing.T) {
-	series, _ := strconv.Atoi(gatewaySeries)
+	series, _ := strconv.Atoi(testOptions["MUSTER_GATEWAY_SERIES"])
 	if series == 0 {
 		t.Skip("set MUSTER_GATEWAY_SERIES to measure")
 	}
@@ -313,6 +313,3 @@ func TestGatewayQueryCPU(t *testing.T) {
 		t.Logf("%s: first %v, then %v", name, costs[name][0], slices.Sorted(slices.Values(costs[name][1:])))
 	}
 }
-
-// gatewaySeries is read before TestMain clears the MUSTER_ variables.
-var gatewaySeries = os.Getenv("MUSTER_GATEWAY_SERIES")
