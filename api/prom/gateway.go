@@ -116,6 +116,7 @@ func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.
 	if removedAt >= now-syncMs && blocks.All.End < min(p.End, removedAt-lastScrapeMs) {
 		q.bucket.warn("removed", "samples may be missing: a node that was removed at %s left them in the bucket only, and the Store Gateway may not have loaded its last blocks yet", timeText(removedAt))
 	}
+	first := p.Begin
 	if p.Begin = max(p.Begin, border); p.Begin > p.End || blocks.Known && !blocks.Foreign.Touches(p) && (p.Begin >= recent || blocks.All.Begin > p.End) {
 		return border
 	}
@@ -128,6 +129,8 @@ func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.
 	case young.Begin > young.End:
 	case blocks.Foreign.Touches(young):
 		border = min(start, blocks.Foreign.End+1)
+	case !blocks.Known && first < border: // the read needs the gateways anyway
+		border = start
 	case !blocks.Known:
 		q.bucket.warn("unknown", "imported samples may be missing: the time range starts before the first sample of tenant %s, and a Store Gateway has not responded since this node started", t.GetId())
 	}

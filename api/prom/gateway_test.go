@@ -245,3 +245,17 @@ func TestReadsFromTheBucketAreCharged(t *testing.T) {
 		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "").Error, "too many bytes")
 	})
 }
+
+func TestQueriesBeforeTheFirstSuccessfulPoll(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		g := apitest.NewGateway(t, blockOf("a", "imported", seriesAt("", oneDay, 10*time.Minute)))
+		g.NoInfo.Store(true)
+		b := gatewayCluster(t, 3, g.Address)
+		b.ApplyAt(ms(2*time.Minute), &clusterpb.PutTenant{Id: "a"})
+		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m"), sample{ms(time.Minute), 1})
+		requireValue(t, b.members[0], "a", countAll, 3)
+		recent := b.members[0].query("a", "count_over_time(m[1h])")
+		require.False(t, recent.complete)
+		require.Contains(t, recent.Warnings[0], "imported samples may be missing")
+	})
+}

@@ -21,8 +21,7 @@ import (
 	"github.com/muster-metrics/muster/ship"
 )
 
-// thanosBed is a cluster whose bucket holds three replicas of one old sample each for team-a and
-// team-b.
+// thanosBed is a cluster whose bucket holds one old sample each for team-a and team-b.
 type thanosBed struct {
 	*bed
 	bucket string
@@ -62,7 +61,7 @@ func blocksForThanos(t *testing.T) (b thanosBed, oneTenant string, compact []str
 		testkit.Eventually(b.t, "all replicas have the sample", func() error { return b.placed(tenant, 1) })
 		b.cutAndShip(tenant)
 	}
-	require.Len(t, b.blockLabels(), 6)
+	require.Len(t, b.blockLabels(), 2)
 
 	compact = commandsIn(sectionOf(t, "docs/operate.md", "Blocks and the bucket"))
 	require.Len(t, compact, 1)

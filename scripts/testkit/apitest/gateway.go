@@ -2,8 +2,10 @@ package apitest
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/oklog/ulid/v2"
@@ -40,6 +42,8 @@ type Gateway struct {
 	infopb.UnimplementedInfoServer
 	Address string
 	Stop    func()
+	// NoInfo makes the Info service fail.
+	NoInfo atomic.Bool
 
 	mu     sync.Mutex
 	blocks []Block
@@ -78,6 +82,9 @@ func (g *Gateway) fail(ctx context.Context) (warnings []string, err error) {
 
 // Info implements infopb.InfoServer.
 func (g *Gateway) Info(context.Context, *infopb.InfoRequest) (*infopb.InfoResponse, error) {
+	if g.NoInfo.Load() {
+		return nil, errors.New("not ready")
+	}
 	out := &infopb.InfoResponse{ComponentType: "store", Store: &infopb.StoreInfo{}}
 	for _, b := range g.blocks {
 		mint, maxt := b.span()
