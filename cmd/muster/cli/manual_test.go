@@ -198,6 +198,7 @@ func (m manual) use(page, language, text string) {
 	case language == "", language == "sh" && (page == "docs/admin-api.md" || page == "docs/install.md"):
 		// Skip blocks with example output, and commands that are run by TestAPIDocumentRuns,
 		// install_test.go or scripts/packages.
+	case page == "docs/long-term-storage.md": // this page is tested by TestLongTermStorageAsTheManualSetsItUp
 	case language == "nginx", language == "haproxy": // load balancer configurations are tested in story_loadbalancer_test.go
 	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
 	case begins("curl "):

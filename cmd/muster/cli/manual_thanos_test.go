@@ -63,8 +63,8 @@ func blocksForThanos(t *testing.T) (b thanosBed, oneTenant string, compact []str
 	}
 	require.Len(t, b.blockLabels(), 2)
 
-	compact = commandsIn(sectionOf(t, "docs/operate.md", "Blocks and the bucket"))
-	require.Len(t, compact, 1)
+	section := sectionOf(t, "docs/long-term-storage.md", "Store Gateway and Compactor")
+	compact = []string{"thanos compact --objstore.config-file bucket.yaml " + matchIn(t, section, `(--wait .*)`) + " " + matchIn(t, section, `(--deduplication.replica-label=\w+)`)}
 	replica := matchIn(t, compact[0], `--deduplication.replica-label=(\w+)`)
 	require.Contains(t, readDoc(t, "docs/move-from-thanos.md"), "--deduplication.replica-label="+replica)
 	oneTenant = sectionOf(t, "docs/query.md", "A Querier for one tenant")
