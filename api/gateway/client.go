@@ -30,6 +30,8 @@ type Config struct {
 	TLS *tls.Config
 	// Timeout is how long a read waits for a gateway's next message. Default DefaultTimeout.
 	Timeout time.Duration
+	// AllClusters also reads the blocks that other muster clusters have built in the same bucket.
+	AllClusters bool
 	// Busy reports whether queries are queued on this node. Reads then give up early on a gateway
 	// that responds to no read, and so free their places. It may be nil.
 	Busy   func() bool
@@ -40,14 +42,18 @@ type Config struct {
 
 // Client reads from Store Gateways. It is safe for concurrent use.
 type Client struct {
-	shards [][]*endpoint
+	shards      [][]*endpoint
+	allClusters bool
 }
+
+// ReadsAllClusters returns Config.AllClusters.
+func (c *Client) ReadsAllClusters() bool { return c.allClusters }
 
 // New returns a client, which connects on first use. The caller must close it.
 func New(cfg Config) (*Client, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	c, m := &Client{shards: make([][]*endpoint, len(cfg.Shards))}, newMetrics(cfg.Reg)
+	c, m := &Client{shards: make([][]*endpoint, len(cfg.Shards)), allClusters: cfg.AllClusters}, newMetrics(cfg.Reg)
 	for i, addresses := range cfg.Shards {
 		for _, address := range addresses {
 			e, err := newEndpoint(address, cfg, m)

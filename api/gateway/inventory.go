@@ -18,6 +18,8 @@ type Tenant struct {
 	Label, ReplicaLabel string
 	// Cluster is the replica label's value on the blocks that this cluster builds.
 	Cluster string
+	// AllClusters includes the blocks that other clusters have built for a tenant with this ID.
+	AllClusters bool
 	// NotBefore hides the samples and blocks that are older than this time in Unix milliseconds,
 	// because they may belong to a deleted tenant with the same ID. 0 hides nothing.
 	NotBefore int64
@@ -30,6 +32,8 @@ type Blocks struct {
 	// All spans the tenant's blocks. Foreign spans the blocks that lack this cluster's replica
 	// label, such as imported blocks. Begin is greater than End if there are no such blocks.
 	All, Foreign ring.Period
+	// OtherCluster is the ID of a cluster whose blocks for this tenant ID are left out, if any.
+	OtherCluster string
 
 	starts []int64 // start times of the runs of adjacent blocks, in any order
 }
@@ -95,6 +99,10 @@ func (c *Client) Blocks(ctx context.Context, t Tenant) Blocks {
 			}
 			known = true
 			for _, run := range v.runsOf(t) {
+				if t.excludes(run.replica) {
+					b.OtherCluster = max(b.OtherCluster, run.replica)
+					continue
+				}
 				b.All, b.starts = span(b.All, run.Period), append(b.starts, run.Begin)
 				if run.replica != t.Cluster {
 					b.Foreign = span(b.Foreign, run.Period)

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -78,12 +79,34 @@ func (t Tenant) hints(message string) *anypb.Any {
 	if t.NotBefore != 0 {
 		ms = append(ms, &storepb.LabelMatcher{Type: storepb.LabelMatcher_RE, Name: "__block_id", Value: createdSince(t.NotBefore)})
 	}
+	if !t.AllClusters {
+		ms = append(ms, &storepb.LabelMatcher{Type: storepb.LabelMatcher_NRE, Name: t.ReplicaLabel, Value: otherClusterIDs(t.Cluster)})
+	}
 	out := &anypb.Any{TypeUrl: "type.googleapis.com/hintspb." + message}
 	for _, m := range ms {
 		encoded, _ := m.MarshalVT() // encoding a matcher cannot fail
 		out.Value = field.AppendBytes(out.Value, hintBlockMatchers, encoded)
 	}
 	return out
+}
+
+// hexDigits are the characters of a cluster ID.
+const hexDigits = "0123456789abcdef"
+
+// excludes reports whether a block with this value of the replica label belongs to another cluster
+// and is not read.
+func (t Tenant) excludes(replica string) bool {
+	return !t.AllClusters && replica != t.Cluster && len(replica) == len(t.Cluster) && strings.Trim(replica, hexDigits) == ""
+}
+
+// otherClusterIDs returns a regular expression for all cluster IDs except one. It has one
+// alternative for each position of the first difference.
+func otherClusterIDs(own string) string {
+	var others []string
+	for i := range len(own) {
+		others = append(others, fmt.Sprintf("%s[%s][0-9a-f]{%d}", own[:i], strings.Replace(hexDigits, own[i:i+1], "", 1), len(own)-i-1))
+	}
+	return strings.Join(others, "|")
 }
 
 // createdSince returns a regular expression for the ULIDs that were created at or after a time in

@@ -45,6 +45,8 @@ type bucketReads struct {
 	hidden  int64                         // creation time of a tenant whose older samples were not read, or 0
 	oldest  map[string]int64              // time of each tenant's oldest sample on any member
 	written map[[2]string]func() []string // sorted values by tenant and exported_ label; see wroteAs
+
+	otherCluster string // ID of a cluster whose blocks were not read, or ""
 }
 
 // bucketRead is the outcome of the part of a tenantRead that went to the bucket.
@@ -75,6 +77,7 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, mint, 
 	}
 	settings, p := q.state.Settings(), coverage.PeriodOf(mint, maxt)
 	tenant := gateway.Tenant{ID: t.GetId(), Label: settings.GetTenantLabel(), ReplicaLabel: settings.GetReplicaLabel(), Cluster: q.state.Cluster().GetId()}
+	tenant.AllClusters = q.api.cfg.Gateway.ReadsAllClusters()
 	if q.state.IsNameReused(t) {
 		if tenant.NotBefore = max(t.GetCreatedMs(), 1); p.Begin < min(tenant.NotBefore, q.api.cfg.Now().UnixMilli()-recentMs) {
 			q.bucket.mu.Lock()
@@ -88,6 +91,11 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, mint, 
 	}
 	if p.Begin > p.End {
 		return gateway.Selection{}, false
+	}
+	if other := q.api.cfg.Gateway.Blocks(ctx, tenant).OtherCluster; other != "" {
+		q.bucket.mu.Lock()
+		q.bucket.otherCluster = other
+		q.bucket.mu.Unlock()
 	}
 	return gateway.Selection{
 		Tenant: tenant, MinTime: p.Begin, MaxTime: p.End,
@@ -387,6 +395,9 @@ func (b *bucketReads) infos() (texts []string) {
 	}
 	if b.hidden != 0 {
 		texts = append(texts, "samples before "+timeText(b.hidden)+" were not read from the bucket, because a deleted tenant had the same name")
+	}
+	if b.otherCluster != "" {
+		texts = append(texts, "blocks that the cluster "+b.otherCluster+" uploaded for a tenant of this name were not read; see --store-gateway.all-clusters")
 	}
 	return texts
 }

@@ -259,3 +259,27 @@ func TestQueriesBeforeTheFirstSuccessfulPoll(t *testing.T) {
 		require.Contains(t, recent.Warnings[0], "imported samples may be missing")
 	})
 }
+
+func TestBlocksOfAnotherClusterAreReadOnlyOnRequest(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		own := newTestClusterAt(t, base, 1, 1).State().Cluster().GetId()
+		blocks := []apitest.Block{blockOf("a", own, seriesAt("from own", 20*oneDay)), blockOf("a", "abc", seriesAt("from node", 20*oneDay))}
+		for _, i := range []int{0, 15, 31} {
+			other := own[:i] + map[bool]string{true: "1", false: "0"}[own[i] == '0'] + own[i+1:]
+			blocks = append(blocks, blockOf("a", other, seriesAt("from "+other, 20*oneDay)))
+		}
+		g := apitest.NewGateway(t, blocks...)
+		b := gatewayCluster(t, 3, g.Address)
+		b.AddTenant("a")
+		requireValue(t, b.members[0], "a", countAll, 2)
+		require.JSONEq(t, `["node","own"]`, listed(t, b.members[0], "a", "label/from/values", ""))
+		require.Contains(t, b.members[0].query("a", countAll).Infos[1], "--store-gateway.all-clusters")
+
+		all, err := gateway.New(gateway.Config{Shards: [][]string{{g.Address}}, AllClusters: true})
+		require.NoError(t, err)
+		defer all.Close()
+		b = newTestClusterAt(t, base.Add(-100*oneDay), 3, 3, func(c *Config) { c.Gateway = all })
+		b.AddTenant("a")
+		requireValue(t, b.members[0], "a", countAll, 5)
+	})
+}

@@ -44,6 +44,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "objstore.config-file", Usage: "file containing --objstore.config"},
 		&cli.StringSliceFlag{Name: "store-gateway.address", Usage: "HOST:PORT of the Thanos Store Gateways through which queries read the bucket; all comma-separated gateways must respond, and one of A|B", DefaultText: "queries read only the nodes"},
 		&cli.DurationFlag{Name: "store-gateway.timeout", Value: gateway.DefaultTimeout, Usage: "how long a query waits for a Store Gateway's next message"},
+		&cli.BoolFlag{Name: "store-gateway.all-clusters", Usage: "also read the blocks that other muster clusters uploaded for a tenant of the same name"},
 		&cli.BoolFlag{Name: "store-gateway.tls", Usage: "use TLS for the Store Gateways; implied by the other --store-gateway.tls flags"},
 		&cli.StringFlag{Name: "store-gateway.tls-ca", Usage: "CA file to verify the Store Gateways", DefaultText: "the system's CAs"},
 		&cli.StringFlag{Name: "store-gateway.tls-cert", Usage: "client certificate file for the Store Gateways"},
@@ -180,6 +181,7 @@ func storeGatewayConfig(c *cli.Context) (cfg server.StoreGatewayConfig, err erro
 	if cfg.Timeout = c.Duration("store-gateway.timeout"); cfg.Timeout <= 0 {
 		return cfg, fmt.Errorf("--store-gateway.timeout %v: want a positive duration, such as 1m", cfg.Timeout)
 	}
+	cfg.AllClusters = c.Bool("store-gateway.all-clusters")
 	files := promconfig.TLSConfig{
 		CAFile: c.String("store-gateway.tls-ca"), CertFile: c.String("store-gateway.tls-cert"), KeyFile: c.String("store-gateway.tls-key"),
 		ServerName: c.String("store-gateway.tls-server-name"),
