@@ -283,3 +283,54 @@ func TestBlocksOfAnotherClusterAreReadOnlyOnRequest(t *testing.T) {
 		requireValue(t, b.members[0], "a", countAll, 5)
 	})
 }
+
+func TestRecentBlocksImportedWithTheClustersIDAreRead(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		own := newTestClusterAt(t, base, 1, 1).State().Cluster().GetId()
+		g := apitest.NewGateway(t, blockOf("imported", own, seriesAt("", 4*time.Hour, 150*time.Minute)), blockOf("uploaded", own, seriesAt("", 121*time.Minute)))
+		b := gatewayCluster(t, 3, g.Address)
+		b.ApplyAt(ms(2*time.Hour), &clusterpb.PutTenant{Id: "imported"}, &clusterpb.PutTenant{Id: "uploaded"})
+		for _, tenant := range []string{"imported", "uploaded"} {
+			b.write(b.AddTenant(tenant), labels.FromStrings("__name__", "m"), sample{ms(121 * time.Minute), 1})
+		}
+		m := b.members[0]
+		requireValue(t, m, "imported", countAll, 3)
+		requireValue(t, m, "imported", "sum(count_over_time(m[170m]))", 2)
+		g.Stop()
+		requireValue(t, m, "uploaded", "sum(count_over_time(m[170m]))", 1)
+	})
+}
+
+// A block of out-of-order samples starts with its window, which may be long before its first sample.
+func TestImportedSamplesJustBeforeTheFirstWriteAreRead(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		window := base.Sub(base.Add(-oneDay).Truncate(2 * time.Hour)) // age of a window's start
+		g := apitest.NewGateway(t, blockOf("a", "imported", seriesAt("", window+time.Hour, window-30*time.Minute)))
+		b := gatewayCluster(t, 3, g.Address)
+		key := b.AddTenant("a")
+		for _, age := range []time.Duration{window - 70*time.Minute, window - 65*time.Minute} {
+			b.write(key, labels.FromStrings("__name__", "m"), sample{ms(age), 1})
+		}
+		requireValue(t, b.members[0], "a", countAll, 4)
+		b.write(key, labels.FromStrings("__name__", "m"), sample{ms(window - 68*time.Minute), 1})
+		for _, m := range b.members {
+			require.NoError(t, m.DB.Cut(t.Context(), key))
+		}
+		requireValue(t, b.members[0], "a", countAll, 5)
+		requireValue(t, b.members[0], "a", fmt.Sprintf("sum(count_over_time(m[%ds]))", int((window-time.Minute).Seconds())), 4)
+	})
+}
+
+func TestALabelValueThatIsWrittenUnderBothNamesIsNotCountedTwiceSilently(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		old := 16 * oneDay // past the retention, but still on the members
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("exported_tenant_id x", old))).Address)
+		key := b.AddTenant("a")
+		b.write(key, labels.FromStrings("__name__", "m", "tenant_id", "x"), sample{ms(old), 1})
+		requireValue(t, b.members[0], "a", countAll, 1)
+		b.write(key, labels.FromStrings("__name__", "other", "exported_tenant_id", "x"), sample{ms(time.Minute), 1})
+		got := b.members[0].query("a", countAll)
+		require.False(t, got.complete, string(got.Data))
+		require.Contains(t, got.Warnings[0], `both tenant_id="x" and exported_tenant_id="x"`)
+	})
+}
