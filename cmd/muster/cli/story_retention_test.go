@@ -16,19 +16,20 @@ import (
 
 func shortBlocks(c *server.Config) { c.BlockDuration = 10 * time.Second }
 
-// oldBlock creates a tenant with a retention of 30 days, and a block of the given age on each node.
+// oldBlock creates a tenant with a retention of 30 days, and a block of the given age on each
+// of up to three replicas.
 func (b *bed) oldBlock(tenant string, age time.Duration) {
 	b.t.Helper()
 	b.cli(0, "tenant", "create", tenant, "--retention", "30d", "--out-of-order-window", "20d")
 	b.write(0, tenant, batch("m", 1, time.Now().Add(-age).UnixMilli())...)
-	testkit.Eventually(b.t, "each node has a block of "+tenant, func() error {
+	testkit.Eventually(b.t, "each replica has a block of "+tenant, func() error {
 		for _, n := range b.nodes {
 			key := tsdb.Key{Tenant: tenant, Incarnation: n.node.Cluster.State().Tenant(tenant).GetIncarnation()}
 			if err := n.node.TSDB.Cut(b.t.Context(), key); err != nil {
 				return err
 			}
 		}
-		return b.hasBlocks(tenant, len(b.nodes))
+		return b.hasBlocks(tenant, min(len(b.nodes), 3))
 	})
 }
 
