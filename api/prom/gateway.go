@@ -1,6 +1,7 @@
 package prom
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/api/gateway"
@@ -44,7 +46,7 @@ type bucketReads struct {
 	used    bool
 	hidden  int64                         // creation time of a tenant whose older samples were not read, or 0
 	oldest  map[string]int64              // time of each tenant's oldest sample on any member
-	written map[[2]string]func() []string // sorted values by tenant and exported_ label; see wroteAs
+	written map[[2]string]func() []string // sorted values by tenant and label; see membersHave
 
 	otherCluster string // ID of a cluster whose blocks were not read, or ""
 }
@@ -115,7 +117,8 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, mint, 
 func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.Tenant, p ring.Period) int64 {
 	now := q.api.cfg.Now().UnixMilli()
 	recent := now - recentMs
-	border := max(q.state.ExpiredBefore(t, now), min(t.GetCreatedMs(), recent))
+	expired := q.state.ExpiredBefore(t, now)
+	border := max(expired, min(t.GetCreatedMs(), recent))
 	removedEnd, removedAt := removedUntil(q.state, t, p, now)
 	if border = max(border, removedEnd); p.End < border && removedAt < now-syncMs {
 		return border
@@ -125,16 +128,23 @@ func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.
 		q.bucket.warn("removed", "samples may be missing: a node that was removed at %s left them in the bucket only, and the Store Gateway may not have loaded its last blocks yet", timeText(removedAt))
 	}
 	first := p.Begin
-	if p.Begin = max(p.Begin, border); p.Begin > p.End || blocks.Known && !blocks.Foreign.Touches(p) && (p.Begin >= recent || blocks.All.Begin > p.End) {
+	if p.Begin = max(p.Begin, border); p.Begin > p.End || blocks.Known && (blocks.All.Begin > p.End || p.Begin >= recent && !blocks.All.Touches(p)) {
 		return border
 	}
-	start := max(t.GetCreatedMs(), q.oldestSample(ctx, t, p.Begin))
+	oldest := q.oldestSample(ctx, t, p.Begin)
+	start := max(t.GetCreatedMs(), q.firstSampleBound(oldest))
 	if !blocks.Known || blocks.All.Begin < start {
 		border = max(border, min(start, recent))
 	}
+	if oldest < expired { // recent queries must not need a gateway just because the retention is short
+		start = max(t.GetCreatedMs(), oldest)
+	}
 	// The members still have this cluster's recent blocks, so only other systems' blocks matter.
+	// Imported blocks may have the cluster's replica label, but start before the members' samples.
 	switch young := (ring.Period{Begin: max(p.Begin, recent), End: min(p.End, start-1)}); {
 	case young.Begin > young.End:
+	case blocks.All.Begin < oldest && blocks.All.Touches(young):
+		border = min(start, blocks.All.End+1)
 	case blocks.Foreign.Touches(young):
 		border = min(start, blocks.Foreign.End+1)
 	case !blocks.Known && first < border: // the read needs the gateways anyway
@@ -143,6 +153,15 @@ func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.
 		q.bucket.warn("unknown", "imported samples may be missing: the time range starts before the first sample of tenant %s, and a Store Gateway has not responded since this node started", t.GetId())
 	}
 	return border
+}
+
+// firstSampleBound returns a time that is not before the members' first sample, given the oldest
+// time that they report. A block of out-of-order samples reports the start of its window.
+func (q *query) firstSampleBound(oldest int64) int64 {
+	if window := cmp.Or(q.api.cfg.BlockDuration, 2*time.Hour).Milliseconds(); oldest%window == 0 && oldest < coverage.FarTime {
+		return oldest + window
+	}
+	return oldest
 }
 
 // inBucketOnly reports whether a removed node's store has left its blocks in the bucket and on no
@@ -203,8 +222,19 @@ func (q *query) oldestSample(ctx context.Context, t *clusterpb.Tenant, enough in
 	return oldest
 }
 
-// wroteAs implements gateway.Selection.WroteAs with the series that the members have.
+// wroteAs implements gateway.Selection.WroteAs with the series that the members have. It warns if
+// they have the value under both names, because the bucket does not tell those series apart.
 func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name, value string) bool {
+	found := q.membersHave(ctx, t, name, value, exported.Lacking(original))
+	if found && q.membersHave(ctx, t, original, value, nil) {
+		q.bucket.warn("renamed", "samples may be missing or count twice: tenant %s writes both %s=%q and %s=%q, and the bucket returns both as %[4]s", t.GetId(), original, value, name, value)
+	}
+	return found
+}
+
+// membersHave reports whether a member has a series with a label value that also matches ms. The
+// values are cached by name, so ms must be the same in all calls for a name.
+func (q *query) membersHave(ctx context.Context, t *clusterpb.Tenant, name, value string, ms []*labels.Matcher) bool {
 	b, key := &q.bucket, [2]string{t.GetId(), name}
 	b.mu.Lock()
 	if b.written == nil {
@@ -213,7 +243,7 @@ func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name
 	if b.written[key] == nil {
 		b.written[key] = sync.OnceValue(func() []string {
 			var all stringSet
-			req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: name, Matchers: matchersPB(slices.Concat(exported.Having(name), exported.Lacking(original)))}
+			req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: name, Matchers: matchersPB(slices.Concat(exported.Having(name), ms))}
 			for _, resp := range q.inquire(ctx, t, req) {
 				all.add(resp.GetValues()...)
 			}
