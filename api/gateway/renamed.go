@@ -38,7 +38,7 @@ func (s Selection) restore(ls labels.Labels) labels.Labels {
 		for name := names.After(original); ls.Has(name); name = names.After(name) {
 			last = name
 		}
-		if value := ls.Get(last); last != "" && !s.WroteAs(original, last, value) {
+		if value := ls.Get(last); last != "" && !s.WroteAs(original, last, ls) {
 			ls = labels.NewBuilder(ls).Del(last).Set(original, value).Labels()
 		}
 	}

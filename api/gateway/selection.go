@@ -27,9 +27,9 @@ type Selection struct {
 	// Charge reserves memory in bytes, or releases it if the number is negative. An error ends the
 	// read, which returns an error that wraps it.
 	Charge func(bytes int64) error
-	// WroteAs reports whether the tenant writes series that have the label name with this value, and
-	// that lack the label original. Such a label looks as if an upload had renamed it.
-	WroteAs func(original, name, value string) bool
+	// WroteAs reports whether the tenant wrote the series ls with the label name, and without the
+	// label original. Such a label looks as if an upload had renamed it.
+	WroteAs func(original, name string, ls labels.Labels) bool
 }
 
 // anyName matches every series. A gateway returns no series unless some matcher applies to a label

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -31,8 +32,9 @@ const (
 	// recentMs is the age below which a time counts as recent. Queries of recent times must work
 	// without a gateway, even if they reach back before the creation of a new tenant.
 	recentMs = int64(3 * time.Hour / time.Millisecond)
-	// syncMs is how long a gateway may need to load a new block, as in ship.DelayedLedger.
-	syncMs = int64(time.Hour / time.Millisecond)
+	// syncMs is how long after a write a gateway may lack its sample: the block is uploaded within
+	// four hours, and loaded within another hour, as in ship.DelayedLedger.
+	syncMs = int64(5 * time.Hour / time.Millisecond)
 	// lastScrapeMs is how long before its removal a node received an active tenant's last sample.
 	lastScrapeMs = int64(defaultLookback / time.Millisecond)
 )
@@ -48,7 +50,8 @@ type bucketReads struct {
 	oldest  map[string]int64              // time of each tenant's oldest sample on any member
 	written map[[2]string]func() []string // sorted values by tenant and label; see membersHave
 
-	otherCluster string // ID of a cluster whose blocks were not read, or ""
+	otherCluster string       // ID of a cluster whose blocks were not read, or ""
+	lookups      atomic.Int64 // number of single series that wroteAs has looked up
 }
 
 // bucketRead is the outcome of the part of a tenantRead that went to the bucket.
@@ -107,7 +110,7 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, mint, 
 			}
 			return q.chargeRead(n)
 		},
-		WroteAs: func(original, name, value string) bool { return q.wroteAs(ctx, t, original, name, value) },
+		WroteAs: func(original, name string, ls labels.Labels) bool { return q.wroteAs(ctx, t, original, name, ls) },
 	}, true
 }
 
@@ -125,7 +128,7 @@ func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.
 	}
 	blocks := q.api.cfg.Gateway.Blocks(ctx, tenant)
 	if removedAt >= now-syncMs && blocks.All.End < min(p.End, removedAt-lastScrapeMs) {
-		q.bucket.warn("removed", "samples may be missing: a node that was removed at %s left them in the bucket only, and the Store Gateway may not have loaded its last blocks yet", timeText(removedAt))
+		q.bucket.warn("removed", "samples may be missing: a removed node that took writes until %s left them in the bucket only, and the Store Gateway may not have loaded its last blocks yet", timeText(removedAt))
 	}
 	first := p.Begin
 	if p.Begin = max(p.Begin, border); p.Begin > p.End || blocks.Known && (blocks.All.Begin > p.End || p.Begin >= recent && !blocks.All.Touches(p)) {
@@ -222,14 +225,30 @@ func (q *query) oldestSample(ctx context.Context, t *clusterpb.Tenant, enough in
 	return oldest
 }
 
-// wroteAs implements gateway.Selection.WroteAs with the series that the members have. It warns if
-// they have the value under both names, because the bucket does not tell those series apart.
-func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name, value string) bool {
-	found := q.membersHave(ctx, t, name, value, exported.Lacking(original))
-	if found && q.membersHave(ctx, t, original, value, nil) {
-		q.bucket.warn("renamed", "samples may be missing or count twice: tenant %s writes both %s=%q and %s=%q, and the bucket returns both as %[4]s", t.GetId(), original, value, name, value)
+// maxSeriesLookups limits how many single series one query looks up on the members; see wroteAs.
+const maxSeriesLookups = 1000
+
+// wroteAs implements gateway.Selection.WroteAs with the series that the members have. If they have
+// the value under both names, it looks up the series itself, and warns unless they have exactly one
+// of its two forms.
+func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name string, ls labels.Labels) bool {
+	value := ls.Get(name)
+	if found := q.membersHave(ctx, t, name, value, exported.Lacking(original)); !found || !q.membersHave(ctx, t, original, value, nil) {
+		return found
 	}
-	return found
+	has := func(ls labels.Labels, without string) bool {
+		ms := exported.Lacking(without)
+		ls.Range(func(l labels.Label) { ms = append(ms, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value)) })
+		req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: model.MetricNameLabel, Matchers: matchersPB(ms)}
+		return slices.ContainsFunc(q.inquire(ctx, t, req), func(resp *peerpb.LabelsResponse) bool { return len(resp.GetValues()) > 0 })
+	}
+	if q.bucket.lookups.Add(1) <= maxSeriesLookups {
+		if found := has(ls, original); found != has(labels.NewBuilder(ls).Del(name).Set(original, value).Labels(), name) {
+			return found
+		}
+	}
+	q.bucket.warn("renamed", "samples may be missing or count twice: tenant %s writes both %s=%q and %s=%q, and the bucket returns both as %[4]s", t.GetId(), original, value, name, value)
+	return true
 }
 
 // membersHave reports whether a member has a series with a label value that also matches ms. The

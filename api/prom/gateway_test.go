@@ -329,6 +329,8 @@ func TestALabelValueThatIsWrittenUnderBothNamesIsNotCountedTwiceSilently(t *test
 		b.write(key, labels.FromStrings("__name__", "m", "tenant_id", "x"), sample{ms(old), 1})
 		requireValue(t, b.members[0], "a", countAll, 1)
 		b.write(key, labels.FromStrings("__name__", "other", "exported_tenant_id", "x"), sample{ms(time.Minute), 1})
+		requireValue(t, b.members[0], "a", countAll, 1)
+		b.write(key, labels.FromStrings("__name__", "m", "exported_tenant_id", "x"), sample{ms(time.Minute), 1})
 		got := b.members[0].query("a", countAll)
 		require.False(t, got.complete, string(got.Data))
 		require.Contains(t, got.Warnings[0], `both tenant_id="x" and exported_tenant_id="x"`)

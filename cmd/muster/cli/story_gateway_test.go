@@ -35,9 +35,15 @@ func TestAStoreInTheBucketOnlyIsReadThroughTheGateway(t *testing.T) {
 			External: labels.FromStrings("tenant_id", "solo", "receive_replica", l.nodes[0].node.Cluster.State().Cluster().GetId()),
 			Series:   []apitest.BlockSeries{{Labels: labels.FromStrings("__name__", "uploaded"), Chunk: chunk}},
 		})
-		l.stop(0)
-		l.nodes[0].cfg.StoreGateway.Shards = [][]string{{g.Address}}
-		l.start(0)
+		connect := func(g *apitest.Gateway) {
+			l.stop(0)
+			l.nodes[0].cfg.StoreGateway.Shards = [][]string{{g.Address}}
+			l.start(0)
+		}
+		connect(apitest.NewGateway(t))
+		out, msg, _ := l.try(0, "query", "-t", "solo", "count_over_time(uploaded[1h])")
+		require.Contains(t, out+msg, "may not have loaded its last blocks yet")
+		connect(g)
 		require.Len(t, l.query(0, "-t", "solo", "count_over_time(uploaded[1h])"), 1)
 		shows := func(want string, args ...string) {
 			testkit.Eventually(t, want, func() error {
