@@ -42,6 +42,9 @@ type Table struct {
 	// The spans function groups the table's epochs lazily, on the first read. While slots are
 	// moving, a table may be replaced after half a second without ever being read.
 	spans func() []Span
+	// The parts map caches the results of For by Shards. It has fewer than two entries per slot.
+	parts sync.Map
+	first int // the ring's number for slot 0; only results of For have another value than 0
 }
 
 // ErrMoved means that a step was planned for a slot that has changed since.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/prometheus/prometheus/storage"
 )
@@ -16,6 +17,10 @@ type Quota struct {
 	// Slots is the set of slots whose series this store counts to estimate the cluster-wide number.
 	// If it is nil, the store does not enforce the limit.
 	Slots *SlotSet
+	// Resharded is true while series that the tenant already has may arrive here for the first time,
+	// because its shards have changed. The store then allows a margin, so that they are not refused
+	// just because its slots have more than their share of them.
+	Resharded bool
 }
 
 // SlotSet is a set of ring slots. The total number of series is extrapolated from the series in
@@ -57,6 +62,9 @@ const replicaAllowance = 0.5
 // series.
 func (q Quota) limit(replicated bool) float64 {
 	most := float64(q.Series) * float64(q.Slots.counted) / float64(q.Slots.slots)
+	if q.Resharded { // 5% and four standard deviations
+		most += most/20 + 4*math.Sqrt(most*(1-q.Slots.Share()))
+	}
 	if replicated {
 		most += replicaAllowance * most
 	}

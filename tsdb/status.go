@@ -129,6 +129,12 @@ func (d *DB) Series(key Key) (n uint64) {
 	return n
 }
 
+// SeriesIn returns the number of the tenant's head series in the given slots, or 0 if it is not open.
+func (d *DB) SeriesIn(key Key, slots *SlotSet) (n int64) {
+	d.ifOpen(key, func(e *engine) { n = e.counter.countOnce(slots) })
+	return n
+}
+
 // HeadSeries returns the number of series in all heads. Its cost does not depend on the number of
 // tenants.
 func (d *DB) HeadSeries() uint64 { return uint64(max(d.cfg.series.Load(), 0)) }

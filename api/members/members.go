@@ -150,7 +150,14 @@ type Answer[A any] struct {
 // name, and the names of the members that did not respond. It skips members that have been out of
 // contact, or that have not responded to an earlier request yet.
 func (q Question[Q, A]) AskAll(ctx context.Context, query Q) (answers []Answer[A], missing []string) {
+	return q.AskSome(ctx, query, func(string) bool { return true })
+}
+
+// AskSome is like AskAll, but asks only the members that the callback selects.
+func (q Question[Q, A]) AskSome(ctx context.Context, query Q, selected func(node string) bool) (answers []Answer[A], missing []string) {
 	live, missing := q.group.Live()
+	others := func(node string) bool { return !selected(node) }
+	live, missing = slices.DeleteFunc(slices.Clone(live), others), slices.DeleteFunc(missing, others)
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	for _, node := range live {

@@ -90,7 +90,7 @@ func removedUntil(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64
 		if source.Kind != coverage.Epochs {
 			continue
 		}
-		for _, m := range source.Ring.Table.Complete(source.Period, st.Reach(), onMember) {
+		for _, m := range source.Table().Complete(source.Period, st.Reach(), onMember) {
 			backfilled := slices.ContainsFunc(m.Span.Targets, func(to ring.Target) bool { return st.Holder(to.Store) != nil })
 			if !backfilled && slices.ContainsFunc(m.Silent, func(s ring.Store) bool { return inBucketOnly(st, s) }) {
 				end, written = max(end, m.Period.End+1), max(written, min(m.Span.Written.End, now))

@@ -123,8 +123,8 @@ func (s scope) part(all ring.SlotSet) ring.SlotSet {
 	if s.parts == 0 {
 		return all
 	}
-	parts := min(s.parts, all.Total) // the number of subsets divides the slot count, because both are powers of two
-	return all.Where(func(slot int) bool { return slot%parts == s.turn%parts })
+	// A tenant may have fewer shards than there are subsets. Both numbers are powers of two.
+	return ring.AllSlots(max(all.Total, s.parts)).Where(func(slot int) bool { return all.Has(slot%all.Total) && slot%s.parts == s.turn%s.parts })
 }
 
 // compareWith compares per-minute sample checksums (digests) of the selected tenants with another
@@ -146,6 +146,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 	if sc.stableSlotsOnly {
 		written = written.Widen(clockSlack.Milliseconds())
 	}
+	var all requests
 	for _, tenants := range h.tenantsByRoutes(st, in, written) {
 		if sc.tenants != nil {
 			tenants.keys = slices.DeleteFunc(tenants.keys, func(k tsdb.Key) bool { return !sc.tenants[k.Tenant] })
@@ -154,13 +155,13 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 			tenants.keys = h.withoutExpired(st, tenants.keys, in)
 		}
 		for _, group := range sc.divide(tenants.routes, h.self(st), p.store, in) {
-			if group.slots.Empty() {
-				continue
-			}
-			c := comparison{timeoutConn{conn, cmp.Or(h.recvTimeout, defaultRecvTimeout)}, group.minutes, group.slots, kept, sc.chunksFirst, isolateUnreadable, nil}
-			for part := range slices.Chunk(tenants.keys, tenantsPerRequest) {
-				errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error { return onDifference(c, d) }))
-			}
+			all.add(group, tenants.keys)
+		}
+	}
+	for _, r := range all.list {
+		c := comparison{timeoutConn{conn, cmp.Or(h.recvTimeout, defaultRecvTimeout)}, r.minutes, r.slots, kept, sc.chunksFirst, isolateUnreadable, nil}
+		for part := range slices.Chunk(r.keys, tenantsPerRequest) {
+			errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error { return onDifference(c, d) }))
 		}
 	}
 	return gaps, errors.Join(errs...)

@@ -178,16 +178,16 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	}
 	remaining = map[tsdb.Key][]tsdb.Interval{}
 	anyClosed := false
-	for number, keys := range h.tenantsByRing(st, diff.NewMinutes(minutes), written) {
+	for on, keys := range h.tenantsByPlacement(st, diff.NewMinutes(minutes), written) {
 		powerCutGap := coverage.Gap{Period: ring.Period{Begin: lost.Mint, End: lost.Maxt}, Level: coverage.Cut}
-		commonMissing := h.missingOf(st, number, tsdb.Key{}, powerCutGap, compared, nil) // ranges still missing for tenants that have no other recorded loss on any replica
+		commonMissing := h.missingOf(st, on, tsdb.Key{}, powerCutGap, compared, nil) // ranges still missing for tenants that have no other recorded loss on any replica
 		for _, k := range keys {
 			own, missing := powerCutGap, commonMissing
 			if slices.ContainsFunc(h.cfg.Data.Gaps().Of(k), func(g tsdb.Interval) bool { return !g.PowerCut }) {
 				own.Level = coverage.Damaged
 			}
 			if own != powerCutGap || len(faults[k]) > 0 || slices.ContainsFunc(compared, func(a comparedStores) bool { return a.anyGap(k) }) {
-				missing = h.missingOf(st, number, k, own, compared, faults[k])
+				missing = h.missingOf(st, on, k, own, compared, faults[k])
 			}
 			for _, g := range missing {
 				remaining[k] = tsdb.AddGap(remaining[k], g)
@@ -295,10 +295,10 @@ func copiesOf(s ring.Store, k tsdb.Key, compared []comparedStores) (copies []cov
 }
 
 // missingOf returns the parts of a lost time range in which a tenant may still be missing samples in
-// one ring, after the comparison with the other replicas. The faults argument lists the tenant's
+// some slots, after the comparison with the other replicas. The faults argument lists the tenant's
 // ranges that refetchTargeted could not fetch completely from backfilled epochs. It is needed because
 // a backfilled copy can prove a range complete when the original replicas cannot.
-func (h *Healer) missingOf(st *state.State, ringID uint64, k tsdb.Key, own coverage.Gap, compared []comparedStores, faults []fault) (missing []tsdb.Interval) {
+func (h *Healer) missingOf(st *state.State, on placement, k tsdb.Key, own coverage.Gap, compared []comparedStores, faults []fault) (missing []tsdb.Interval) {
 	self := h.self(st)
 	known := map[ring.Store][]coverage.Copy{self: {{Node: self, Gaps: []coverage.Gap{own}}}}
 	view := coverage.View{State: st, Copies: func(s ring.Store) []coverage.Copy {
@@ -308,12 +308,12 @@ func (h *Healer) missingOf(st *state.State, ringID uint64, k tsdb.Key, own cover
 		return known[s]
 	}}
 	var damaged []tsdb.Interval
-	h.everySpan(st, withClockSlack(own.Period), func(r *state.Ring, s *ring.Span, _ []ring.Store) bool {
+	for s := range on.table.Spans() {
 		targeted := targetedVerdict(s, faults)
-		if r.Spec.GetId() != ringID || targeted == coverage.Complete {
-			return true
+		if !s.Written.Touches(withClockSlack(own.Period)) || !s.Replicas.Has(self) || targeted == coverage.Complete {
+			continue
 		}
-		for _, g := range view.Refill(r, s, self, own.Period) {
+		for _, g := range view.Refill(on.ring, s, self, own.Period) {
 			switch {
 			case !withClockSlack(g.Period).Touches(s.Written):
 			case g.Level == coverage.Fetched || targeted == coverage.PowerCut:
@@ -322,8 +322,7 @@ func (h *Healer) missingOf(st *state.State, ringID uint64, k tsdb.Key, own cover
 				damaged = tsdb.AddGap(damaged, tsdb.Interval{Mint: g.Begin, Maxt: g.End})
 			}
 		}
-		return true
-	})
+	}
 	for _, g := range damaged {
 		missing = tsdb.SubtractGap(missing, g)
 	}

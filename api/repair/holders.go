@@ -24,9 +24,9 @@ import (
 // fault is a time range that could not be fetched completely from other stores, for one tenant and
 // one span (slots that share an epoch).
 type fault struct {
-	key  tsdb.Key
-	ring *state.Ring
-	span *ring.Span
+	key   tsdb.Key
+	table *ring.Table // the tenant's slots, to which the slot numbers in span refer
+	span  *ring.Span
 	// The revision field identifies the backfill assignment under which this store copies the
 	// slots. It is 0 if the store is only one of their original replicas.
 	revision uint64
@@ -137,7 +137,7 @@ func (f *holderFetch) findFaults(tenants []*clusterpb.Tenant) (incomplete []*clu
 			for _, part := range view.Faults(source) {
 				for _, wanted := range f.wanted(key, part.Span) {
 					if period, ok := coverage.Intersect(wanted, part.Period); ok {
-						faults = append(faults, fault{key, source.Ring, part.Span, part.Span.Assigned(f.self), period, part.Verdict, f.silentNodes(view, part.Stores(coverage.Silent)...)})
+						faults = append(faults, fault{key, source.Table(), part.Span, part.Span.Assigned(f.self), period, part.Verdict, f.silentNodes(view, part.Stores(coverage.Silent)...)})
 					}
 				}
 			}
@@ -220,16 +220,10 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 		c.kept = f.st.Store(p.store).GetId()
 	}
 	var errs []error
-	requests := map[tsdb.Key]int{} // number of requests per tenant, one for each ring
-	for _, r := range f.st.AllRings() {
-		var keys []tsdb.Key
-		spans := map[*ring.Span]bool{}
-		for _, one := range faults {
-			if one.ring == r && one.span.Holds(p.store) {
-				keys, spans[one.span] = append(keys, one.key), true
-			}
-		}
-		keys, c.slots = slices.Compact(keys), r.Table.SlotsOf(maps.Keys(spans))
+	requests := map[tsdb.Key]int{} // number of requests per tenant, one for each of its tables
+	for _, r := range f.requestsFor(p, faults) {
+		keys := r.keys
+		c.slots = r.slots
 		for part := range slices.Chunk(keys, tenantsPerRequest) {
 			errs = append(errs, f.compare(ctx, c, part, copyGaps{}, func(d difference) error {
 				err := f.fetchDifference(ctx, c, p, d)
@@ -250,6 +244,26 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 		}
 	}
 	return cmp.Or(context.Cause(ctx), errors.Join(errs...))
+}
+
+// requestsFor returns the comparisons with p that cover the faults in the slots that p holds.
+func (f *holderFetch) requestsFor(p peer, faults []fault) []*request {
+	var tables []*ring.Table
+	keys, spans := map[*ring.Table][]tsdb.Key{}, map[*ring.Table]map[*ring.Span]bool{}
+	for _, one := range faults {
+		if !one.span.Holds(p.store) {
+			continue
+		}
+		if spans[one.table] == nil {
+			tables, spans[one.table] = append(tables, one.table), map[*ring.Span]bool{}
+		}
+		keys[one.table], spans[one.table][one.span] = append(keys[one.table], one.key), true
+	}
+	var all requests
+	for _, t := range tables {
+		all.add(slotMinutes{f.minutes, t.SlotsOf(maps.Keys(spans[t]))}, slices.Compact(keys[t]))
+	}
+	return all.list
 }
 
 // worstOf merges one store's responses for a tenant, given in chronological order, so that the

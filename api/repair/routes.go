@@ -12,12 +12,12 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// route is a period in which a tenant was assigned to one ring, which received its writes. Times
+// route is a period in which a tenant was assigned to the same slots of one ring. Times
 // are Unix milliseconds. The end times are math.MaxInt64 while the ring may still receive the
 // tenant's writes.
 type route struct {
-	ring    uint64
-	table   *ring.Table
+	ring    *state.Ring
+	table   *ring.Table // the tenant's slots; see ring.Table.For
 	written ring.Period
 	// newestSample is the latest timestamp that a sample written to the ring in this period can
 	// have.
@@ -37,7 +37,7 @@ func routesOf(st *state.State, t *clusterpb.Tenant, since int64) (out []route) {
 			end = max(r.GetEndMs(), r.GetClosedMs())
 			newest = end + st.TenantConfig(t).FutureWindow + clockSlack.Milliseconds()
 		}
-		out = append(out, route{r.GetRing(), routeRing.Table, ring.Period{Begin: r.GetBeginMs(), End: end}, newest})
+		out = append(out, route{routeRing, st.TableOf(t, r), ring.Period{Begin: r.GetBeginMs(), End: end}, newest})
 	}
 	return out
 }
@@ -61,9 +61,9 @@ func (r route) clip(p ring.Period) ring.Period {
 
 // equalSlots returns the slots in which stores a and b received the same writes of a tenant during
 // p, a period that ends now. That is the case if both received all writes under at least one of the
-// tenant's ring assignments, and neither received any under the others. If the rings differ in
-// size, the result uses the slots of the largest ring, each of which is part of one slot of a
-// smaller ring.
+// tenant's ring assignments, and neither received any under the others. If the routes differ in
+// their number of slots, the result uses the highest, because each of those slots is part of one slot
+// of a smaller table.
 func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 	total := 1
 	for _, r := range routes {
@@ -84,8 +84,7 @@ func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 			unequal[slot] = unequal[slot] || either.Has(own) && !both.Has(own)
 		}
 	}
-	all := ring.SlotSet{Total: total, Bits: slices.Repeat([]byte{0xff}, (total+7)/8)}
-	return all.Where(func(slot int) bool { return shared[slot] && !unequal[slot] })
+	return ring.AllSlots(total).Where(func(slot int) bool { return shared[slot] && !unequal[slot] })
 }
 
 // tenantGroup is a set of tenants that can be compared in one request.
@@ -129,20 +128,61 @@ func groupKey(routes []route) string {
 		if i > 0 {
 			key = binary.AppendVarint(key, r.written.Begin)
 		}
-		key = binary.AppendVarint(binary.AppendVarint(binary.AppendUvarint(key, r.ring), r.written.End), r.newestSample)
+		shards := r.table.Shards()
+		for _, n := range []int64{int64(r.ring.Spec.GetId()), int64(shards.First), int64(shards.Count), r.written.End, r.newestSample} {
+			key = binary.AppendVarint(key, n)
+		}
 	}
 	return string(key)
 }
 
-// tenantsByRing returns the same tenants as tenantsByRoutes, grouped by ring ID.
-func (h *Healer) tenantsByRing(st *state.State, in diff.Minutes, written ring.Period) map[uint64][]tsdb.Key {
-	out := map[uint64][]tsdb.Key{}
+// placement identifies the slots that some tenants use or have used.
+type placement struct {
+	ring  *state.Ring
+	table *ring.Table
+}
+
+// tenantsByPlacement returns the same tenants as tenantsByRoutes, grouped by their slots.
+func (h *Healer) tenantsByPlacement(st *state.State, in diff.Minutes, written ring.Period) map[placement][]tsdb.Key {
+	out := map[placement][]tsdb.Key{}
 	for _, g := range h.tenantsByRoutes(st, in, written) {
 		for i, r := range g.routes {
-			if !slices.ContainsFunc(g.routes[:i], func(earlier route) bool { return earlier.ring == r.ring }) {
-				out[r.ring] = append(out[r.ring], g.keys...)
+			if p := (placement{r.ring, r.table}); !slices.ContainsFunc(g.routes[:i], func(earlier route) bool { return earlier.table == r.table }) {
+				out[p] = append(out[p], g.keys...)
 			}
 		}
 	}
 	return out
+}
+
+// request is a list of tenants to compare in the same slots and minutes.
+type request struct {
+	slotMinutes
+	keys []tsdb.Key
+}
+
+// requests collects comparisons with one member. Slots are numbered within each tenant's shards, so
+// tenants on different slots of the ring, such as all those with one shard, can share a request.
+type requests struct {
+	list  []*request
+	index map[string]*request
+}
+
+func (r *requests) add(in slotMinutes, keys []tsdb.Key) {
+	if len(keys) == 0 || in.slots.Empty() {
+		return
+	}
+	id := binary.AppendUvarint(nil, uint64(in.slots.Total))
+	id = append(id, in.slots.Bits...)
+	for n := range in.minutes.All() {
+		id = binary.AppendVarint(id, n)
+	}
+	one := r.index[string(id)]
+	if one == nil {
+		if one = (&request{slotMinutes: in}); r.index == nil {
+			r.index = map[string]*request{}
+		}
+		r.index[string(id)], r.list = one, append(r.list, one)
+	}
+	one.keys = append(one.keys, keys...)
 }

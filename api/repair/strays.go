@@ -57,7 +57,7 @@ func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []st
 			}
 		}
 		for k, set := range slots {
-			all := ring.Span{Replicas: ring.SetOf(k.Store), Targets: []ring.Target{{Store: self, Revision: k.Revision}}, Slots: slices.Collect(maps.Keys(set))}
+			all := ring.Span{Replicas: ring.SetOf(k.Store), Targets: []ring.Target{{Store: self, Revision: k.Revision}}, Slots: slices.Sorted(maps.Keys(set))}
 			uncovered, reached := all, r.Table.WrittenTo(coverage.Always, func(s *ring.Span) bool { return s.Holds(k.Store) && reach(s.Written).Touches(window) })
 			uncovered.Slots = slices.DeleteFunc(slices.Clone(all.Slots), reached.Has)
 			strays = append(strays, stray{r, k.Store, &all, &uncovered})
@@ -76,18 +76,24 @@ func (f *holderFetch) strayFaults(t *clusterpb.Tenant, sources []coverage.Source
 		return nil
 	}
 	for _, s := range f.strays {
-		ofRing := func(source coverage.Source) bool { return source.Kind == coverage.Epochs && source.Ring == s.ring }
-		span := s.all
-		if slices.ContainsFunc(sources, ofRing) {
-			span = s.uncovered
-		}
-		if len(span.Slots) == 0 || !slices.ContainsFunc(coverage.Routes(f.st, t, window), ofRing) ||
-			!slices.ContainsFunc(view.Copies(s.store), func(c coverage.Copy) bool { return c.Silent }) {
+		if !slices.ContainsFunc(view.Copies(s.store), func(c coverage.Copy) bool { return c.Silent }) {
 			continue
 		}
-		for _, wanted := range f.wanted(key, span) {
-			if period, ok := coverage.Intersect(wanted, window); ok {
-				faults = append(faults, fault{key, s.ring, span, span.Assigned(f.self), period, coverage.Unavailable, f.silentNodes(view, s.store)})
+		for _, route := range coverage.Routes(f.st, t, window) {
+			if route.Ring != s.ring {
+				continue
+			}
+			table, span := route.Table(), s.all
+			if slices.ContainsFunc(sources, func(source coverage.Source) bool { return source.Kind == coverage.Epochs && source.Table() == table }) {
+				span = s.uncovered
+			}
+			if route.Shards != nil {
+				span = &ring.Span{Replicas: span.Replicas, Targets: span.Targets, Slots: table.Shards().Of(span.Slots)}
+			}
+			for _, wanted := range f.wanted(key, span) {
+				if period, ok := coverage.Intersect(wanted, window); ok && len(span.Slots) > 0 {
+					faults = append(faults, fault{key, table, span, span.Assigned(f.self), period, coverage.Unavailable, f.silentNodes(view, s.store)})
+				}
 			}
 		}
 	}

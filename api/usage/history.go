@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -124,17 +125,17 @@ type seriesHistory struct {
 	// minute is stored at index minute % historySize.
 	minutes [historySize]int64
 	tenants map[string]*[historySize]uint32
-	// The shares field holds, per ring and minute, the fraction of the ring's slots whose series
+	// The shares field holds, per range of slots and minute, the fraction of the slots whose series
 	// this node was responsible for counting.
-	shares map[uint64]*[historySize]float32
+	shares map[slotRange]*[historySize]float32
 }
 
 // record stores each tenant's series count for one minute of the usage history.
-func (h *seriesHistory) record(minute int64, rows []tenantUsage, shares map[uint64]float64) {
+func (h *seriesHistory) record(minute int64, rows []tenantUsage, shares map[slotRange]float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.tenants == nil {
-		h.tenants, h.shares = map[string]*[historySize]uint32{}, map[uint64]*[historySize]float32{}
+		h.tenants, h.shares = map[string]*[historySize]uint32{}, map[slotRange]*[historySize]float32{}
 	}
 	at := minute % historySize
 	h.minutes[at] = minute
@@ -170,14 +171,20 @@ func entry[K comparable, V any](in map[K]*V, key K) *V {
 
 // The of method returns, for each minute of the hour before end, a tenant's series count on this
 // node and the fraction of slots that the count covers.
-func (h *seriesHistory) of(t *clusterpb.Tenant, end int64) (series []uint32, shares []float32) {
+func (h *seriesHistory) of(st *state.State, t *clusterpb.Tenant, end int64) (series []uint32, shares []float32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	counted, share := h.tenants[t.GetId()], h.shares[t.GetRoute().GetRing()]
+	counted := h.tenants[t.GetId()]
 	series, shares = make([]uint32, hourMinutes), make([]float32, hourMinutes)
 	for i := range series {
 		minute := end - hourMinutes + int64(i)
-		at := minute % historySize
+		at, route := minute%historySize, t.GetRoute()
+		for _, past := range slices.Backward(t.GetPastRoutes()) {
+			if past.GetEndMs() > minute*60_000+30_000 { // series are counted in the middle of a minute
+				route = past
+			}
+		}
+		share := h.shares[rangeOf(st, t, route)]
 		if minute < 0 || h.minutes[at] != minute || share == nil {
 			continue
 		}
@@ -191,7 +198,7 @@ func (h *seriesHistory) of(t *clusterpb.Tenant, end int64) (series []uint32, sha
 func (r *Reporter) hourOf(t *clusterpb.Tenant) hour {
 	end, acknowledged, refused := r.cfg.Writes.WrittenByMinute(t.GetId())
 	h := hour{End: end.Unix() / 60, Acknowledged: acknowledged, Refused: refused}
-	h.Series, h.Shares = r.history.of(t, h.End)
+	h.Series, h.Shares = r.history.of(r.cfg.State(), t, h.End)
 	return h
 }
 
@@ -216,11 +223,6 @@ func (r *Reporter) record(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	st := r.cfg.State()
-	p, shares := newParts(st, r.cfg.Self, m), map[uint64]float64{}
-	for _, ring := range st.Rings() {
-		shares[ring.Spec.GetId()] = p.share(ring.Spec.GetId())
-	}
-	r.history.record(r.cfg.Now().Unix()/60, rows, shares)
+	r.history.record(r.cfg.Now().Unix()/60, rows, newParts(r.cfg.State(), r.cfg.Self, m).shares())
 	return nil
 }

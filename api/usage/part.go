@@ -31,11 +31,11 @@ type parts struct {
 	live    map[ring.Store]bool
 	unready map[ring.Store]bool
 	at      int64
-	byRing  map[uint64]tsdb.Part
+	byTable map[*ring.Table]tsdb.Part
 }
 
 func newParts(st *state.State, self string, m moment) *parts {
-	p := &parts{state: st, self: storeOf(st, self), live: map[ring.Store]bool{}, unready: map[ring.Store]bool{}, at: m.At, byRing: map[uint64]tsdb.Part{}}
+	p := &parts{state: st, self: storeOf(st, self), live: map[ring.Store]bool{}, unready: map[ring.Store]bool{}, at: m.At, byTable: map[*ring.Table]tsdb.Part{}}
 	for _, name := range m.Live {
 		p.live[storeOf(st, name)] = true
 	}
@@ -51,31 +51,35 @@ func storeOf(st *state.State, member string) ring.Store {
 }
 
 func (p *parts) of(t *clusterpb.Tenant) tsdb.Part {
-	part := p.ofRing(t.GetRoute().GetRing())
-	// A tenant that just moved to this ring is still recreating its series here. Ignore a move time
-	// in the future, which was recorded by a clock that was ahead.
-	if came := t.GetRoute().GetBeginMs(); len(t.GetPastRoutes()) > 0 && came <= p.at {
+	part := p.ofTable(p.state.TableOf(t, t.GetRoute()))
+	// A tenant that just moved to this ring or changed its shards is still recreating its series here.
+	// Ignore a move time in the future, which was recorded by a clock that was ahead.
+	came, moved := state.Arrival(t)
+	if p.state.GainedSeries(t, p.self, p.at-(time.Hour+settleTime).Milliseconds()) {
+		came, moved = t.GetRoute().GetBeginMs(), true
+	}
+	if moved && came <= p.at {
 		part.TenantArrived = came + settleTime.Milliseconds()
 	}
 	return part
 }
 
-func (p *parts) ofRing(id uint64) tsdb.Part {
-	if part, ok := p.byRing[id]; ok {
+func (p *parts) ofTable(table *ring.Table) tsdb.Part {
+	if part, ok := p.byTable[table]; ok {
 		return part
 	}
 	var part tsdb.Part
-	if r := p.state.RingByID(id); r != nil && r.Table != nil && p.self != 0 {
-		part.Arrived = make([]int64, r.Table.Slots())
-		part.Slots = tsdb.NewSlotSet(r.Table.Slots(), func(slot int) bool {
-			counts, since := p.countsAt(r.Table, slot)
+	if table != nil && p.self != 0 {
+		part.Arrived = make([]int64, table.Slots())
+		part.Slots = tsdb.NewSlotSet(table.Slots(), func(slot int) bool {
+			counts, since := p.countsAt(table, slot)
 			if counts == p.self && since > 0 {
 				part.Arrived[slot] = since + settleTime.Milliseconds()
 			}
 			return counts == p.self
 		})
 	}
-	p.byRing[id] = part
+	p.byTable[table] = part
 	return part
 }
 
@@ -104,11 +108,27 @@ func (p *parts) countsAt(table *ring.Table, slot int) (st ring.Store, since int6
 	return st, since
 }
 
-// share returns the fraction of a ring's slots whose series this store is responsible for counting.
-func (p *parts) share(id uint64) float64 {
-	part := p.ofRing(id)
-	if part.Slots == nil {
-		return 0
+// slotRange identifies the slots that a tenant uses under one route, across changes of the table.
+type slotRange struct {
+	id     uint64 // of the ring
+	shards ring.Shards
+}
+
+func rangeOf(st *state.State, t *clusterpb.Tenant, r *clusterpb.Route) slotRange {
+	if table := st.TableOf(t, r); table != nil {
+		return slotRange{r.GetRing(), table.Shards()}
 	}
-	return part.Slots.Share()
+	return slotRange{}
+}
+
+// shares returns, for the slots of each tenant, the fraction whose series this store counts.
+func (p *parts) shares() map[slotRange]float64 {
+	all := map[slotRange]float64{}
+	p.state.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if counted := p.ofTable(p.state.TableOf(t, t.GetRoute())).Slots; counted != nil {
+			all[rangeOf(p.state, t, t.GetRoute())] = counted.Share()
+		}
+		return true
+	})
+	return all
 }

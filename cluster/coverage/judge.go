@@ -150,12 +150,12 @@ func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 	switch s.Kind {
 	case Epochs:
 		replica := func(of ring.Store, p ring.Period) bool { return whole(ring.Target{Store: of}, p) }
-		for _, m := range s.Ring.Table.Complete(s.Period, sinceAny(v.State.Reach(), v.Now), replica) {
+		for _, m := range s.Table().Complete(s.Period, sinceAny(v.State.Reach(), v.Now), replica) {
 			if v.Skip != nil && v.Skip(m.Span) {
 				continue
 			}
 			if !slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return whole(t, m.Period) }) {
-				parts = v.split(parts, Part{Source: Source{Epochs, s.Ring, m.Period}, Span: m.Span, Need: m.Need}, m.Span.Replicas.Append(nil)...)
+				parts = v.split(parts, Part{Source: s.Within(m.Period), Span: m.Span, Need: m.Need}, m.Span.Replicas.Append(nil)...)
 			}
 		}
 	case Recovery:

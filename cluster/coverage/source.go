@@ -1,6 +1,8 @@
 package coverage
 
 import (
+	"cmp"
+
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -38,6 +40,17 @@ type Source struct {
 	Kind   Kind
 	Ring   *state.Ring // nil if the ring is unknown: after a cluster recovery, or if the tenant's ring history was dropped
 	Period ring.Period
+	// Shards holds the tenant's slots of the ring (see ring.Table.For). It is nil for all slots.
+	Shards *ring.Table
+}
+
+// Table returns the slots that may have the samples. The source must be of the kind Epochs.
+func (s Source) Table() *ring.Table { return cmp.Or(s.Shards, s.Ring.Table) }
+
+// Within returns the same source for another period.
+func (s Source) Within(p ring.Period) Source {
+	s.Period = p
+	return s
 }
 
 // Sources returns the groups of stores that may have a tenant's samples in a time range, excluding
@@ -61,7 +74,7 @@ func UnexpiredSources(st *state.State, t *clusterpb.Tenant, p ring.Period, now, 
 	forgotten := func(r *state.Ring, p ring.Period, ms int64) {
 		until := reach(ring.Period{Begin: ms, End: ms}).End
 		if ms != 0 && p.Begin < until {
-			out = append(out, Source{Forgotten, r, ring.Period{Begin: p.Begin, End: min(p.End, until-1)}})
+			out = append(out, Source{Kind: Forgotten, Ring: r, Period: ring.Period{Begin: p.Begin, End: min(p.End, until-1)}})
 		}
 	}
 	if retention == 0 {
@@ -79,7 +92,7 @@ func Stores(st *state.State, t *clusterpb.Tenant, p ring.Period) map[ring.Store]
 	reach := sinceAny(st.Reach(), -FarTime-1)
 	stores := map[ring.Store]bool{}
 	for _, r := range Routes(st, t, p) {
-		for _, s := range r.Ring.Table.Stores(r.Period, reach) {
+		for _, s := range r.Table().Stores(r.Period, reach) {
 			stores[s] = true
 		}
 	}
@@ -112,7 +125,7 @@ func sinceAny(reach ring.Reach, now int64) ring.Reach {
 	}
 }
 
-// The routes helper returns a Source for each current or former ring of a tenant that may have its
+// The routes helper returns a Source for each current or former route of a tenant that may have its
 // samples in a time range.
 func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reach) (out []Source) {
 	add := func(r *clusterpb.Route, closed int64) {
@@ -121,7 +134,11 @@ func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reac
 			return
 		}
 		if common, ok := Intersect(p, reach(ring.Period{Begin: r.GetBeginMs(), End: closed})); ok {
-			out = append(out, Source{Epochs, rg, common})
+			source := Source{Kind: Epochs, Ring: rg, Period: common}
+			if table := st.TableOf(t, r); table != rg.Table {
+				source.Shards = table
+			}
+			out = append(out, source)
 		}
 	}
 	if t.GetRoute() != nil {

@@ -155,7 +155,7 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 			Name: made.result.Name, Id: id, CaCertificates: made.Ca.Bundle().PEM(),
 			Member: made.member, StoreId: f.StoreID[:], Tokens: made.tokens,
 			Settings: r.Settings, ReplicationFactor: r.ReplicationFactor, Slots: r.Slots,
-			ClusterVersion: f.Raft.FSM.Versions.Newest,
+			ClusterVersion: f.Raft.FSM.Versions.Newest, AutoShards: f.Raft.FSM.Versions.Newest >= uint32(state.Shards),
 		}},
 	}
 	if _, res := state.EmptyState().Apply(1, cmd); res.Refusal != nil {

@@ -26,19 +26,19 @@ func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, 
 	copies, planner := reportedCopies(s, healths, AbsentOrDraining(healths)).remaining(s), coverage.NewPlanner(s, now)
 	type key struct {
 		tenant string
-		ring   *state.Ring
+		source coverage.Source
 	}
 	judged := map[key][]coverage.Part{}
 	s.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		for _, source := range coverage.Sources(s, t, coverage.Always, now) {
-			k := key{copies.classOf(t), source.Ring}
+			k := key{copies.classOf(t), source.Within(coverage.Always)}
 			if source.Kind != coverage.Epochs {
 				continue
 			}
 			parts, ok := judged[k]
 			if !ok {
 				view := coverage.View{State: s, Now: now, Tenant: k.tenant, Copies: copies.of(k.tenant, source.RingID())}
-				parts = slices.DeleteFunc(view.Judge(coverage.Source{Ring: k.ring, Period: coverage.Always}), func(p coverage.Part) bool {
+				parts = slices.DeleteFunc(view.Judge(k.source), func(p coverage.Part) bool {
 					return !p.Span.Holds(store) || coverageObstacle(s, planner, p) == ""
 				})
 				judged[k] = parts

@@ -74,10 +74,12 @@ func ClosedTenants(s *state.State, healths []*clusterpb.Health) (out []ClosedTen
 	}
 	absent := NotHeardFor(healths, ContactTimeout(healths...)).OrElse(RefusingSamples(healths))
 	for _, c := range closed {
-		r := s.RingByID(s.Tenant(c.Tenant).GetRoute().GetRing())
+		t := s.Tenant(c.Tenant)
+		r := s.RingByID(t.GetRoute().GetRing())
 		if r == nil {
 			continue // the tenant was deleted after the report was sent
 		}
+		r = &state.Ring{Spec: r.Spec, Table: s.TableOf(t, t.GetRoute())}
 		for _, h := range healths {
 			if closedSetOf(h.GetReport()).has(c.Tenant) {
 				c.Nodes = append(c.Nodes, h.GetReport().GetNode())

@@ -197,6 +197,7 @@ func (l *Term) round(ctx context.Context) {
 		{"retire the old CA", func(ctx context.Context) error { return l.Certs.DropOldCAs(ctx, l.commit) }},
 		{"mark absent members", l.markAbsences},
 		{"close epochs", l.closeEpochs},
+		{"fit automatic shards", l.fitShards},
 		{"close routes", l.closeRoutes},
 		{"complete delayed deletions", l.endDeletions},
 		{"move slots", l.moves.run},

@@ -85,6 +85,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return acceptLoss(e, c.AcceptLoss)
 	case *clusterpb.Command_AssignTargets:
 		return assignTargets(e, c.AssignTargets)
+	case *clusterpb.Command_FitShards:
+		return fitShards(e, c.FitShards)
 	case *clusterpb.Command_ChooseSenders:
 		return chooseSenders(e, c.ChooseSenders)
 	case *clusterpb.Command_RaiseVersion:

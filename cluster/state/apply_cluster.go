@@ -41,7 +41,7 @@ func initCluster(e *edit, c *clusterpb.InitCluster) (uint64, *clusterpb.Refusal)
 	e.next.cluster = &clusterpb.Cluster{
 		Name: c.GetName(), Id: c.GetId(), Incarnation: 1, CaCertificates: bytes.Clone(c.GetCaCertificates()),
 		NextStore: 1, CreatedMs: e.timeMs, WidestWindowMs: resolveConfig(nil, settings.GetTenantDefaults()).window(),
-		Version: c.GetClusterVersion(),
+		Version: c.GetClusterVersion(), AutoShards: c.GetAutoShards(),
 	}
 	addHash(e, kindCluster, e.next.cluster)
 	e.next.settings = settings

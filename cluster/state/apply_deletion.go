@@ -123,6 +123,10 @@ func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Re
 	if to := ringID(e.next.RouteOf(c.GetId())); to != next.GetRoute().GetRing() {
 		next = e.withRoute(next, to)
 	}
+	next, r := e.followShards(next) // the default may have changed meanwhile
+	if r != nil {
+		return 0, r
+	}
 	next.Version = e.rev
 	// The index of token hashes needs no change: the tombstone had the same tokens.
 	e.next.tombstones = remove(e, e.next.tombstones, []byte(c.GetId()), kindTombstone)

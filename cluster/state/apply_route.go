@@ -133,14 +133,14 @@ func (e *edit) reroute() *clusterpb.Refusal {
 	return refusal
 }
 
-// withRoute returns a copy of the tenant that is assigned to another ring from this revision on.
+// withRoute returns a copy of the tenant that starts a new route on the given ring at this revision.
 func (e *edit) withRoute(t *clusterpb.Tenant, to uint64) *clusterpb.Tenant {
 	next := copyOf(t)
 	if old := next.GetRoute(); old.GetRing() != 0 && old.GetFrom() != e.rev {
 		old.To, old.EndMs = e.rev, e.timeMs
 		next.PastRoutes = append(next.PastRoutes, old)
 	}
-	next.Route = &clusterpb.Route{Ring: to, From: e.rev, BeginMs: e.timeMs}
+	next.Route = &clusterpb.Route{Ring: to, From: e.rev, BeginMs: e.timeMs, Shards: t.GetRoute().GetShards()}
 	return next
 }
 

@@ -45,6 +45,11 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	addHash(e, kindSettings, next)
 	recomputeWidestWindow(e)
 	e.keepDefaultExpiry(was.ConfiguredRetention)
+	if was.Shards != is.Shards {
+		if r := e.followDefaultShards(); r != nil {
+			return 0, r
+		}
+	}
 	e.changed.Settings = true
 	e.setEvent("settings changed", "", "")
 	return e.rev, nil

@@ -40,6 +40,10 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	was, is := e.next.TenantConfig(old), e.next.TenantConfig(next)
 	next.FormerRetention = e.delayRetention(was.local(), is.local(), old.GetFormerRetention(), c.GetNow())
 	next.FormerBucketRetention = e.delayRetention(was.bucket(), is.bucket(), old.GetFormerBucketRetention(), c.GetNow())
+	next, r := e.followShards(next)
+	if r != nil {
+		return 0, r
+	}
 	e.setTenant(next)
 	e.widenWindow(e.next.TenantConfig(next).window())
 	e.setEvent("tenant changed", next.GetId(), "")
@@ -63,6 +67,7 @@ func createTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) 
 		e.beginPurge(old.GetTenant(), old.GetIncarnation(), nil)
 		detail = fmt.Sprintf("it ends the delay of the deleted one, incarnation %d", old.GetIncarnation())
 	}
+	e.setFirstShards(t)
 	e.noteReusedName(t)
 	e.dropTombstone(e.next.Tombstone(c.GetId()))
 	e.setTenant(t)
@@ -203,5 +208,5 @@ func checkSpec(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	if starts := s.GetStartTimestamps(); StartTimestampsText(starts) == "" {
 		return Invalid(prefix+"start_timestamps", "%sstart_timestamps %d: want %s or %s", prefix, starts, StartTimestampsIgnore, StartTimestampsZeroSamples)
 	}
-	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()))
+	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()), checkShards(prefix, s))
 }

@@ -43,6 +43,11 @@ func specEventFields(prefix string, s *clusterpb.TenantSpec) []eventField {
 		}
 		facts = append(facts, eventField{field: prefix + f.name, value: textIfSet(f.value, format)})
 	}
+	if s != nil && s.Shards != nil {
+		facts = append(facts, eventField{field: prefix + "shards", value: ShardsText(s.GetShards())})
+	} else {
+		facts = append(facts, eventField{field: prefix + "shards"})
+	}
 	starts := ""
 	if s != nil && s.StartTimestamps != nil {
 		starts = StartTimestampsText(s.GetStartTimestamps())

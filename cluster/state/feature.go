@@ -69,6 +69,8 @@ const (
 	RestrictedTokens Feature = 5
 	// BucketRetention enables the setting that limits how long a tenant's blocks stay in the bucket.
 	BucketRetention Feature = 5
+	// Shards lets a tenant use only some slots of its ring.
+	Shards Feature = 5
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -108,6 +110,7 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(ExperimentalFunctions, prefix+"query.experimental_functions", s.GetQuery() != nil)
 		needs(SenderGroups, prefix+"ha", s.GetHa() != nil)
 		needs(BucketRetention, prefix+"bucket_retention", s != nil && s.BucketRetentionMs != nil)
+		needs(Shards, prefix+"shards", s != nil && s.Shards != nil)
 	}
 	settings := func(s *clusterpb.Settings) {
 		if s == nil {
@@ -134,6 +137,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(AcceptedLosses, "accept-loss", true)
 	case *clusterpb.Command_AssignTargets:
 		needs(Backfill, "targets", true)
+	case *clusterpb.Command_FitShards:
+		needs(Shards, "shards", true)
 	case *clusterpb.Command_CreateToken:
 		needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
 	case *clusterpb.Command_CreateTenantToken:

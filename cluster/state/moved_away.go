@@ -76,11 +76,11 @@ func (p *MovedAway) Of(t *clusterpb.Tenant) (*MovedAwaySlots, bool) {
 }
 
 // Contains returns a function that reports whether a tenant's series belongs to a slot that has
-// left the store, given the xxhash64 of the series' canonical labels.
-func (r *MovedAwaySlots) Contains(tenant string) func(hash uint64) bool {
+// left the store, or that the store never held, given the xxhash64 of the series' canonical labels.
+func (r *MovedAwaySlots) Contains(t *clusterpb.Tenant) func(hash uint64) bool {
 	if r.table == nil {
 		return func(uint64) bool { return true }
 	}
-	part, slots := ring.TenantHash(tenant), r.table.Slots()
-	return func(hash uint64) bool { return r.left.Has(ring.KeyOf(part, hash).Slot(slots)) }
+	part, shards := ring.TenantHash(t.GetId()), ring.ShardsOf(t.GetId(), int(t.GetRoute().GetShards()), r.table.Slots())
+	return func(hash uint64) bool { return r.left.Has(shards.First + ring.KeyOf(part, hash).Slot(shards.Count)) }
 }

@@ -28,7 +28,7 @@ func TestMovedAwaySlotsAreClosedAndAnnounced(t *testing.T) {
 			return -1, 0
 		}
 		for slot := range 8 {
-			if r.Contains("a")(hashIn("a", slot, 8)) {
+			if r.Contains(&clusterpb.Tenant{Id: "a"})(hashIn("a", slot, 8)) {
 				gone++
 			}
 		}
@@ -84,14 +84,14 @@ func TestMovedAwayTenants(t *testing.T) {
 		t.Fatal("passed while a share of ours is on the way")
 	}
 	r, ok := of(routed)
-	if !ok || !r.Contains("a")(1) || !r.Contains("a")(2) {
+	if !ok || !r.Contains(&clusterpb.Tenant{Id: "a"})(1) || !r.Contains("a")(2) {
 		t.Fatalf("not passed: %+v", r)
 	}
 	// Deleting the ring routes the tenant back to the default ring.
 	h.do(&clusterpb.DeleteRing{Name: "hard"})
 	hard := h.state.Tenant("a").GetPastRoutes()[1].GetRing()
 	h.do(&clusterpb.CloseRoutes{Ring: hard, Through: h.rev})
-	if r, ok := of(h.rev); !ok || r.Contains("a")(hashIn("a", 3, 8)) {
+	if r, ok := of(h.rev); !ok || r.Contains(&clusterpb.Tenant{Id: "a"})(hashIn("a", 3, 8)) {
 		t.Fatalf("gone, and here again: %+v, %v", r, ok)
 	}
 }

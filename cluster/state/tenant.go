@@ -28,6 +28,9 @@ type TenantConfig struct {
 	// FutureWindow is how far in the future a sample's timestamp may be, in milliseconds. 0 refuses
 	// all samples with future timestamps.
 	FutureWindow int64
+	// Shards is the number of slots that the tenant's series use, or ShardsAll or ShardsAuto. The
+	// tenant's route has the number in force.
+	Shards int64
 	// ZeroSamples is true if start timestamps are stored as zero-valued samples.
 	ZeroSamples bool
 	// ExperimentalFunctions is true if queries may use experimental PromQL functions.
@@ -116,7 +119,7 @@ func (s *tenantSet) DeletedByToken(hash []byte) *clusterpb.Tombstone {
 // defaults or the built-in default, in that order. A nil tenant gets the defaults.
 func (s *State) TenantConfig(t *clusterpb.Tenant) TenantConfig {
 	c := resolveConfig(t.GetSpec(), s.settings.GetTenantDefaults())
-	c.ConfiguredRetention = c.Retention
+	c.ConfiguredRetention, c.Shards = c.Retention, s.shardsSetting(t)
 	c.Retention = longestInForce(c.Retention, s.formerRetentions(t))
 	c.delayedBucketRetention = longestInForce(c.ConfiguredBucketRetention, s.formerBucketRetentions(t))
 	c.BucketRetention = longerRetention(c.delayedBucketRetention, c.Retention)

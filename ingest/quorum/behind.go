@@ -19,7 +19,7 @@ func (r *shareReply) behind() bool { return r.err == nil && r.res.Status == peer
 func (w *write) sendInParts(ctx context.Context, r shareReply) {
 	s := r.share
 	need := max(s.tenant.Incarnation, s.tenant.Routed)
-	table, hash := s.view.Ring(s.tenant.Ring).Table, ring.TenantHash(w.ID)
+	table, hash := s.view.RingOf(w.ID, s.tenant).Table, ring.TenantHash(w.ID)
 	var p plan
 	stayed, moved := target{store: s.store, open: -1}, target{store: s.store, open: -1}
 	each := func(f func(to *target, n uint32, changed uint64)) {

@@ -50,8 +50,8 @@ func (v *coverVotes) outcome(replicas, quorum int) peerpb.Outcome {
 // valid at any revision of the cluster state, and is never resent.
 func (q *Writer) Ask(ctx context.Context, r Request, dueBefore time.Time) []peerpb.Outcome {
 	out := slices.Repeat([]peerpb.Outcome{peerpb.Outcome_FAILED}, r.Batch.Samples)
-	table := r.View.Ring(r.Tenant.Ring)
-	if table == nil || table.Table == nil {
+	table := r.View.RingOf(r.ID, r.Tenant)
+	if table == nil {
 		return out
 	}
 	p := route(table, ring.TenantHash(r.ID), 0, r.Batch, nil, r.Frames)

@@ -88,8 +88,8 @@ func (w *write) uncountRefused(ctx context.Context, v *view.View) {
 	w.awaitLateVotes(ctx)
 	series := w.quorum.storedOverLimit()
 	t, known := v.Tenant(w.ID)
-	r := v.Ring(t.Ring)
-	if len(series) == 0 || !known || r == nil || r.Table == nil {
+	r := v.RingOf(w.ID, t)
+	if len(series) == 0 || !known || r == nil {
 		return
 	}
 	tenant := ring.TenantHash(w.ID)

@@ -140,8 +140,8 @@ func (w *write) await(ctx context.Context, maxWait time.Duration) {
 // send routes the series with the given batch indexes, or all series if the list is nil, and sends
 // their shares.
 func (w *write) send(ctx context.Context, v *view.View, t view.Tenant, which []uint32, round uint8) {
-	r := v.Ring(t.Ring)
-	if r == nil || r.Table == nil {
+	r := v.RingOf(w.ID, t)
+	if r == nil {
 		w.failures["the tenant is not assigned to any ring"]++
 		w.quorum.deferUndecided(which)
 		return

@@ -6,6 +6,7 @@ package view
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -74,7 +75,9 @@ type Tenant struct {
 	Incarnation uint64
 	// Ring is the ID of the tenant's ring; 0 if it is not assigned to any ring.
 	Ring uint64
-	// Routed is the revision at which the tenant was last assigned to a different ring.
+	// Shards is the number of the ring's slots that the tenant uses; 0 means all.
+	Shards int
+	// Routed is the revision at which the tenant's ring or its shards last changed.
 	Routed uint64
 	// Suspended is true if the tenant's writes are refused.
 	Suspended bool
@@ -155,7 +158,27 @@ type Ring struct {
 	Quorum int
 	Need   uint64 // revision of the newest change to any slot
 
-	held atomic.Pointer[ring.Held] // cached result of the last call of HeldBy
+	held  atomic.Pointer[ring.Held] // cached result of the last call of HeldBy
+	parts sync.Map                  // cached results of View.RingOf, by table
+}
+
+// RingOf returns the slots that a tenant uses, as a ring of their own (see ring.Table.For), or nil if
+// the tenant has no ring.
+func (v *View) RingOf(id string, t Tenant) *Ring {
+	r := v.Ring(t.Ring)
+	if r == nil || r.Table == nil {
+		return nil
+	}
+	table := r.Table.For(id, t.Shards)
+	if table == r.Table {
+		return r
+	}
+	part, ok := r.parts.Load(table)
+	if !ok {
+		part, _ = r.parts.LoadOrStore(table, NewRing(r.ID, r.Name, table))
+	}
+	r, _ = part.(*Ring)
+	return r
 }
 
 // NewRing returns a Ring for a slot table, with its routing values precomputed.
@@ -208,7 +231,7 @@ func (v *View) Holding(tenant string) Holding {
 		return h
 	}
 	h.Incarnation = t.Incarnation
-	if r := v.Ring(t.Ring); r != nil && r.Table != nil {
+	if r := v.RingOf(tenant, t); r != nil {
 		h.Ring, h.Routed, h.Table, h.TenantRing = t.Ring, t.Routed, r.Table, r
 	}
 	return h

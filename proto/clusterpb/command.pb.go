@@ -85,6 +85,7 @@ type Command struct {
 	//	*Command_ChooseSenders
 	//	*Command_AcceptLoss
 	//	*Command_AssignTargets
+	//	*Command_FitShards
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -565,6 +566,15 @@ func (x *Command) GetAssignTargets() *AssignTargets {
 	return nil
 }
 
+func (x *Command) GetFitShards() *FitShards {
+	if x != nil {
+		if x, ok := x.Change.(*Command_FitShards); ok {
+			return x.FitShards
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -745,6 +755,10 @@ type Command_AssignTargets struct {
 	AssignTargets *AssignTargets `protobuf:"bytes,75,opt,name=assign_targets,json=assignTargets,proto3,oneof"`
 }
 
+type Command_FitShards struct {
+	FitShards *FitShards `protobuf:"bytes,76,opt,name=fit_shards,json=fitShards,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -833,6 +847,8 @@ func (*Command_AcceptLoss) isCommand_Change() {}
 
 func (*Command_AssignTargets) isCommand_Change() {}
 
+func (*Command_FitShards) isCommand_Change() {}
+
 // InitCluster creates the cluster with one active member and the ring `default`, which accepts
 // every tenant.
 type InitCluster struct {
@@ -848,8 +864,10 @@ type InitCluster struct {
 	Tokens            []*Token               `protobuf:"bytes,9,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	// Initial cluster version: the newest that the first member supports. 0 means 1.
 	ClusterVersion uint32 `protobuf:"varint,80,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// See Cluster.auto_shards. Requires cluster version 5.
+	AutoShards    bool `protobuf:"varint,81,opt,name=auto_shards,json=autoShards,proto3" json:"auto_shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InitCluster) Reset() {
@@ -950,6 +968,13 @@ func (x *InitCluster) GetClusterVersion() uint32 {
 		return x.ClusterVersion
 	}
 	return 0
+}
+
+func (x *InitCluster) GetAutoShards() bool {
+	if x != nil {
+		return x.AutoShards
+	}
+	return false
 }
 
 // AddMember adds a node as a joining member. It may be repeated with the same name, key and store.
@@ -3847,6 +3872,113 @@ func (x *AcceptLoss) GetLosses() []*AcceptedLoss {
 	return nil
 }
 
+// FitShards sets the number of shards of tenants with automatic shards. Requires cluster version 5.
+type FitShards struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenants       []*ShardCount          `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FitShards) Reset() {
+	*x = FitShards{}
+	mi := &file_clusterpb_command_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FitShards) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FitShards) ProtoMessage() {}
+
+func (x *FitShards) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FitShards.ProtoReflect.Descriptor instead.
+func (*FitShards) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *FitShards) GetTenants() []*ShardCount {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// ShardCount is the number of shards that a tenant's active series need.
+type ShardCount struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Route.from of the route under which the series were counted.
+	Route         uint64 `protobuf:"varint,2,opt,name=route,proto3" json:"route,omitempty"`
+	Shards        uint32 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardCount) Reset() {
+	*x = ShardCount{}
+	mi := &file_clusterpb_command_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardCount) ProtoMessage() {}
+
+func (x *ShardCount) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardCount.ProtoReflect.Descriptor instead.
+func (*ShardCount) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *ShardCount) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ShardCount) GetRoute() uint64 {
+	if x != nil {
+		return x.Route
+	}
+	return 0
+}
+
+func (x *ShardCount) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
 // AssignTargets adds backfill targets to closed epochs of a ring. Requires cluster version 5.
 type AssignTargets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3858,7 +3990,7 @@ type AssignTargets struct {
 
 func (x *AssignTargets) Reset() {
 	*x = AssignTargets{}
-	mi := &file_clusterpb_command_proto_msgTypes[49]
+	mi := &file_clusterpb_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3870,7 +4002,7 @@ func (x *AssignTargets) String() string {
 func (*AssignTargets) ProtoMessage() {}
 
 func (x *AssignTargets) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[49]
+	mi := &file_clusterpb_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3883,7 +4015,7 @@ func (x *AssignTargets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignTargets.ProtoReflect.Descriptor instead.
 func (*AssignTargets) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AssignTargets) GetRing() uint64 {
@@ -3912,7 +4044,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_clusterpb_command_proto_msgTypes[50]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3924,7 +4056,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[50]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3937,7 +4069,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Assignment) GetSlot() uint32 {
@@ -3965,7 +4097,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xe7\x19\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xa6\x1a\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -4029,9 +4161,11 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x0echoose_senders\x18I \x01(\v2 .muster.cluster.v1.ChooseSendersH\x00R\rchooseSenders\x12@\n" +
 	"\vaccept_loss\x18J \x01(\v2\x1d.muster.cluster.v1.AcceptLossH\x00R\n" +
 	"acceptLoss\x12I\n" +
-	"\x0eassign_targets\x18K \x01(\v2 .muster.cluster.v1.AssignTargetsH\x00R\rassignTargetsB\b\n" +
+	"\x0eassign_targets\x18K \x01(\v2 .muster.cluster.v1.AssignTargetsH\x00R\rassignTargets\x12=\n" +
+	"\n" +
+	"fit_shards\x18L \x01(\v2\x1c.muster.cluster.v1.FitShardsH\x00R\tfitShardsB\b\n" +
 	"\x06changeB\x13\n" +
-	"\x11_expected_version\"\x81\x03\n" +
+	"\x11_expected_version\"\xa2\x03\n" +
 	"\vInitCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12'\n" +
@@ -4042,7 +4176,9 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x12replication_factor\x18\a \x01(\rR\x11replicationFactor\x12\x14\n" +
 	"\x05slots\x18\b \x01(\rR\x05slots\x120\n" +
 	"\x06tokens\x18\t \x03(\v2\x18.muster.cluster.v1.TokenR\x06tokens\x12'\n" +
-	"\x0fcluster_version\x18P \x01(\rR\x0eclusterVersion\"\xbe\x01\n" +
+	"\x0fcluster_version\x18P \x01(\rR\x0eclusterVersion\x12\x1f\n" +
+	"\vauto_shards\x18Q \x01(\bR\n" +
+	"autoShards\"\xbe\x01\n" +
 	"\tAddMember\x121\n" +
 	"\x06member\x18\x01 \x01(\v2\x19.muster.cluster.v1.MemberR\x06member\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\fR\astoreId\x12\x18\n" +
@@ -4245,7 +4381,14 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x06for_ms\x18\x02 \x01(\x03R\x05forMs\"E\n" +
 	"\n" +
 	"AcceptLoss\x127\n" +
-	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06losses\"Z\n" +
+	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06losses\"D\n" +
+	"\tFitShards\x127\n" +
+	"\atenants\x18\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\atenants\"R\n" +
+	"\n" +
+	"ShardCount\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
+	"\x05route\x18\x02 \x01(\x04R\x05route\x12\x16\n" +
+	"\x06shards\x18\x03 \x01(\rR\x06shards\"Z\n" +
 	"\rAssignTargets\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x125\n" +
 	"\x06epochs\x18\x02 \x03(\v2\x1d.muster.cluster.v1.AssignmentR\x06epochs\"H\n" +
@@ -4267,7 +4410,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_clusterpb_command_proto_goTypes = []any{
 	(*Command)(nil),           // 0: muster.cluster.v1.Command
 	(*InitCluster)(nil),       // 1: muster.cluster.v1.InitCluster
@@ -4318,20 +4461,22 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*SenderChoice)(nil),      // 46: muster.cluster.v1.SenderChoice
 	(*AcceptLate)(nil),        // 47: muster.cluster.v1.AcceptLate
 	(*AcceptLoss)(nil),        // 48: muster.cluster.v1.AcceptLoss
-	(*AssignTargets)(nil),     // 49: muster.cluster.v1.AssignTargets
-	(*Assignment)(nil),        // 50: muster.cluster.v1.Assignment
-	(*Member)(nil),            // 51: muster.cluster.v1.Member
-	(*Settings)(nil),          // 52: muster.cluster.v1.Settings
-	(*Token)(nil),             // 53: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil), // 54: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),          // 55: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),            // 56: muster.cluster.v1.MoveCause
-	(TenantState)(0),          // 57: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),        // 58: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),       // 59: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),       // 60: muster.cluster.v1.TenantToken
-	(ChoiceReason)(0),         // 61: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),      // 62: muster.cluster.v1.AcceptedLoss
+	(*FitShards)(nil),         // 49: muster.cluster.v1.FitShards
+	(*ShardCount)(nil),        // 50: muster.cluster.v1.ShardCount
+	(*AssignTargets)(nil),     // 51: muster.cluster.v1.AssignTargets
+	(*Assignment)(nil),        // 52: muster.cluster.v1.Assignment
+	(*Member)(nil),            // 53: muster.cluster.v1.Member
+	(*Settings)(nil),          // 54: muster.cluster.v1.Settings
+	(*Token)(nil),             // 55: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil), // 56: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),          // 57: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),            // 58: muster.cluster.v1.MoveCause
+	(TenantState)(0),          // 59: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),        // 60: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),       // 61: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),       // 62: muster.cluster.v1.TenantToken
+	(ChoiceReason)(0),         // 63: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),      // 64: muster.cluster.v1.AcceptedLoss
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -4377,43 +4522,45 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	32, // 40: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
 	45, // 41: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
 	48, // 42: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
-	49, // 43: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
-	51, // 44: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	52, // 45: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	53, // 46: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	51, // 47: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	53, // 48: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	54, // 49: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	55, // 50: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 51: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 52: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 53: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	56, // 54: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 55: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	57, // 56: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	58, // 57: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	59, // 58: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	60, // 59: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	52, // 60: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	52, // 61: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 62: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 63: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	53, // 64: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 65: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	57, // 66: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	58, // 67: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	60, // 68: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	51, // 69: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	53, // 70: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	46, // 71: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	61, // 72: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	62, // 73: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	50, // 74: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	75, // [75:75] is the sub-list for method output_type
-	75, // [75:75] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	51, // 43: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
+	49, // 44: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
+	53, // 45: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	54, // 46: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	55, // 47: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	53, // 48: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	55, // 49: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	56, // 50: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	57, // 51: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	23, // 52: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	39, // 53: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	23, // 54: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	58, // 55: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	26, // 56: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	59, // 57: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	60, // 58: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	61, // 59: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	62, // 60: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	54, // 61: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	54, // 62: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	39, // 63: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	40, // 64: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	55, // 65: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	15, // 66: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	59, // 67: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	60, // 68: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	62, // 69: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	53, // 70: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	55, // 71: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	46, // 72: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	63, // 73: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	64, // 74: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	50, // 75: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	52, // 76: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	77, // [77:77] is the sub-list for method output_type
+	77, // [77:77] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -4467,6 +4614,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_ChooseSenders)(nil),
 		(*Command_AcceptLoss)(nil),
 		(*Command_AssignTargets)(nil),
+		(*Command_FitShards)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -4476,7 +4624,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   51,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -593,6 +593,8 @@ type Report struct {
 	TenantLosses []*TenantLoss `protobuf:"bytes,159,rep,name=tenant_losses,json=tenantLosses,proto3" json:"tenant_losses,omitempty"`
 	// The Store Gateways through which the node reads the bucket.
 	StoreGateways []*StoreGateway `protobuf:"bytes,180,rep,name=store_gateways,json=storeGateways,proto3" json:"store_gateways,omitempty"`
+	// Some of the tenants with automatic shards that need another number of shards.
+	NeededShards  []*ShardCount `protobuf:"bytes,181,rep,name=needed_shards,json=neededShards,proto3" json:"needed_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1050,6 +1052,13 @@ func (x *Report) GetTenantLosses() []*TenantLoss {
 func (x *Report) GetStoreGateways() []*StoreGateway {
 	if x != nil {
 		return x.StoreGateways
+	}
+	return nil
+}
+
+func (x *Report) GetNeededShards() []*ShardCount {
+	if x != nil {
+		return x.NeededShards
 	}
 	return nil
 }
@@ -3894,7 +3903,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\x97\x14\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xdc\x14\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
@@ -3970,7 +3979,8 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"watermarks\x12J\n" +
 	"\x0frefused_tenants\x18\x96\x01 \x03(\v2 .muster.cluster.v1.RefusedTenantR\x0erefusedTenants\x12C\n" +
 	"\rtenant_losses\x18\x9f\x01 \x03(\v2\x1d.muster.cluster.v1.TenantLossR\ftenantLosses\x12G\n" +
-	"\x0estore_gateways\x18\xb4\x01 \x03(\v2\x1f.muster.cluster.v1.StoreGatewayR\rstoreGatewaysJ\x04\b\\\x10]\"y\n" +
+	"\x0estore_gateways\x18\xb4\x01 \x03(\v2\x1f.muster.cluster.v1.StoreGatewayR\rstoreGateways\x12C\n" +
+	"\rneeded_shards\x18\xb5\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\fneededShardsJ\x04\b\\\x10]\"y\n" +
 	"\fStoreGateway\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1d\n" +
@@ -4284,7 +4294,8 @@ var file_clusterpb_control_proto_goTypes = []any{
 	(*GreetResponse)(nil),          // 44: muster.cluster.v1.GreetResponse
 	(*Dismissal)(nil),              // 45: muster.cluster.v1.Dismissal
 	(*Command)(nil),                // 46: muster.cluster.v1.Command
-	(*Member)(nil),                 // 47: muster.cluster.v1.Member
+	(*ShardCount)(nil),             // 47: muster.cluster.v1.ShardCount
+	(*Member)(nil),                 // 48: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
 	46, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
@@ -4302,58 +4313,59 @@ var file_clusterpb_control_proto_depIdxs = []int32{
 	11, // 12: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
 	10, // 13: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
 	9,  // 14: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	1,  // 15: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	13, // 16: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	13, // 17: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 18: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	18, // 19: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	29, // 20: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	45, // 21: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	21, // 22: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	18, // 23: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 24: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	5,  // 25: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 26: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	47, // 27: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	47, // 28: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 29: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	42, // 30: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	42, // 31: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	42, // 32: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	42, // 33: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	45, // 34: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 35: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 36: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 37: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 38: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	27, // 39: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	30, // 40: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	32, // 41: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	34, // 42: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	36, // 43: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	25, // 44: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	23, // 45: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	40, // 46: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	43, // 47: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	38, // 48: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 49: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 50: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 51: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	28, // 52: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	31, // 53: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	33, // 54: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	35, // 55: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	37, // 56: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	26, // 57: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	24, // 58: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	41, // 59: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	44, // 60: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	39, // 61: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	49, // [49:62] is the sub-list for method output_type
-	36, // [36:49] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	47, // 15: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	1,  // 16: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	13, // 17: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	13, // 18: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 19: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	18, // 20: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	29, // 21: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	45, // 22: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	21, // 23: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	18, // 24: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 25: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	5,  // 26: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 27: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	48, // 28: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	48, // 29: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 30: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	42, // 31: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	42, // 32: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	42, // 33: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	42, // 34: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	45, // 35: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 36: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 37: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 38: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 39: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	27, // 40: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	30, // 41: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	32, // 42: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	34, // 43: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	36, // 44: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	25, // 45: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	23, // 46: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	40, // 47: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	43, // 48: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	38, // 49: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 50: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 51: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 52: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	28, // 53: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	31, // 54: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	33, // 55: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	35, // 56: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	37, // 57: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	26, // 58: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	24, // 59: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	41, // 60: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	44, // 61: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	39, // 62: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	50, // [50:63] is the sub-list for method output_type
+	37, // [37:50] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }

@@ -292,6 +292,20 @@ func (m *Report) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.NeededShards) > 0 {
+		for iNdEx := len(m.NeededShards) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.NeededShards[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0xb
+			i--
+			dAtA[i] = 0xaa
+		}
+	}
 	if len(m.StoreGateways) > 0 {
 		for iNdEx := len(m.StoreGateways) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.StoreGateways[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -3640,6 +3654,12 @@ func (m *Report) SizeVT() (n int) {
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if len(m.NeededShards) > 0 {
+		for _, e := range m.NeededShards {
+			l = e.SizeVT()
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -6851,6 +6871,40 @@ func (m *Report) UnmarshalVT(dAtA []byte) error {
 			}
 			m.StoreGateways = append(m.StoreGateways, &StoreGateway{})
 			if err := m.StoreGateways[len(m.StoreGateways)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 181:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NeededShards", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.NeededShards = append(m.NeededShards, &ShardCount{})
+			if err := m.NeededShards[len(m.NeededShards)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex

@@ -1637,6 +1637,9 @@ type Tenant struct {
 	ExpiredBeforeMs int64 `protobuf:"varint,90,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
 	// A deleted tenant had the same ID. Requires cluster version 5.
 	NameReused bool `protobuf:"varint,91,opt,name=name_reused,json=nameReused,proto3" json:"name_reused,omitempty"`
+	// The tenant has automatic shards, and their number has been fitted to its series, so it can
+	// only grow. Requires cluster version 5.
+	ShardsFitted bool `protobuf:"varint,92,opt,name=shards_fitted,json=shardsFitted,proto3" json:"shards_fitted,omitempty"`
 	// Groups of identical senders, sorted by name. Requires cluster version 4.
 	SenderGroups          []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
 	FormerRetention       *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
@@ -1776,6 +1779,13 @@ func (x *Tenant) GetExpiredBeforeMs() int64 {
 func (x *Tenant) GetNameReused() bool {
 	if x != nil {
 		return x.NameReused
+	}
+	return false
+}
+
+func (x *Tenant) GetShardsFitted() bool {
+	if x != nil {
+		return x.ShardsFitted
 	}
 	return false
 }
@@ -1971,8 +1981,11 @@ type TenantSpec struct {
 	Ha *HAOptions `protobuf:"bytes,112,opt,name=ha,proto3" json:"ha,omitempty"`
 	// How long blocks stay in the bucket; 0 means for ever. Requires cluster version 5.
 	BucketRetentionMs *int64 `protobuf:"varint,113,opt,name=bucket_retention_ms,json=bucketRetentionMs,proto3,oneof" json:"bucket_retention_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Number of slots that the tenant's series use: a power of two, 0 for all, or -1 for automatic.
+	// Requires cluster version 5.
+	Shards        *int64 `protobuf:"varint,114,opt,name=shards,proto3,oneof" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TenantSpec) Reset() {
@@ -2064,6 +2077,13 @@ func (x *TenantSpec) GetHa() *HAOptions {
 func (x *TenantSpec) GetBucketRetentionMs() int64 {
 	if x != nil && x.BucketRetentionMs != nil {
 		return *x.BucketRetentionMs
+	}
+	return 0
+}
+
+func (x *TenantSpec) GetShards() int64 {
+	if x != nil && x.Shards != nil {
+		return *x.Shards
 	}
 	return 0
 }
@@ -2458,7 +2478,7 @@ func (x *Limits) GetExemplars() int64 {
 	return 0
 }
 
-// Route is a period in which a tenant was served by one ring.
+// Route is a period in which a tenant was served by the same slots of one ring.
 type Route struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ring.id; 0 if no ring claims the tenant.
@@ -2469,8 +2489,10 @@ type Route struct {
 	EndMs   int64  `protobuf:"varint,5,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
 	// Revision and time at which the route was closed, after which no write starts on it; 0 if it is
 	// still open.
-	Closed        uint64 `protobuf:"varint,20,opt,name=closed,proto3" json:"closed,omitempty"`
-	ClosedMs      int64  `protobuf:"varint,21,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`
+	Closed   uint64 `protobuf:"varint,20,opt,name=closed,proto3" json:"closed,omitempty"`
+	ClosedMs int64  `protobuf:"varint,21,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`
+	// Number of the ring's slots that the tenant uses; 0 means all. Requires cluster version 5.
+	Shards        uint32 `protobuf:"varint,22,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2550,6 +2572,13 @@ func (x *Route) GetClosed() uint64 {
 func (x *Route) GetClosedMs() int64 {
 	if x != nil {
 		return x.ClosedMs
+	}
+	return 0
+}
+
+func (x *Route) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
 	}
 	return 0
 }
@@ -3594,6 +3623,9 @@ type Cluster struct {
 	// IDs of deleted tenants that have left blocks in the bucket, oldest first. Requires cluster
 	// version 5.
 	NamesInBucket []string `protobuf:"bytes,91,rep,name=names_in_bucket,json=namesInBucket,proto3" json:"names_in_bucket,omitempty"`
+	// Tenants have automatic shards by default, instead of all slots. It is set in clusters that were
+	// created with cluster version 5.
+	AutoShards    bool `protobuf:"varint,92,opt,name=auto_shards,json=autoShards,proto3" json:"auto_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3731,6 +3763,13 @@ func (x *Cluster) GetNamesInBucket() []string {
 		return x.NamesInBucket
 	}
 	return nil
+}
+
+func (x *Cluster) GetAutoShards() bool {
+	if x != nil {
+		return x.AutoShards
+	}
+	return false
 }
 
 // RetentionRaise records an increase of the default retention, for the tenants that used it.
@@ -4699,7 +4738,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	" \x03(\v2\x19.muster.cluster.v1.TargetR\atargets\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xbc\x06\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xe1\x06\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -4721,7 +4760,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\fforgotten_ms\x18H \x01(\x03R\vforgottenMs\x12*\n" +
 	"\x11expired_before_ms\x18Z \x01(\x03R\x0fexpiredBeforeMs\x12\x1f\n" +
 	"\vname_reused\x18[ \x01(\bR\n" +
-	"nameReused\x12C\n" +
+	"nameReused\x12#\n" +
+	"\rshards_fitted\x18\\ \x01(\bR\fshardsFitted\x12C\n" +
 	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\x12M\n" +
 	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
 	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\"O\n" +
@@ -4735,7 +4775,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12\x1a\n" +
 	"\bprevious\x18\x05 \x01(\tR\bprevious\x12\x17\n" +
 	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\x12&\n" +
-	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xe6\x04\n" +
+	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\x8e\x05\n" +
 	"\n" +
 	"TenantSpec\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x127\n" +
@@ -4746,12 +4786,14 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x10start_timestamps\x18n \x01(\x0e2\".muster.cluster.v1.StartTimestampsH\x03R\x0fstartTimestamps\x88\x01\x01\x125\n" +
 	"\x05query\x18o \x01(\v2\x1f.muster.cluster.v1.QueryOptionsR\x05query\x12,\n" +
 	"\x02ha\x18p \x01(\v2\x1c.muster.cluster.v1.HAOptionsR\x02ha\x123\n" +
-	"\x13bucket_retention_ms\x18q \x01(\x03H\x04R\x11bucketRetentionMs\x88\x01\x01B\x0f\n" +
+	"\x13bucket_retention_ms\x18q \x01(\x03H\x04R\x11bucketRetentionMs\x88\x01\x01\x12\x1b\n" +
+	"\x06shards\x18r \x01(\x03H\x05R\x06shards\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x19\n" +
 	"\x17_out_of_order_window_msB\x13\n" +
 	"\x11_future_window_msB\x13\n" +
 	"\x11_start_timestampsB\x16\n" +
-	"\x14_bucket_retention_ms\"\x82\x02\n" +
+	"\x14_bucket_retention_msB\t\n" +
+	"\a_shards\"\x82\x02\n" +
 	"\tHAOptions\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12(\n" +
 	"\rreplica_label\x18\x02 \x01(\tH\x01R\freplicaLabel\x88\x01\x01\x12%\n" +
@@ -4807,7 +4849,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x12_label_name_lengthB\x15\n" +
 	"\x13_label_value_lengthB\f\n" +
 	"\n" +
-	"_exemplars\"\xa6\x01\n" +
+	"_exemplars\"\xbe\x01\n" +
 	"\x05Route\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -4815,7 +4857,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\bbegin_ms\x18\x04 \x01(\x03R\abeginMs\x12\x15\n" +
 	"\x06end_ms\x18\x05 \x01(\x03R\x05endMs\x12\x16\n" +
 	"\x06closed\x18\x14 \x01(\x04R\x06closed\x12\x1b\n" +
-	"\tclosed_ms\x18\x15 \x01(\x03R\bclosedMs\"\xc6\x01\n" +
+	"\tclosed_ms\x18\x15 \x01(\x03R\bclosedMs\x12\x16\n" +
+	"\x06shards\x18\x16 \x01(\rR\x06shards\"\xc6\x01\n" +
 	"\vTenantToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1d\n" +
@@ -4917,7 +4960,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\xb7\x05\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\xd8\x05\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -4936,7 +4979,9 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\flate_periods\x18C \x03(\v2\x1d.muster.cluster.v1.LatePeriodR\vlatePeriods\x12H\n" +
 	"\x0faccepted_losses\x18J \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x0eacceptedLosses\x12F\n" +
 	"\rdefault_raise\x18Z \x01(\v2!.muster.cluster.v1.RetentionRaiseR\fdefaultRaise\x12&\n" +
-	"\x0fnames_in_bucket\x18[ \x03(\tR\rnamesInBucket\"X\n" +
+	"\x0fnames_in_bucket\x18[ \x03(\tR\rnamesInBucket\x12\x1f\n" +
+	"\vauto_shards\x18\\ \x01(\bR\n" +
+	"autoShards\"X\n" +
 	"\x0eRetentionRaise\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
 	"\x11expired_before_ms\x18\x02 \x01(\x03R\x0fexpiredBeforeMs\"\xbd\x01\n" +

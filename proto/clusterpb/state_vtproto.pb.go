@@ -1051,6 +1051,18 @@ func (m *Tenant) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ShardsFitted {
+		i--
+		if m.ShardsFitted {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0xe0
+	}
 	if m.NameReused {
 		i--
 		if m.NameReused {
@@ -1362,6 +1374,13 @@ func (m *TenantSpec) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Shards != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.Shards))
+		i--
+		dAtA[i] = 0x7
+		i--
+		dAtA[i] = 0x90
 	}
 	if m.BucketRetentionMs != nil {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.BucketRetentionMs))
@@ -1797,6 +1816,13 @@ func (m *Route) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Shards != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Shards))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb0
 	}
 	if m.ClosedMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ClosedMs))
@@ -2738,6 +2764,18 @@ func (m *Cluster) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.AutoShards {
+		i--
+		if m.AutoShards {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0xe0
 	}
 	if len(m.NamesInBucket) > 0 {
 		for iNdEx := len(m.NamesInBucket) - 1; iNdEx >= 0; iNdEx-- {
@@ -4203,6 +4241,9 @@ func (m *Tenant) SizeVT() (n int) {
 	if m.NameReused {
 		n += 3
 	}
+	if m.ShardsFitted {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4293,6 +4334,9 @@ func (m *TenantSpec) SizeVT() (n int) {
 	}
 	if m.BucketRetentionMs != nil {
 		n += 2 + protohelpers.SizeOfVarint(uint64(*m.BucketRetentionMs))
+	}
+	if m.Shards != nil {
+		n += 2 + protohelpers.SizeOfVarint(uint64(*m.Shards))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4464,6 +4508,9 @@ func (m *Route) SizeVT() (n int) {
 	}
 	if m.ClosedMs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.ClosedMs))
+	}
+	if m.Shards != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Shards))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4917,6 +4964,9 @@ func (m *Cluster) SizeVT() (n int) {
 			l = len(s)
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.AutoShards {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8800,6 +8850,26 @@ func (m *Tenant) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.NameReused = bool(v != 0)
+		case 92:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ShardsFitted", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.ShardsFitted = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -9407,6 +9477,26 @@ func (m *TenantSpec) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.BucketRetentionMs = &v
+		case 114:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Shards", wireType)
+			}
+			var v int64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Shards = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -10457,6 +10547,25 @@ func (m *Route) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.ClosedMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 22:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Shards", wireType)
+			}
+			m.Shards = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Shards |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -13457,6 +13566,26 @@ func (m *Cluster) UnmarshalVT(dAtA []byte) error {
 			}
 			m.NamesInBucket = append(m.NamesInBucket, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 92:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AutoShards", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.AutoShards = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

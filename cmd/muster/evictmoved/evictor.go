@@ -136,7 +136,7 @@ func (e *Evictor) observe(st *state.State, announced uint64, now time.Time) {
 			continue
 		}
 		if r, ok := e.movedAway.Of(t); ok {
-			e.moves.moved(key, movePosition{r.Ring, r.Generation}, now)
+			e.moves.moved(key, movePosition{t.GetRoute().GetFrom(), r.Generation}, now)
 		}
 	}
 	e.moves.keepOnly(keys)
@@ -152,7 +152,7 @@ func (e *Evictor) evict(ctx context.Context, key tsdb.Key, now time.Time) {
 	if !ok {
 		return // the tenant has moved to another ring in the meantime
 	}
-	_, err := e.cfg.Data.EvictMoved(ctx, key, e.cfg.MinSeries, r.Contains(key.Tenant))
+	_, err := e.cfg.Data.EvictMoved(ctx, key, e.cfg.MinSeries, r.Contains(t))
 	switch {
 	case err == nil:
 		e.moves.evicted(key)
@@ -163,9 +163,9 @@ func (e *Evictor) evict(ctx context.Context, key tsdb.Key, now time.Time) {
 	}
 }
 
-// movePosition identifies the latest move of slots away from this store. It consists of the ring ID
-// and a counter that grows whenever more slots have moved away.
-type movePosition struct{ ring, generation uint64 }
+// movePosition identifies the latest move of slots away from this store. It consists of the first
+// revision of the tenant's route, and a counter that grows whenever more slots have moved away.
+type movePosition struct{ route, generation uint64 }
 
 // moveTracker decides when to evict the series of slots that have moved to other nodes. For each
 // tenant, it records when slots last moved and which move the last eviction covered.

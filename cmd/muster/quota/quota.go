@@ -1,7 +1,6 @@
 package quota
 
 import (
-	"maps"
 	"sync"
 	"time"
 
@@ -30,21 +29,21 @@ type Quotas struct {
 	state func() *state.State
 	now   func() time.Time // cluster time
 
-	mu    sync.Mutex
-	rings map[uint64]*ringTenure // keyed by ring ID
+	mu      sync.Mutex
+	tenures map[*ring.Table]*ringTenure // by the table of a tenant's slots
+	tables  map[uint64]*ring.Table      // the rings' tables from which those derive, by ring ID
 }
 
-// ringTenure records since when this store has held each slot of a ring.
+// ringTenure records since when this store has held each slot of a table.
 type ringTenure struct {
-	table *ring.Table
-	self  ring.Store
+	self ring.Store
 	*ring.Tenure
 	slotSets map[int]*tsdb.SlotSet // cached sets of slots held long enough to count toward limits, keyed by the result of Tenure.Steps
 }
 
 // New returns the quotas for the store with the given ID. now returns the cluster time.
 func New(store [16]byte, state func() *state.State, now func() time.Time) *Quotas {
-	return &Quotas{store: store, state: state, now: now, rings: map[uint64]*ringTenure{}}
+	return &Quotas{store: store, state: state, now: now, tenures: map[*ring.Table]*ringTenure{}}
 }
 
 // Of returns the tenant's quota from the latest control state, so a changed limit applies to the
@@ -59,26 +58,32 @@ func (q *Quotas) Of(key tsdb.Key) tsdb.Quota {
 	if limit <= 0 {
 		return tsdb.Quota{}
 	}
-	return tsdb.Quota{Series: limit, Slots: q.countedSlots(st, t)}
+	self, now := ring.Store(st.StoreByID(q.store[:]).GetNumber()), q.now()
+	resharded := t.GetRoute().GetBeginMs() <= now.UnixMilli() && st.GainedSeries(t, self, now.Add(-minTenure).UnixMilli())
+	return tsdb.Quota{Series: limit, Slots: q.countedSlots(st, t, self), Resharded: resharded}
 }
 
 // countedSlots returns the slots whose series this store counts against a tenant's active series
 // limit, or nil if there are none.
-func (q *Quotas) countedSlots(st *state.State, t *clusterpb.Tenant) *tsdb.SlotSet {
+func (q *Quotas) countedSlots(st *state.State, t *clusterpb.Tenant, self ring.Store) *tsdb.SlotSet {
 	before, ok := heldSince(t, q.now())
-	r := st.RingByID(t.GetRoute().GetRing())
-	self := ring.Store(st.StoreByID(q.store[:]).GetNumber())
-	if !ok || r == nil || r.Table == nil || self == 0 {
+	table := st.TableOf(t, t.GetRoute())
+	if !ok || table == nil || self == 0 {
 		return nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	id := r.Spec.GetId()
-	n := q.rings[id]
-	if n == nil || n.table != r.Table || n.self != self {
-		n = &ringTenure{table: r.Table, self: self, Tenure: r.Table.TenureOf(self, q.now().UnixMilli()), slotSets: map[int]*tsdb.SlotSet{}}
-		q.rings[id] = n
-		maps.DeleteFunc(q.rings, func(id uint64, _ *ringTenure) bool { return st.RingByID(id) == nil })
+	n := q.tenures[table]
+	if n == nil || n.self != self {
+		if id := t.GetRoute().GetRing(); q.tables[id] != st.RingByID(id).Table { // drop the entries of former tables
+			clear(q.tenures)
+			q.tables = map[uint64]*ring.Table{}
+			for _, r := range st.AllRings() {
+				q.tables[r.Spec.GetId()] = r.Table
+			}
+		}
+		n = &ringTenure{self: self, Tenure: table.TenureOf(self, q.now().UnixMilli()), slotSets: map[int]*tsdb.SlotSet{}}
+		q.tenures[table] = n
 	}
 	steps := n.Steps(before)
 	p := n.slotSets[steps]
@@ -94,11 +99,11 @@ func (q *Quotas) countedSlots(st *state.State, t *clusterpb.Tenant) *tsdb.SlotSe
 // another ring so recently that no slot has all of its series.
 func heldSince(t *clusterpb.Tenant, now time.Time) (before int64, ok bool) {
 	cutoff := now.Add(-minTenure).UnixMilli()
-	routeBegin := t.GetRoute().GetBeginMs()
+	routeBegin, moved := state.Arrival(t)
 	switch {
 	case routeBegin <= cutoff:
 		return cutoff, true
-	case len(t.GetPastRoutes()) > 0 && routeBegin <= now.UnixMilli(): // a start time in the future only means that the clock was ahead when the tenant was assigned to its ring
+	case moved && routeBegin <= now.UnixMilli(): // a start time in the future only means that the clock was ahead when the tenant was assigned to its ring
 		return 0, false
 	}
 	return routeBegin, true

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
+	"github.com/muster-metrics/muster/cmd/muster/quota"
 	"github.com/muster-metrics/muster/ingest"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/rate"
@@ -31,6 +32,7 @@ type localReport struct {
 
 	dir     *datadir.Dir
 	limits  *oslimit.Limits
+	shards  *quota.Shards
 	db      *tsdb.DB
 	adopted *adopted.Stores
 	bucket  *ship.MonitoredBucket // the bucket and shipper fields are nil if no bucket is configured
@@ -53,6 +55,7 @@ func (n *Node) connectReport() {
 		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
 		custodian: n.Custodian, evacuator: n.Evacuator,
 		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
+		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB),
 	}
 }
 
@@ -91,6 +94,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	for store, minutes := range r.missed.Stores() {
 		out.MissedStores = append(out.MissedStores, &clusterpb.MissedStore{Store: r.state().Store(store).GetId(), Minutes: int64(minutes)})
 	}
+	out.NeededShards = r.shards.Needed(r.state())
 	r.reportLimits(out)
 	r.reportGateways(out)
 	lines := r.ready.Failed()
@@ -150,9 +154,9 @@ func (r *localReport) TenantSize(tenant string, incarnation uint64) (series, byt
 	}
 	var first *tsdb.SlotSet
 	self := ring.Store(st.StoreByID(r.dir.StoreID[:]).GetNumber())
-	if of := st.RingByID(t.GetRoute().GetRing()); of != nil && self != 0 {
-		first = tsdb.NewSlotSet(of.Table.Slots(), func(slot int) bool {
-			replicas := of.Table.At(slot).Replicas
+	if table := st.TableOf(t, t.GetRoute()); table != nil && self != 0 {
+		first = tsdb.NewSlotSet(table.Slots(), func(slot int) bool {
+			replicas := table.At(slot).Replicas
 			return replicas.Len() > 0 && replicas.At(0) == self
 		})
 	}

@@ -82,6 +82,7 @@ func tenantOf(st *state.State, rules *relabelCache, t *clusterpb.Tenant) view.Te
 	tenant := view.Tenant{
 		Incarnation:      t.GetIncarnation(),
 		Ring:             t.GetRoute().GetRing(),
+		Shards:           int(t.GetRoute().GetShards()),
 		Routed:           t.GetRoute().GetFrom(),
 		Suspended:        t.GetState() == clusterpb.TenantState_TENANT_SUSPENDED,
 		OutOfOrderWindow: time.Duration(c.OutOfOrderWindow) * time.Millisecond,

@@ -17,6 +17,8 @@ import (
 	"github.com/muster-metrics/muster/api/members"
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/repair"
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
@@ -33,14 +35,15 @@ type Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 type Members struct {
 	self     string
 	dial     Dial
+	state    func() *state.State
 	offers   members.Question[struct{}, ship.Offer]
 	holdings members.Question[ship.Window, ship.Holding]
 	notices  members.Question[ship.Notice, struct{}]
 }
 
 // Connect registers the handlers through which other members call the local shipper.
-func (m *Members) Connect(local *ship.Shipper, group *members.Group, reader *prom.Reader, dial Dial) {
-	m.self, m.dial = group.Self(), dial
+func (m *Members) Connect(local *ship.Shipper, group *members.Group, reader *prom.Reader, dial Dial, st func() *state.State) {
+	m.self, m.dial, m.state = group.Self(), dial, st
 	m.offers = members.Handle(group, "ship-offer", func(context.Context, struct{}) (ship.Offer, error) {
 		return local.Offer(), nil
 	}).Within(timeout)
@@ -55,21 +58,25 @@ func (m *Members) Connect(local *ship.Shipper, group *members.Group, reader *pro
 
 // Offers implements ship.Members.
 func (m *Members) Offers(ctx context.Context) map[string]ship.Offer {
-	return askOthers(ctx, m.self, m.offers, struct{}{})
+	return askOthers(ctx, m.self, m.offers, struct{}{}, func(string) bool { return true })
 }
 
-// Holdings implements ship.Members.
+// Holdings implements ship.Members. It asks the nodes that a query of the window would read. Any other
+// node with a block of the window later uploads the samples that are still missing.
 func (m *Members) Holdings(ctx context.Context, w ship.Window) map[string]ship.Holding {
-	return askOthers(ctx, m.self, m.holdings, w)
+	st := m.state()
+	t := st.TenantWithData(w.Tenant)
+	stores := coverage.Stores(st, t, coverage.PeriodOf(w.MinTime, w.MaxTime))
+	return askOthers(ctx, m.self, m.holdings, w, func(node string) bool {
+		return len(stores) == 0 || stores[state.StoreOf(st.Member(node).GetStore())]
+	})
 }
 
-func askOthers[Q, A any](ctx context.Context, self string, q members.Question[Q, A], query Q) map[string]A {
-	answers, _ := q.AskAll(ctx, query)
+func askOthers[Q, A any](ctx context.Context, self string, q members.Question[Q, A], query Q, selected func(node string) bool) map[string]A {
+	answers, _ := q.AskSome(ctx, query, func(node string) bool { return node != self && selected(node) })
 	out := map[string]A{}
 	for _, a := range answers {
-		if a.Node != self {
-			out[a.Node] = a.Body
-		}
+		out[a.Node] = a.Body
 	}
 	return out
 }

@@ -87,7 +87,7 @@ func (c *Cluster) AddTenant(id string) tsdb.Key {
 // Replicas returns the stores that hold a series according to the current slot table.
 func (c *Cluster) Replicas(key tsdb.Key, ls labels.Labels) []ring.Store {
 	st := c.State()
-	table := st.RingByID(st.Tenant(key.Tenant).GetRoute().GetRing()).Table
+	table := st.TableOf(st.Tenant(key.Tenant), st.Tenant(key.Tenant).GetRoute())
 	set := table.At(ring.KeyOf(ring.TenantHash(key.Tenant), xxhash.Sum64(tsdb.LabelBytes(ls))).Slot(table.Slots())).Replicas
 	stores := make([]ring.Store, set.Len())
 	for i := range stores {

@@ -1,0 +1,92 @@
+package ring
+
+import (
+	"math/bits"
+	"slices"
+)
+
+// SeriesPerShard is the number of active series that each shard of a tenant with automatic shards
+// may have before their number doubles.
+const SeriesPerShard = 2500
+
+// ShardsFor returns the number of shards that a tenant with the given number of series needs on a
+// ring with the given number of slots.
+func ShardsFor(series float64, slots int) int {
+	n := 1
+	for n < slots && series > float64(n)*SeriesPerShard {
+		n *= 2
+	}
+	return n
+}
+
+// Shards is the range of consecutive slots that a tenant's series use. Count is a power of two, and
+// First is a multiple of it.
+//
+// The low bits of a series' slot come from its Key, and the high bits from the tenant's hash.
+// Doubling Count takes one more bit from the Key, so half of the series keep their slot. With all
+// slots, the tenant's hash plays no part.
+type Shards struct{ First, Count int }
+
+// ShardsOf returns the slots of a tenant with the given number of shards, which must be a power of
+// two. A count of 0, or one that exceeds the ring's slots, selects all slots.
+func ShardsOf(tenant string, count, slots int) Shards {
+	if count <= 0 || count >= slots {
+		return Shards{0, slots}
+	}
+	count = 1 << (bits.Len(uint(count)) - 1)
+	return Shards{Key(TenantHash(tenant)).Slot(slots) &^ (count - 1), count}
+}
+
+// For returns a tenant's view of the table: a table with only its shards and their epochs, in which
+// Key.Slot selects a series' shard. Slot i of the result, also in its spans, is slot Shards().First+i
+// of the ring. The result is for reading only. Equal shards give the same pointer, and all slots give t.
+func (t *Table) For(tenant string, count int) *Table {
+	if t == nil || count <= 0 || count >= len(t.slots) {
+		return t
+	}
+	s := ShardsOf(tenant, count, len(t.slots))
+	part, ok := t.parts.Load(s)
+	if !ok {
+		part, _ = t.parts.LoadOrStore(s, t.part(s))
+	}
+	out, _ := part.(*Table)
+	return out
+}
+
+func (t *Table) part(s Shards) *Table {
+	p := past{slots: make([][]Epoch, s.Count)}
+	for i := range p.slots {
+		for _, e := range t.past.slots[s.First+i] {
+			e.Slot = i
+			p.add(e)
+		}
+	}
+	part := newTable(t.slots[s.First:s.First+s.Count], p, 0)
+	part.first = s.First
+	return part
+}
+
+// Shards returns the slots of the ring that the table consists of; see For.
+func (t *Table) Shards() Shards { return Shards{t.first, len(t.slots)} }
+
+// InRing converts numbers of shards to the ring's slot numbers.
+func (s Shards) InRing(shards []int) []int {
+	if s.First == 0 {
+		return shards
+	}
+	slots := make([]int, len(shards))
+	for i, shard := range shards {
+		slots[i] = s.First + shard
+	}
+	return slots
+}
+
+// Of returns the shards that are among the given slots of the ring, which must be sorted.
+func (s Shards) Of(slots []int) (shards []int) {
+	first, _ := slices.BinarySearch(slots, s.First)
+	end, _ := slices.BinarySearch(slots, s.First+s.Count)
+	for _, slot := range slots[first:end] {
+		shards = append(shards, slot-s.First)
+	}
+	return shards
+}
