@@ -12,15 +12,6 @@ type SlotSet struct {
 	Bits  []byte
 }
 
-// AllSlots returns the set of all slots of a table with the given size.
-func AllSlots(total int) SlotSet {
-	s := SlotSet{total, make([]byte, (total+7)/8)}
-	for slot := range total {
-		s.add(slot)
-	}
-	return s
-}
-
 // Has reports whether the set contains the slot.
 func (s SlotSet) Has(slot int) bool { return s.Bits[slot/8]&(1<<(slot%8)) != 0 }
 

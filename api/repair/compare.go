@@ -123,8 +123,8 @@ func (s scope) part(all ring.SlotSet) ring.SlotSet {
 	if s.parts == 0 {
 		return all
 	}
-	// A tenant may have fewer shards than there are subsets. Both numbers are powers of two.
-	return ring.AllSlots(max(all.Total, s.parts)).Where(func(slot int) bool { return all.Has(slot%all.Total) && slot%s.parts == s.turn%s.parts })
+	parts := min(s.parts, all.Total) // the number of subsets divides the slot count, because both are powers of two
+	return all.Where(func(slot int) bool { return slot%parts == s.turn%parts })
 }
 
 // compareWith compares per-minute sample checksums (digests) of the selected tenants with another

@@ -84,7 +84,8 @@ func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 			unequal[slot] = unequal[slot] || either.Has(own) && !both.Has(own)
 		}
 	}
-	return ring.AllSlots(total).Where(func(slot int) bool { return shared[slot] && !unequal[slot] })
+	all := ring.SlotSet{Total: total, Bits: slices.Repeat([]byte{0xff}, (total+7)/8)}
+	return all.Where(func(slot int) bool { return shared[slot] && !unequal[slot] })
 }
 
 // tenantGroup is a set of tenants that can be compared in one request.

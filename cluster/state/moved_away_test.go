@@ -84,7 +84,7 @@ func TestMovedAwayTenants(t *testing.T) {
 		t.Fatal("passed while a share of ours is on the way")
 	}
 	r, ok := of(routed)
-	if !ok || !r.Contains(&clusterpb.Tenant{Id: "a"})(1) || !r.Contains("a")(2) {
+	if !ok || !r.Contains(&clusterpb.Tenant{Id: "a"})(1) || !r.Contains(&clusterpb.Tenant{Id: "a"})(2) {
 		t.Fatalf("not passed: %+v", r)
 	}
 	// Deleting the ring routes the tenant back to the default ring.

@@ -51,7 +51,7 @@ func TestANewSlotCountsAfterAnHour(t *testing.T) {
 
 func TestNoSlotCountsForAnHourAfterATenantChangesRings(t *testing.T) {
 	moved := time.UnixMilli(1_800_000_000_000)
-	tenant := &clusterpb.Tenant{Route: &clusterpb.Route{BeginMs: moved.UnixMilli()}, PastRoutes: []*clusterpb.Route{{}}}
+	tenant := &clusterpb.Tenant{Route: &clusterpb.Route{Ring: 2, BeginMs: moved.UnixMilli()}, PastRoutes: []*clusterpb.Route{{Ring: 1}}}
 	for since, want := range map[time.Duration]bool{-time.Minute: true, 0: false, 59 * time.Minute: false, time.Hour: true} {
 		_, ok := heldSince(tenant, moved.Add(since))
 		require.Equal(t, want, ok, "%v after the move", since)
