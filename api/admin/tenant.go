@@ -33,6 +33,7 @@ type specObject struct {
 	OutOfOrderWindow *duration         `json:"out_of_order_window,omitempty"`
 	FutureWindow     *duration         `json:"future_window,omitempty"`
 	StartTimestamps  *string           `json:"start_timestamps,omitempty"`
+	Shards           *shardsText       `json:"shards,omitempty"`
 	Limits           *clusterpb.Limits `json:"limits,omitempty"`
 	// Query holds the tenant's query options.
 	Query *clusterpb.QueryOptions `json:"query,omitempty"`
@@ -58,7 +59,7 @@ func specOf(s *clusterpb.TenantSpec) specObject {
 	return specObject{
 		Retention: durationOrNil(s.RetentionMs), BucketRetention: durationOrNil(s.BucketRetentionMs),
 		OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)),
-		FutureWindow:     durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps),
+		FutureWindow:     durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps), Shards: shardsOf(s.Shards),
 		Limits: s.GetLimits(), Query: s.GetQuery(), HA: haOf(s.GetHa()), Relabel: relabelOf(s.GetRelabel()),
 	}
 }
@@ -85,7 +86,8 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	rules, err5 := relabelRules(prefix+"relabel", o.Relabel)
 	ha, err6 := o.HA.options(prefix + "ha.")
 	inBucket, err7 := o.BucketRetention.milliseconds(prefix + "bucket_retention")
-	if err := cmp.Or(err1, err2, err3, err4, err5, err6, err7); err != nil {
+	shards, err8 := o.Shards.count(prefix + "shards")
+	if err := cmp.Or(err1, err2, err3, err4, err5, err6, err7, err8); err != nil {
 		return nil, err
 	}
 	if o.Query != nil && o.Query.ExperimentalFunctions == nil {
@@ -93,12 +95,37 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	}
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,
-		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha,
+		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha, Shards: shards,
 	}
 	if r := state.CheckSpecLimits(prefix, spec); r != nil {
 		return nil, refusal(r)
 	}
 	return spec, nil
+}
+
+// shardsText is a value of the shards setting. Responses have a string; requests may also have a number.
+type shardsText string
+
+// UnmarshalJSON stores any JSON string or number without parsing it.
+func (s *shardsText) UnmarshalJSON(text []byte) error { return (*duration)(s).UnmarshalJSON(text) }
+
+func shardsOf(n *int64) *shardsText {
+	if n == nil {
+		return nil
+	}
+	return new(shardsText(state.ShardsText(*n)))
+}
+
+// count parses the setting. It returns nil for a nil receiver.
+func (s *shardsText) count(field string) (*int64, error) {
+	if s == nil {
+		return nil, nil //nolint:nilnil // an omitted field stays omitted.
+	}
+	n, err := state.ParseShards(string(*s))
+	if err != nil {
+		return nil, bad(field, "%s %v", field, err)
+	}
+	return &n, nil
 }
 
 func startsOf(s *clusterpb.StartTimestamps) *string {

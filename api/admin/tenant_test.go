@@ -43,6 +43,7 @@ func TestTenants(t *testing.T) {
 			"limits.label_names_per_series": `{"limits":{"label_names_per_series":1.5}}`,
 			"state":                         `{"state":"deleted"}`,
 			"start_timestamps":              `{"start_timestamps":"keep"}`,
+			"shards":                        `{"shards":3}`,
 			"id":                            `{"id":"b"}`,
 			"retentoin":                     `{"retentoin":"1d"}`,
 			"limits.limit":                  `{"limits":{"limit":1}}`,
@@ -65,6 +66,13 @@ func TestTenants(t *testing.T) {
 		b.call("GET", "/tenants/a", "", 200).as(&tenant)
 		if tenant.StartTimestamps == nil || *tenant.StartTimestamps != "zero_samples" {
 			t.Errorf("start timestamps: %+v", tenant)
+		}
+		for value, want := range map[string]shardsText{`4`: "4", `"8"`: "8", `"all"`: "all", `"auto"`: "auto"} {
+			b.call("PUT", "/tenants/a", `{"shards":`+value+`}`, 200)
+			b.call("GET", "/tenants/a", "", 200).as(&tenant)
+			if tenant.Shards == nil || *tenant.Shards != want {
+				t.Errorf("shards %s: %+v", value, tenant)
+			}
 		}
 		b.call("DELETE", "/tenants/a", "", 200)
 		b.refused("DELETE", "/tenants/a", "", 404, "")

@@ -146,6 +146,13 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 		}
 		text = model.Duration(d).String()
 	}
+	if path == "shards" {
+		n, err := state.ParseShards(text)
+		if err != nil {
+			return fmt.Errorf("line %d: shards %w", line, err)
+		}
+		text = state.ShardsText(n)
+	}
 	t.Fields[path] = text
 	return nil
 }
