@@ -56,6 +56,7 @@ func New(cfg Config) *DB {
 	own := cfg.Blocks == nil
 	cfg = cfg.withDefaults()
 	cfg.series, cfg.late, cfg.blockTurn = new(atomic.Int64), new(atomic.Int64), make(chan struct{}, 1)
+	cfg.largeHeads = new(atomic.Int64)
 	d := &DB{
 		cfg:        cfg,
 		tenants:    map[string]*tenant{},

@@ -40,6 +40,8 @@ type engine struct {
 	counter  *seriesCounter // counts the head series
 	// creations tracks the creation times of the head series.
 	creations creations
+	// releaseStripes lets another TSDB start with a large head (see chooseStripes).
+	releaseStripes func()
 
 	// The writing channel is the lock that serializes appends. Appenders see only committed
 	// samples, so concurrent appends to one series can silently lose samples. The lock is a channel
@@ -82,7 +84,7 @@ const never = 100 * 365 * 24 * time.Hour
 // is disabled: this package schedules compaction, deletion and m-mapping itself.
 func engineOptions(cfg *Config) *promtsdb.Options {
 	o := promtsdb.DefaultOptions()
-	o.StripeSize = 512                     // with this stripe size, an empty tenant uses 0.36 MiB instead of 4.2 MiB
+	o.StripeSize = minStripes
 	o.HeadChunksWriteBufferSize = 64 << 10 // this buffer is allocated with the first full chunk; the default is 4 MiB
 	o.HeadChunksWriteQueueSize = 0
 	o.WALCompression = compression.Snappy
@@ -144,6 +146,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 
 func (e *engine) openDB(windowed bool) error {
 	o := engineOptions(e.cfg)
+	o.StripeSize, e.releaseStripes = e.chooseStripes()
 	o.NewCompactorFunc = e.newCompactor
 	o.BlocksToDelete = e.blocksWritten
 	o.BlockChunkQuerierFunc = e.reads.openPart
@@ -160,7 +163,7 @@ func (e *engine) openDB(windowed bool) error {
 	e.late = &lateCounter{total: e.cfg.late}
 	db, err := promtsdb.Open(e.dir, log, e.late, o, nil)
 	if err != nil {
-		e.counter.close()
+		e.release()
 		return fmt.Errorf("open TSDB: %w", err)
 	}
 	db.DisableCompactions()
@@ -188,10 +191,17 @@ func (e *engine) restoreMinValidTime() error {
 	return nil
 }
 
+// release returns the head's part of the node-wide counts of series and large heads. It may be
+// called more than once.
+func (e *engine) release() {
+	e.counter.close()
+	e.releaseStripes()
+}
+
 // close flushes and closes the TSDB. The engine must not be used afterwards, because its files are
 // unmapped.
 func (e *engine) close() (err error) {
-	defer e.counter.close()
+	defer e.release()
 	defer func() {
 		if err != nil { // the head chunk files are incomplete
 			err = errors.Join(err, durable.RemoveDir(filepath.Join(e.dir, chunksName)))

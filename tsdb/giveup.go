@@ -128,7 +128,7 @@ func (t *tenant) giveUp(e *engine, cause error) {
 	t.setFailed(cause)
 	t.broadcast()
 	t.chunksLost = true
-	e.counter.close() // subtract this head's series from the total, because the reopened head counts them again
+	e.release() // subtract this head's series from the total, because the reopened head counts them again
 	t.d.met.openFailures.Inc()
 	t.d.cfg.Log.Error("TSDB write failed, closing tenant and reopening it from the WAL", "tenant", t.key.Tenant, "after", giveUpPause, "err", cause)
 }

@@ -272,7 +272,7 @@ func (v *inventory) unlistHead() error {
 // crash the manifest still records the loss, so the salvage is repeated when the tenant is next
 // opened.
 func (t *tenant) salvage(e *engine) error {
-	e.giveUp = func(error) { e.counter.close() }
+	e.giveUp = func(error) { e.release() }
 	_, err := e.cutAll(t.d.ctx)
 	if !errors.Is(err, ErrGivenUp) {
 		err = errors.Join(err, e.close())
