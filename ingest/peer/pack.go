@@ -24,16 +24,40 @@ const (
 // without bound.
 const maxPackedBytes = 128 << 20
 
-// pack compresses a share's encoded series into a new buffer, unless they are too small to benefit
-// or too large.
-func (o *outgoing) pack() {
-	if len(o.frames) <= maxCopiedFrames || len(o.frames) > maxPackedBytes {
-		return
+// A Packer remembers the encoded series that were compressed last, so that a share is compressed
+// only once if it goes to several peers. The zero value is ready to use. It is not safe for
+// concurrent use.
+type Packer struct {
+	frames []byte
+	source *pool.Buffer // holds frames, so that their address identifies them
+	packed *pool.Buffer
+}
+
+// pack returns a new reference to the compressed form of frames, which point into source. It
+// returns nil if they are too small to benefit or too large.
+func (p *Packer) pack(frames []byte, source *pool.Buffer) *pool.Buffer {
+	if len(frames) <= maxCopiedFrames || len(frames) > maxPackedBytes {
+		return nil
 	}
-	to := pool.Get(s2.MaxEncodedLen(len(o.frames)))
-	to.B = s2.Encode(to.B[:cap(to.B)], o.frames)
-	o.buf.Release()
-	o.frames, o.packed, o.buf = to.B, true, to
+	if len(frames) != len(p.frames) || &frames[0] != &p.frames[0] {
+		p.Release()
+		// The result is copied to a buffer of its own size, because it may stay queued for long.
+		room := pool.Get(s2.MaxEncodedLen(len(frames)))
+		defer room.Release()
+		packed := s2.Encode(room.B[:cap(room.B)], frames)
+		p.frames, p.source, p.packed = frames, source.Retain(), pool.Get(len(packed))
+		p.packed.B = append(p.packed.B, packed...)
+	}
+	return p.packed.Retain()
+}
+
+// Release returns the Packer's buffers to the pool. The Packer can be used again.
+func (p *Packer) Release() {
+	if p.packed != nil {
+		p.source.Release()
+		p.packed.Release()
+	}
+	*p = Packer{}
 }
 
 // Size returns the size of the share in bytes after Unpack.

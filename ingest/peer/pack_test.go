@@ -6,10 +6,12 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/klauspost/compress/s2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -57,7 +59,12 @@ func TestPackedFramesArriveUnchanged(t *testing.T) {
 		frames := framesOf(t, n)
 		buf := bufferOf(frames)
 		out := &outgoing{share: &peerpb.Share{Tenant: "team-a", Samples: uint32(n)}, frames: buf.B, buf: buf}
-		out.pack()
+		var packer Packer
+		if packed := packer.pack(buf.B, buf); packed != nil {
+			buf.Release()
+			out.frames, out.packed, out.buf = packed.B, true, packed
+		}
+		packer.Release()
 		data, err := codec{}.Marshal(out)
 		if err != nil {
 			t.Fatal(err)
@@ -78,6 +85,28 @@ func TestPackedFramesArriveUnchanged(t *testing.T) {
 			t.Errorf("%d series: received %d bytes of frames, want %d: %v", n, len(in.Frames), len(frames), err)
 		}
 		in.Release()
+	}
+}
+
+func TestPackerCompressesTheSameFramesOnce(t *testing.T) {
+	frames := framesOf(t, 2000)
+	buf := bufferOf(frames)
+	defer buf.Release()
+	var packer Packer
+	defer packer.Release()
+	half := len(frames) / 2
+	var last *pool.Buffer
+	for _, c := range []struct {
+		from, to int
+		reused   bool
+	}{{0, half, false}, {0, half, true}, {half, 2 * half, false}, {half, 2*half - 1, false}} {
+		packed := packer.pack(buf.B[c.from:c.to], buf)
+		defer packed.Release()
+		got, err := s2.Decode(nil, packed.B)
+		if err != nil || !bytes.Equal(got, frames[c.from:c.to]) || (packed == last) != c.reused {
+			t.Errorf("%+v: got %d bytes (%v), reused: %v", c, len(got), err, packed == last)
+		}
+		last = packed
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/muster-metrics/muster/ingest/pool"
 )
 
 // peer holds the streams to another member's store, and tracks the bytes that are queued or in
@@ -25,8 +27,9 @@ const tenantPart = 4
 // pendingShare is a share that is waiting for its response.
 type pendingShare struct {
 	Request
-	since    time.Time // when the share was queued or sent
-	reserved bool      // whether the share counts against the peer's limit
+	packed   *pool.Buffer // Frames in compressed form; nil if they are sent uncompressed
+	since    time.Time    // when the share was queued or sent
+	reserved bool         // whether the share counts against the peer's limit
 }
 
 // size returns the number of bytes that the share counts against the peer's limit.
@@ -53,6 +56,9 @@ func (p *peer) reserve(limit int64, share *pendingShare) bool {
 func (p *peer) end(share *pendingShare, a Answer) {
 	share.Done(a)
 	share.Buffer.Release()
+	if share.packed != nil {
+		share.packed.Release()
+	}
 	if !share.reserved {
 		return
 	}

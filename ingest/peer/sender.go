@@ -69,6 +69,8 @@ type Request struct {
 	// releases after calling Done.
 	Frames []byte
 	Buffer *pool.Buffer
+	// Packer compresses Frames during the call to Send. It may be nil.
+	Packer *Packer
 	// Done is called exactly once with the result, from any goroutine, and possibly after the write
 	// has completed. If the share cannot be sent, Done is called before Send returns.
 	Done func(Answer)
@@ -89,7 +91,12 @@ func (s *Sender) Send(r Request) (abandon func()) {
 		r.Buffer.Release()
 		return func() {}
 	}
-	share := &pendingShare{Request: r}
+	packer := r.Packer
+	if r.Packer = nil; packer == nil {
+		packer = &Packer{}
+		defer packer.Release()
+	}
+	share := &pendingShare{Request: r, packed: packer.pack(r.Frames, r.Buffer)}
 	// A tenant always uses the same stream. Its shares arrive in the order in which they were sent,
 	// so the samples of a series are rarely out of order.
 	st := p.streams[ring.TenantHash(r.Share.Tenant)%uint64(len(p.streams))]

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -60,6 +61,7 @@ func (s *server) Shares(stream grpc.BidiStreamingServer[peerpb.Share, peerpb.Sha
 		}
 		work.Go(func() {
 			defer func() { <-slots }()
+			pool.GrowStack()
 			res := s.store(stream.Context(), in)
 			sending.Lock()
 			defer sending.Unlock()

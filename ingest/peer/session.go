@@ -64,7 +64,7 @@ func (s *stream) connect(ctx context.Context) (conn grpc.ClientStream, packs boo
 // transmit sends the queued shares.
 func (s *stream) transmit(ctx context.Context, conn grpc.ClientStream, packs bool) error {
 	for {
-		out, ok := s.next()
+		out, ok := s.next(packs)
 		if !ok {
 			select {
 			case <-s.wake:
@@ -72,9 +72,6 @@ func (s *stream) transmit(ctx context.Context, conn grpc.ClientStream, packs boo
 			case <-ctx.Done():
 				return ctx.Err()
 			}
-		}
-		if packs {
-			out.pack()
 		}
 		err := conn.SendMsg(out)
 		out.buf.Release()

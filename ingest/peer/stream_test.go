@@ -165,7 +165,7 @@ func TestTenantsTakeTurnsOnAStream(t *testing.T) {
 	}
 	var order []string
 	for {
-		out, ok := s.next()
+		out, ok := s.next(true)
 		if !ok {
 			break
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/account"
+	"github.com/muster-metrics/muster/ingest/peer"
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -49,6 +50,7 @@ type write struct {
 	dueBefore  int64
 	quorum     *tracker
 	replies    *replyQueue
+	packer     peer.Packer
 	// The abandon field holds the functions to call when the write completes. They mark its
 	// outstanding shares as no longer awaited; only a limited amount of such shares may stay queued
 	// for a peer or for the local storage.
@@ -155,6 +157,7 @@ func (w *write) send(ctx context.Context, v *view.View, t view.Tenant, which []u
 }
 
 func (w *write) sendShares(ctx context.Context, v *view.View, t view.Tenant, all []share) {
+	defer w.packer.Release()
 	for k := range all {
 		all[k].view, all[k].tenant = v, t
 		w.sendShare(ctx, v, &all[k], w.shareMessage(v, t, &all[k]), w.replies.put)
@@ -162,7 +165,7 @@ func (w *write) sendShares(ctx context.Context, v *view.View, t view.Tenant, all
 }
 
 func (w *write) sendShare(ctx context.Context, v *view.View, s *share, m *peerpb.Share, done func(shareReply) bool) {
-	if abandon := w.writer.sendShare(ctx, v, s, m, done); abandon != nil {
+	if abandon := w.writer.sendShare(ctx, v, s, m, &w.packer, done); abandon != nil {
 		w.abandon = append(w.abandon, abandon)
 	}
 }

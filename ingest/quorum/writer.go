@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/muster-metrics/muster/ingest/peer"
+	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/tracing"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -106,7 +107,7 @@ func (q *Writer) Close() {
 // with the result, possibly after the write has completed, and reports whether the write is still
 // in progress. If the store may be missing samples, their timestamps are recorded in Config.Missed.
 // If the returned function is not nil, call it when the write completes.
-func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerpb.Share, done func(shareReply) bool) (abandon func()) {
+func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerpb.Share, packer *peer.Packer, done func(shareReply) bool) (abandon func()) {
 	who, ok := v.Store(s.store)
 	if !ok {
 		s.buf.Release()
@@ -134,7 +135,7 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 	if s.store != v.Self {
 		q.metrics.sentShares.Inc()
 		return q.peers.Send(peer.Request{
-			Store: s.store, Node: who.Node, Share: m, Frames: s.frames, Buffer: s.buf,
+			Store: s.store, Node: who.Node, Share: m, Frames: s.frames, Buffer: s.buf, Packer: packer,
 			Done: func(a peer.Answer) {
 				q.metrics.forwarded(a)
 				answered(a)
@@ -151,7 +152,11 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		answered(a)
 		s.buf.Release()
 	}
-	if !q.goBackground(func() { finish(peer.Answer{Result: q.cfg.Store(ctx, m, true)}) }) {
+	store := func() {
+		pool.GrowStack()
+		finish(peer.Answer{Result: q.cfg.Store(ctx, m, true)})
+	}
+	if !q.goBackground(store) {
 		finish(peer.Answer{Err: peer.ErrClosed})
 	}
 	return func() {

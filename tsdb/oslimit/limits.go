@@ -45,6 +45,10 @@ const (
 	spareFiles = 256
 	// countEvery is how long the file descriptor count is cached, because every append checks it.
 	countEvery = 10 * time.Millisecond
+	// countManyEvery replaces countEvery while at least manyDescriptors are free, which the process
+	// cannot use up in that time.
+	countManyEvery  = 200 * time.Millisecond
+	manyDescriptors = 10_000
 	// countMapsEvery is how long the memory map count is cached. Counting is slow, because the
 	// kernel formats one line per map.
 	countMapsEvery = 5 * time.Second
@@ -62,7 +66,11 @@ func (l *Limits) Usage() Usage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if now.Sub(l.counted) >= countEvery {
+	every := countEvery
+	if l.last.MaxDescriptors-l.last.Descriptors >= manyDescriptors {
+		every = countManyEvery
+	}
+	if now.Sub(l.counted) >= every {
 		l.last.Descriptors, l.last.MaxDescriptors = descriptors()
 		l.counted = now
 	}
