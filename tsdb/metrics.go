@@ -11,6 +11,7 @@ type metrics struct {
 	appended       [outcomes]prometheus.Counter
 	exemplars      [outcomes]prometheus.Counter
 	zeroSamples    prometheus.Counter
+	reads          prometheus.Counter
 	cuts           prometheus.Counter
 	cutFailures    prometheus.Counter
 	retainFailures prometheus.Counter
@@ -38,6 +39,7 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 	m.appended = byOutcome("muster_tsdb_samples_total", "Samples sent to this node's storage, by append outcome.")
 	m.exemplars = byOutcome("muster_tsdb_exemplars_total", "Exemplars sent to this node's storage, by append outcome.")
 	m.zeroSamples = counter("muster_tsdb_zero_samples_total", "Zero samples stored at start timestamps.")
+	m.reads = counter("muster_tsdb_reads_total", "Reads of this node's storage for queries, whichever node received the query.")
 	m.cuts = counter("muster_tsdb_cuts_total", "Block time ranges compacted from a head, including ranges without samples.")
 	m.cutFailures = counter("muster_tsdb_cut_failures_total", "Head compactions that failed.")
 	m.retainFailures = counter("muster_tsdb_retention_failures_total", "Failures to check or delete a tenant's old blocks.")

@@ -17,6 +17,7 @@ import (
 // ErrUnknownTenant if the tenant is not served, and ErrNotReady if the WAL replay has failed or
 // does not finish within a few seconds.
 func (d *DB) ChunkQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	d.met.reads.Inc()
 	if _, err := d.find(key); err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	}

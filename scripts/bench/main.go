@@ -1,11 +1,13 @@
 // Bench measures the CPU time that a cluster of muster processes needs per million acknowledged
 // samples, on three and five nodes with replication factor 3, and then counts the samples with a
-// query. With --reads it measures queries, and with --dashboard a dashboard under write load. It
-// also measures Prometheus, Thanos and VictoriaMetrics if they are on the PATH.
+// query. With --reads it measures queries, with --dashboard a dashboard under write load, and with
+// --scaling how the cost of writes grows with the cluster. It also measures Prometheus, Thanos and
+// VictoriaMetrics if they are on the PATH.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -40,6 +42,8 @@ type options struct {
 	reads           bool
 	dashboard       bool
 	pairs           bool
+	scaling         string
+	baseline        string
 	times           int
 	prometheus      string
 	thanos          string
@@ -64,7 +68,9 @@ func main() {
 	flag.BoolVar(&o.reads, "reads", false, "measure queries instead of writes")
 	flag.BoolVar(&o.dashboard, "dashboard", false, "measure a dashboard while the series are written")
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
-	flag.IntVar(&o.times, "times", 3, "number of times to run each query and to refresh the dashboard")
+	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
+	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --scaling")
+	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, and to run each cluster of --scaling")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")
 	installed, _ = exec.LookPath("thanos")
@@ -100,6 +106,12 @@ func run(ctx context.Context, o options) (err error) {
 		defer os.RemoveAll(o.dir)
 	}
 	fmt.Printf("machine: %s; %s; servers and generator share it\n", machine(), runtime.Version())
+	if o.scaling != "" {
+		return measureScaling(ctx, o)
+	}
+	if o.baseline != "" {
+		return errors.New("--baseline needs --scaling, such as --scaling large")
+	}
 	if o.reads {
 		fmt.Printf("reads: %d series, %d labels, %d samples each, %d times, replication factor %d\n\n", o.series, o.labels, readRounds, o.times, o.factor)
 		return measureReads(ctx, o)
