@@ -22,7 +22,7 @@ type chaos struct {
 
 // The actions table maps names to the faults and operator actions that the simulation picks from. Each
 // action leaves the number of running nodes and tenants unchanged. An action that causes an outage may
-// also move or recreate a tenant during that outage.
+// also move, reshard or recreate a tenant during that outage.
 var actions = map[string]func(*chaos){
 	"stop":      (*chaos).stopNode,
 	"kill":      (*chaos).killNode,
@@ -34,6 +34,7 @@ var actions = map[string]func(*chaos){
 	"disk":      (*chaos).loseDisk,
 	"files":     (*chaos).deleteFiles,
 	"move":      (*chaos).moveTenant,
+	"shards":    (*chaos).reshard,
 	"delete":    (*chaos).deleteTenant,
 	"retention": (*chaos).shortenRetention,
 }
@@ -55,13 +56,13 @@ func (x *chaos) span() time.Duration {
 }
 
 // The outage method sleeps for a random duration while a fault is active. If the cluster still has
-// a leader, it may move or recreate a tenant meanwhile.
+// a leader, it may move, reshard or recreate a tenant meanwhile.
 func (x *chaos) outage(what string, leaderRemains bool) {
 	d := x.span()
 	x.note("%s for %v", what, d.Round(time.Second))
 	x.sleep(d / 2)
-	if leaderRemains && x.oneIn(4) {
-		pick(x, []func(){x.moveTenant, func() { x.recreate(x.delete()) }})()
+	if leaderRemains && x.oneIn(2) {
+		pick(x, []func(){x.reshard, x.reshard, x.moveTenant, func() { x.recreate(x.delete()) }})()
 	}
 	x.sleep(d / 2)
 }
@@ -172,6 +173,9 @@ func (x *chaos) replace() {
 	}
 	steps[0]()
 	if x.oneIn(2) {
+		x.reshard()
+	}
+	if x.oneIn(2) {
 		x.sleep(x.upTo(5 * time.Minute))
 		x.crash(pick(x, x.nodes))
 	}
@@ -199,6 +203,29 @@ func (x *chaos) moveTenant() {
 	t.ring = map[string]string{"default": "pair", "pair": "default"}[t.ring]
 	t.change(func() { t.copies = replicationFactors["pair"] })
 	x.operate("tenant", "set", t.name, "--ring", t.ring)
+}
+
+// reshard gives each of the first two test tenants another number of shards. It sometimes changes the
+// number again before the leader has closed the former route.
+func (x *chaos) reshard() {
+	for _, t := range x.tenants[:2] {
+		for range 1 + x.random.IntN(4)/3 {
+			x.setShards(t, pick(x, slices.DeleteFunc([]string{"auto", "1", "2", "8", "all"}, func(s string) bool { return s == t.shards })))
+		}
+	}
+}
+
+// useAllSlots puts the resharded tenants on all nodes, so that two measurements of the resource usage
+// include the same number of TSDBs.
+func (x *chaos) useAllSlots() {
+	for _, t := range x.tenants[:2] {
+		x.setShards(t, "all")
+	}
+}
+
+func (x *chaos) setShards(t *tenant, shards string) {
+	t.shards = shards
+	x.operate("tenant", "set", t.name, "--shards", shards)
 }
 
 // deleteTenant deletes the last test tenant. It then either undeletes the tenant during the grace
@@ -229,7 +256,7 @@ func (x *chaos) delete() *tenant {
 	return t
 }
 
-func (x *chaos) recreate(t *tenant) { x.createTenant(t.name, t.ring, t.retention) }
+func (x *chaos) recreate(t *tenant) { x.createTenant(t.name, t.ring, t.shards, t.retention) }
 
 // shortenRetention halves a tenant's retention, and restores it before or after the change takes
 // effect.

@@ -17,6 +17,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -121,10 +123,14 @@ func (c *cluster) checkStores(before time.Time) error {
 }
 
 // collectNode reads all of the tenant's samples from one node's TSDB, and records that the node
-// holds them.
+// holds them. A node outside the tenant's current and former shards must have none.
 func (t *tenant) collectNode(n *node, into found) error {
 	number, _ := strconv.Atoi(strings.TrimPrefix(n.cfg.Name, "n"))
-	key := tsdb.Key{Tenant: t.name, Incarnation: n.run.Cluster.State().Tenant(t.name).GetIncarnation()}
+	st := n.run.Cluster.State()
+	key := tsdb.Key{Tenant: t.name, Incarnation: st.Tenant(t.name).GetIncarnation()}
+	if !coverage.Stores(st, st.Tenant(t.name), coverage.Always)[state.StoreOf(st.Member(n.cfg.Name).GetStore())] && n.run.TSDB.Series(key) > 0 {
+		return fmt.Errorf("the node has series of tenant %s, but none of its slots", t.name)
+	}
 	q, err := n.run.TSDB.ChunkQuerier(key, 0, math.MaxInt64/2)
 	if err != nil {
 		return err

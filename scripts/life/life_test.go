@@ -36,13 +36,14 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// startTenants creates a second ring and four tenants, and starts the tenants' senders.
+// startTenants creates a second ring and four tenants, and starts the tenants' senders. Only the
+// first two tenants change their shards.
 func (c *cluster) startTenants() {
 	c.operate("ring", "create", "pair", "--tenants", "paired", "--replication-factor", "2", "--slots", c.slots)
-	c.createTenant("long", "default", longestRetention)
-	c.createTenant("moved", "default", 12*time.Hour)
-	c.createTenant("paired", "pair", 12*time.Hour)
-	c.createTenant("brief", "default", 9*time.Hour)
+	c.createTenant("long", "default", "all", longestRetention)
+	c.createTenant("moved", "default", "auto", 12*time.Hour)
+	c.createTenant("paired", "pair", "all", 12*time.Hour)
+	c.createTenant("brief", "default", "1", 9*time.Hour)
 }
 
 // TestLife runs a cluster through random faults and operator actions. By default, the run is short.
@@ -72,10 +73,12 @@ func TestLife(t *testing.T) {
 		} else {
 			x.longest = 3 * time.Hour
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < day-4*time.Hour })
+			x.useAllSlots()
 			c.recover()
 			c.sleep(time.Until(testkit.Epoch.Add(day)))
 			first, x.longest = c.measure(), day
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < time.Duration(*daysFlag)*day-2*blockDuration })
+			x.useAllSlots()
 		}
 		samples := c.finish()
 		if *daysFlag > 1 {

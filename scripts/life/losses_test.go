@@ -18,6 +18,9 @@ import (
 func (x *chaos) loseDisk() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	x.replaceDisk(pick(x, x.nodes))
+	if x.oneIn(2) {
+		x.reshard()
+	}
 	switch x.random.IntN(3) {
 	case 0:
 		x.sleep(x.upTo(5 * time.Minute))
@@ -184,7 +187,7 @@ func TestAllDisksAreReplacedInTurn(t *testing.T) {
 func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {
 	simulate(t, stretched, 4, func(c *cluster) {
 		c.operate("ring", "set", "default", "--nodes", "n1,n2,n3")
-		kept := c.createTenant("kept", "default", longestRetention)
+		kept := c.createTenant("kept", "default", "all", longestRetention)
 		c.sleep(time.Hour)
 		c.replaceDisk(c.nodes[0], "backfill.json")
 		c.sleep(time.Hour)

@@ -12,7 +12,7 @@ func TestAClusterReturnsAfterItsCertificatesHaveExpired(t *testing.T) {
 	s := stretched
 	s.timing.Certificate = 0 // Use the default lifetime of 30 days.
 	simulate(t, s, 3, func(c *cluster) {
-		tenant := c.createTenant("kept", "default", 90*day)
+		tenant := c.createTenant("kept", "default", "auto", 90*day)
 		c.sleep(time.Hour)
 		tenant.stop()
 		c.kill(c.nodes...)

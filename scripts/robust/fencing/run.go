@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
@@ -29,12 +30,19 @@ type Config struct {
 	Hold time.Duration
 }
 
-// Start starts the cluster.
+// Start starts the cluster. Its tenants use all slots, so that a scenario can write to any slot.
 func (c Config) Start(ctx context.Context, r *testbed.Run) error {
-	return r.Start(ctx, fleet.Config{
+	err := r.Start(ctx, fleet.Config{
 		Factor: c.Factor, Slots: c.Slots, Proxied: true,
 		Args: []string{"--grpc.tls", "off"}, // Plaintext gRPC lets the test read each store directly.
 	})
+	if err != nil {
+		return err
+	}
+	if err = r.UseAllSlots(ctx); err != nil {
+		r.Stop()
+	}
+	return err
 }
 
 // scenarioRun is a scenario in progress.
@@ -176,7 +184,7 @@ func (a *scenarioRun) prepare(watched []int) (err error) {
 	if err != nil {
 		return err
 	}
-	slots, err := a.before.SlotsOf(many)
+	slots, err := a.before.SlotsOf(many, state.ShardsAll)
 	if err != nil {
 		return err
 	}

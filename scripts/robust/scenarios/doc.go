@@ -11,7 +11,8 @@
 //	heal.go         stores miss samples and are repaired from other replicas
 //
 // healscenarios.go defines the faults that make stores miss samples. storecheck.go compares each
-// store's samples with the acknowledged samples.
+// store's samples with the acknowledged samples. tenantmix.go writes for tenants whose shards differ
+// and change.
 //
 // The consistency check consists of:
 //

@@ -75,6 +75,9 @@ func RunGrowth(ctx context.Context, r *testbed.Run, c Growth) error {
 		return err
 	}
 	defer r.Stop()
+	if err := r.UseAllSlots(ctx); err != nil { // The limits assume that all nodes have the same load.
+		return err
+	}
 	if c.Pace > 0 {
 		if _, err := r.Fleet.Nodes[0].CLI(ctx, "settings", "set", fmt.Sprintf("move_series_per_second=%d", c.Pace)); err != nil {
 			return fmt.Errorf("set move_series_per_second: %w", err)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
@@ -98,8 +99,13 @@ func RunHealing(ctx context.Context, r *testbed.Run, c Healing) error {
 // startLoad creates all series and starts writing.
 func (h *healRun) startLoad(ctx context.Context) (stop func() int, err error) {
 	var tenants []string
+	shards := map[string]int{}
 	for i := range h.Tenants {
-		tenants = append(tenants, fmt.Sprintf("heal-%02d", i+1))
+		id := fmt.Sprintf("heal-%02d", i+1)
+		tenants, shards[id] = append(tenants, id), []int{state.ShardsAll, 1, 2, 8}[i%4]
+		if err := h.CreateTenant(ctx, id, state.ShardsText(int64(shards[id]))); err != nil {
+			return nil, err
+		}
 	}
 	c := load.Config{Tenants: tenants, Series: h.Series, Labels: 10, PerRequest: h.PerRequest, Late: lateBy, LateEvery: h.LateEvery}
 	if h.Scenario.noLateSamples {
@@ -108,7 +114,7 @@ func (h *healRun) startLoad(ctx context.Context) (stop func() int, err error) {
 	if h.load, err = load.New(c, load.TargetsOf(h.Fleet.Nodes)); err != nil {
 		return nil, err
 	}
-	if h.check, err = newStoreCheck(ctx, h.Fleet.Nodes[0], h.load, tenants); err != nil {
+	if h.check, err = newStoreCheck(ctx, h.Fleet.Nodes[0], h.load, tenants, shards); err != nil {
 		return nil, err
 	}
 	h.meter = h.NewMeter(h.load)
@@ -118,6 +124,15 @@ func (h *healRun) startLoad(ctx context.Context) (stop func() int, err error) {
 
 // settleTime is how long the load runs before anything is measured.
 const settleTime = 5 * time.Second
+
+// injectFaults runs the scenario. The shards of four tenants change meanwhile, unless the checks
+// depend on which nodes hold a series.
+func (h *healRun) injectFaults(ctx context.Context) error {
+	if h.Nodes == 3 || h.moves() {
+		defer h.Reshard(ctx, h.check.tenants[:min(4, h.Tenants)]...)()
+	}
+	return h.Scenario.do(ctx, h)
+}
 
 // watch runs and measures the four phases: baseline, fault, repair, and the time after repair.
 func (h *healRun) watch(ctx context.Context) error {
@@ -129,7 +144,7 @@ func (h *healRun) watch(ctx context.Context) error {
 		do   func(context.Context) error
 	}{
 		{"before", h.rest},
-		{"away", func(ctx context.Context) error { return h.Scenario.do(ctx, h) }},
+		{"away", h.injectFaults},
 		{"healing", func(ctx context.Context) error {
 			began := time.Now()
 			whole, err := h.awaitWhole(ctx, h.load.Ledger())

@@ -17,7 +17,7 @@ type HealScenario struct {
 	// The nodes field is the only cluster size that the scenario runs on, or 0 for any size.
 	nodes int
 	cuts  bool // whether the scenario partitions the network
-	moves bool // whether slots move, in which case a sample's replicas are counted across all nodes
+	moves bool // whether slots or tenants move, in which case a sample's replicas are counted across all nodes
 	// The blocks field is the number of TSDB blocks that the nodes write during the fault, each at
 	// least a minute long. 0 keeps the default block duration.
 	blocks int
@@ -37,6 +37,7 @@ var HealScenarios = []HealScenario{
 	{Name: "calm", blocks: 2, do: func(ctx context.Context, h *healRun) error { return fleet.Rest(ctx, h.Away) }},
 	{Name: "killed", do: one(testbed.Kill)},
 	{Name: "alone", nodes: 3, do: one(testbed.Kill), after: askAlone},
+	{Name: "resharded", nodes: 5, moves: true, do: one(testbed.Kill)},
 	{Name: "frozen", do: one(testbed.Freeze)},
 	{Name: "mute", cuts: true, do: one(testbed.Mute)},
 	{Name: "deaf", cuts: true, do: one(testbed.Deafen)},

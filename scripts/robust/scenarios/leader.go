@@ -16,26 +16,6 @@ import (
 // disconnect nodes from each other.
 var proxied = fleet.Config{Proxied: true}
 
-const writtenTenant = "load"
-
-// write sends 10,000 samples per second to all nodes in turn. Every request is retried until a node
-// acknowledges it.
-func write(ctx context.Context, r *testbed.Run) (l *load.Load, stop func() int, err error) {
-	l, err = load.New(load.Config{Tenants: []string{writtenTenant}, Series: 4000, Labels: 5, PerRequest: 200}, load.TargetsOf(r.Fleet.Nodes))
-	if err != nil {
-		return nil, nil, err
-	}
-	l.Closed(ctx, l.Rounds(0, 1, l.Now)) // Create the tenant and its series.
-	l.Take()
-	return l, l.Open(ctx, 10_000, 1), nil
-}
-
-// refusedByRunning returns the error responses since the load started. It skips requests that got
-// no response because the node was dead.
-func refusedByRunning(l *load.Load) load.Answers {
-	return l.Take().Refused().Which(func(a *load.Answer) bool { return a.Status != 0 })
-}
-
 // The reconnected constant is how long the other nodes need to reconnect to a restarted node.
 // Killing another node sooner would leave two of three nodes unreachable.
 const reconnected = time.Second
@@ -47,12 +27,11 @@ func KillLeaders(ctx context.Context, r *testbed.Run, times int) error {
 		return err
 	}
 	defer r.Stop()
-	l, stop, err := write(ctx, r)
+	l, err := startTenantMix(ctx, r)
 	if err != nil {
 		return err
 	}
-	defer l.Close()
-	defer stop()
+	defer l.stop()
 	var waits []time.Duration
 	for i := range times {
 		if err := errors.Join(r.Fleet.Settle(ctx), fleet.Rest(ctx, reconnected)); err != nil {
@@ -65,24 +44,24 @@ func KillLeaders(ctx context.Context, r *testbed.Run, times int) error {
 		r.Say("%2d: a change was accepted after %v", i+1, wait.Round(time.Millisecond))
 		waits = append(waits, wait)
 	}
-	stop()
-	refused := refusedByRunning(l)
+	l.stop()
+	refused := l.refusedByRunning()
 	for _, a := range refused {
 		r.Found("%s refused a write: %d %s", a.Target, a.Status, a.Says)
 	}
 	r.Summary = fmt.Sprintf("killed %d times; time until the next accepted change: median %v, maximum %v; %d samples acknowledged meanwhile, %d requests refused by running nodes",
-		len(waits), load.Quantile(waits, 0.5).Round(time.Millisecond), load.Quantile(waits, 1).Round(time.Millisecond), l.Acknowledged()[writtenTenant], len(refused))
-	return r.CountBack(ctx, l)
+		len(waits), load.Quantile(waits, 0.5).Round(time.Millisecond), load.Quantile(waits, 1).Round(time.Millisecond), l.acknowledged(), len(refused))
+	return l.check(ctx)
 }
 
 // killLeader kills the Raft leader, waits until a tenant update succeeds, and restarts the killed
 // node.
-func killLeader(ctx context.Context, r *testbed.Run, l *load.Load, round int) (time.Duration, error) {
+func killLeader(ctx context.Context, r *testbed.Run, l *tenantMix, round int) (time.Duration, error) {
 	leader := r.Fleet.Leader(ctx)
 	if leader == nil {
 		return 0, errors.New("the cluster has settled but has no leader")
 	}
-	l.SetTargets(load.TargetsOf(r.Fleet.Others(leader)))
+	l.setTargets(load.TargetsOf(r.Fleet.Others(leader)))
 	killed := time.Now()
 	dead := r.Kill(leader)
 	wait, err := firstChange(ctx, r.Fleet, leader, fmt.Sprintf("kill-%d", round), killed)
@@ -92,7 +71,7 @@ func killLeader(ctx context.Context, r *testbed.Run, l *load.Load, round int) (t
 	if err := r.Return(ctx, dead); err != nil {
 		return 0, err
 	}
-	l.SetTargets(load.TargetsOf(r.Fleet.Nodes))
+	l.setTargets(load.TargetsOf(r.Fleet.Nodes))
 	return wait, nil
 }
 

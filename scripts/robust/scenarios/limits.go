@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/load"
@@ -42,8 +43,11 @@ type OverLimit struct {
 // enough series are accepted, and a large excess tests that not too many are.
 var limitFactors = []float64{1.2, 3}
 
+// limitShards lists the shards with which the tenants start.
+var limitShards = []string{"auto", "all", "1"}
+
 // Limits makes tenants exceed their series limit through all nodes in turn, while a node is killed
-// and restarted, and counts the accepted series.
+// and restarted, and counts the accepted series. The shards of half of the tenants change during the outage.
 func Limits(ctx context.Context, r *testbed.Run, c OverLimit) error {
 	if err := r.Start(ctx, proxied); err != nil {
 		return err
@@ -60,7 +64,7 @@ func Limits(ctx context.Context, r *testbed.Run, c OverLimit) error {
 	victim := r.SomeNode()
 	dead := r.Kill(victim)
 	r.Say("%s is killed", victim.Name)
-	if err := errors.Join(c.sendRounds(ctx, senders, r.Fleet.Others(victim)), r.Mend(ctx, dead), r.Fleet.Settle(ctx)); err != nil {
+	if err := errors.Join(reshardHalf(ctx, senders, r.SomeNode(victim)), c.sendRounds(ctx, senders, r.Fleet.Others(victim)), r.Mend(ctx, dead), r.Fleet.Settle(ctx)); err != nil {
 		return err
 	}
 	r.Say("%s is back", victim.Name)
@@ -83,6 +87,17 @@ func Limits(ctx context.Context, r *testbed.Run, c OverLimit) error {
 	return nil
 }
 
+// reshardHalf changes the shards of the first half of the tenants. It retries while there is no leader.
+func reshardHalf(ctx context.Context, senders []*overLimitSender, through *fleet.Node) (err error) {
+	for i, s := range senders[:len(senders)/2] {
+		err = errors.Join(err, fleet.AwaitWithin(ctx, time.Minute, 200*time.Millisecond, func(ctx context.Context) error {
+			_, err := through.CLI(ctx, "tenant", "set", s.tenant, "--shards", limitShards[(i+1)%len(limitShards)])
+			return err
+		}))
+	}
+	return err
+}
+
 // overLimitSender sends the series of one tenant.
 type overLimitSender struct {
 	run      *testbed.Run
@@ -98,8 +113,8 @@ func (c *OverLimit) senders(ctx context.Context, r *testbed.Run) ([]*overLimitSe
 	var all []*overLimitSender
 	for i := range c.Tenants {
 		s := &overLimitSender{run: r, tenant: fmt.Sprintf("over-%02d", i+1), series: int(limitFactors[i%len(limitFactors)] * float64(c.Series))}
-		if _, err := r.Fleet.Nodes[i%len(r.Fleet.Nodes)].CLI(ctx, "tenant", "create", s.tenant, "--active-series", strconv.Itoa(c.Series)); err != nil {
-			return nil, fmt.Errorf("create %s: %w", s.tenant, err)
+		if err := r.CreateTenant(ctx, s.tenant, limitShards[i%len(limitShards)], "--active-series", strconv.Itoa(c.Series)); err != nil {
+			return nil, err
 		}
 		var err error
 		s.load, err = load.New(load.Config{Tenants: []string{s.tenant}, Series: s.series, Labels: 5, PerRequest: c.PerRequest, InFlight: 2}, load.TargetsOf(r.Fleet.Nodes))

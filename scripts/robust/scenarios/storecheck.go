@@ -23,15 +23,16 @@ type storeCheck struct {
 	slots   map[*load.Template][]int // slot of each series in a template
 }
 
-// newStoreCheck returns a storeCheck that uses the given node's slot table.
-func newStoreCheck(ctx context.Context, n *fleet.Node, l *load.Load, tenants []string) (*storeCheck, error) {
+// newStoreCheck returns a storeCheck that uses the given node's slot table. The shards map has
+// each tenant's number of shards.
+func newStoreCheck(ctx context.Context, n *fleet.Node, l *load.Load, tenants []string, shards map[string]int) (*storeCheck, error) {
 	table, err := testbed.TableOf(ctx, n)
 	if err != nil {
 		return nil, err
 	}
 	c := &storeCheck{load: l, tenants: tenants, table: table, slots: map[*load.Template][]int{}}
 	for _, t := range l.Templates {
-		if c.slots[t], err = table.SlotsOf(t); err != nil {
+		if c.slots[t], err = table.SlotsOf(t, shards[t.Tenant]); err != nil {
 			return nil, err
 		}
 	}

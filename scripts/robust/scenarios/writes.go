@@ -20,12 +20,11 @@ func Writes(ctx context.Context, r *testbed.Run, rounds int) error {
 		return err
 	}
 	defer r.Stop()
-	l, stop, err := write(ctx, r)
+	l, err := startTenantMix(ctx, r)
 	if err != nil {
 		return err
 	}
-	defer l.Close()
-	defer stop()
+	defer l.stop()
 	replaced := make(chan error, 1)
 	var leaver *fleet.Node
 	kills := 0
@@ -54,10 +53,10 @@ func Writes(ctx context.Context, r *testbed.Run, rounds int) error {
 	if err := r.Fleet.Settle(ctx); err != nil {
 		return err
 	}
-	stop()
+	l.stop()
 	r.Summary = fmt.Sprintf("%d kills on %d nodes, one of which was replaced; %d samples acknowledged, %d requests refused and retried",
-		kills, r.Nodes, l.Acknowledged()[writtenTenant], len(refusedByRunning(l)))
-	return r.CountBack(ctx, l)
+		kills, r.Nodes, l.acknowledged(), len(l.refusedByRunning()))
+	return l.check(ctx)
 }
 
 // removalTime is the timeout for removing a node.
@@ -66,7 +65,7 @@ const removalTime = 3 * time.Minute
 // replace adds a node, starts removing another in the background, and returns the leaving node. The
 // result of the removal is sent to the done channel. The removal is retried if the node that runs
 // the command is killed.
-func replace(ctx context.Context, r *testbed.Run, l *load.Load, done chan<- error) (leaver *fleet.Node, err error) {
+func replace(ctx context.Context, r *testbed.Run, l *tenantMix, done chan<- error) (leaver *fleet.Node, err error) {
 	if err := r.Fleet.Settle(ctx); err != nil {
 		return nil, err
 	}
@@ -75,7 +74,7 @@ func replace(ctx context.Context, r *testbed.Run, l *load.Load, done chan<- erro
 	if _, err := r.Fleet.Add(ctx, asked[0]); err != nil {
 		return leaver, err
 	}
-	l.SetTargets(load.TargetsOf(r.Fleet.Others(leaver)))
+	l.setTargets(load.TargetsOf(r.Fleet.Others(leaver)))
 	go func() {
 		i := 0
 		done <- fleet.AwaitWithin(ctx, removalTime, time.Second, func(ctx context.Context) error {

@@ -5,6 +5,7 @@
 //	faults.go  kills, freezes and disconnects nodes, and records the outages
 //	meter.go   measures writes and nodes in phases
 //	slots.go   reads a node's slot table
+//	shards.go  sets and changes tenants' shards
 package testbed
 
 import (

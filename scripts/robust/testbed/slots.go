@@ -30,12 +30,14 @@ func TableOf(ctx context.Context, n *fleet.Node) (t Table, err error) {
 	return t, err
 }
 
-// SlotsOf returns the slot of each series in a template.
-func (t Table) SlotsOf(of *load.Template) ([]int, error) {
+// SlotsOf returns the slot of each series in a template, for a tenant with the given number of
+// shards; 0 means all slots.
+func (t Table) SlotsOf(of *load.Template, count int) ([]int, error) {
 	hashes, err := of.Hashes()
 	slots := make([]int, 0, len(hashes))
+	shards := ring.ShardsOf(of.Tenant, count, len(t.Slots))
 	for _, h := range hashes {
-		slots = append(slots, ring.KeyOf(ring.TenantHash(of.Tenant), h).Slot(len(t.Slots)))
+		slots = append(slots, shards.First+ring.KeyOf(ring.TenantHash(of.Tenant), h).Slot(shards.Count))
 	}
 	return slots, err
 }

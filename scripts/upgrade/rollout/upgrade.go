@@ -6,6 +6,7 @@
 //	documented.go  runs commands from the release's documentation
 //	answers.go     runs commands and compares their output
 //	upgrade.go     upgrades the cluster and checks it
+//	shards.go      changes the shards of upgraded tenants
 //	removal.go     upgrades a cluster while a node is being removed
 //	archive.go     saves a release's data directory for the tests of later releases
 package rollout
@@ -276,8 +277,8 @@ func versionOf(ctx context.Context, f *fleet.Fleet) (version int, err error) {
 }
 
 // awaitNewVersion waits until the upgraded cluster has reached the newest cluster version, and has
-// backfilled the blocks that the old release took over from a removed node. It then repeats all
-// checks.
+// backfilled the blocks that the old release took over from a removed node. It then changes the shards
+// of two tenants, and repeats all checks.
 func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	f, err := fleet.Start(ctx, fleet.Config{Binary: u.Binary, Dir: filepath.Join(u.Dir, "newest"), Nodes: 1, Factor: 1})
 	if err != nil {
@@ -310,6 +311,9 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 		return now, err
 	}
 	u.unchanged(ctx, "after the backfill of the adopted blocks")
+	if err := errors.Join(u.checkAllSlots(ctx), u.shrinkTenants(ctx)); err != nil {
+		return now, err
+	}
 	u.agree(ctx)
 	return now, u.CountBack(ctx, u.load)
 }
