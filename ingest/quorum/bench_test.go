@@ -17,9 +17,9 @@ func BenchmarkRoute(b *testing.B) {
 	defer pool.PoisonReleased.Store(true)
 	batch := writetest.Batch(b, writetest.Realistic(0, 2000, time.Now().UnixMilli()))
 	frames := pool.Get(1)
-	for _, nodes := range []int{3, 5, 30} {
-		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
-			r := view.NewRing(1, "r", writetest.Table(b, 4096, nodes, 3, 2, 5))
+	for _, c := range []struct{ nodes, slots int }{{3, 4096}, {5, 4096}, {9, 64}, {9, 4096}, {30, 4096}} {
+		b.Run(fmt.Sprintf("nodes=%d/slots=%d", c.nodes, c.slots), func(b *testing.B) {
+			r := view.NewRing(1, "r", writetest.Table(b, c.slots, c.nodes, 3, 2, 5))
 			b.ReportAllocs()
 			for b.Loop() {
 				p := route(r, 99, 7, batch, nil, frames)

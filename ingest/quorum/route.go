@@ -1,6 +1,8 @@
 package quorum
 
 import (
+	"slices"
+
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -104,55 +106,62 @@ type target struct {
 
 // routeSlots copies each series into a share for each replica of its slot.
 func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which []uint32) plan {
-	all := which == nil
-	if all {
+	if which == nil {
 		which = seriesNumbers(len(b.Series))
 	}
-	slots := make([]*ring.Slot, len(which))
-	p := plan{}
-	var targets []target
-	for i, n := range which {
-		s := &b.Series[n]
-		slot := r.Table.At(ring.KeyOf(tenant, s.Hash).Slot(r.Table.Slots()))
-		if slot.Replicas.Len() < slot.Quorum || slot.Replicas.Len() == 0 {
+	slotOf := func(n uint32) *ring.Slot {
+		return r.Table.At(ring.KeyOf(tenant, b.Series[n].Hash).Slot(r.Table.Slots()))
+	}
+	p := plan{vote: func(n uint32) (int, int) {
+		slot := slotOf(n)
+		return slot.Replicas.Len(), slot.Quorum
+	}}
+	var to targets
+	for _, n := range which {
+		slot := slotOf(n)
+		if isShort(slot) {
 			p.short = append(p.short, n)
 			continue
 		}
-		slots[i] = slot
 		for j := range slot.Replicas.Len() {
-			t := targetOf(&targets, slot.Replicas.At(j))
-			t.bytes += int(s.End - s.Start)
+			t := to.find(slot.Replicas.At(j))
+			t.bytes += int(b.Series[n].End - b.Series[n].Start)
 			t.count++
 		}
 	}
-	for i, n := range which {
-		if slots[i] == nil {
-			continue
+	p.shares = make([]share, 0, len(to.all))
+	for _, n := range which {
+		if slot := slotOf(n); !isShort(slot) {
+			for j := range slot.Replicas.Len() {
+				p.add(to.find(slot.Replicas.At(j)), max(need, slot.Changed), b, n)
+			}
 		}
-		for j := range slots[i].Replicas.Len() {
-			p.add(targetOf(&targets, slots[i].Replicas.At(j)), max(need, slots[i].Changed), b, n)
-		}
-	}
-	p.vote = func(series uint32) (int, int) {
-		if all && slots[series] != nil {
-			return slots[series].Replicas.Len(), slots[series].Quorum
-		}
-		slot := r.Table.At(ring.KeyOf(tenant, b.Series[series].Hash).Slot(r.Table.Slots()))
-		return slot.Replicas.Len(), slot.Quorum
 	}
 	return p
 }
 
-// targetOf returns the entry for a destination store, and adds it if it is missing. A write goes to
-// few stores, so a list is faster than a map.
-func targetOf(targets *[]target, store ring.Store) *target {
-	for i := range *targets {
-		if (*targets)[i].store == store {
-			return &(*targets)[i]
+// isShort reports whether a slot has too few replicas to acknowledge a sample.
+func isShort(slot *ring.Slot) bool { return slot.Replicas.Len() < max(slot.Quorum, 1) }
+
+// targets holds the destination stores of a write.
+type targets struct {
+	all []*target
+	// recent caches entries by the low bits of their store, because a search for every replica of
+	// every series would take as long as copying the series.
+	recent [128]*target
+}
+
+// find returns the entry for a destination store, and adds it if it is missing.
+func (ts *targets) find(store ring.Store) *target {
+	cached := &ts.recent[int(store)%len(ts.recent)]
+	if *cached == nil || (*cached).store != store {
+		k := slices.IndexFunc(ts.all, func(t *target) bool { return t.store == store })
+		if k < 0 {
+			k, ts.all = len(ts.all), append(ts.all, &target{store: store, open: -1})
 		}
+		*cached = ts.all[k]
 	}
-	*targets = append(*targets, target{store: store, open: -1})
-	return &(*targets)[len(*targets)-1]
+	return *cached
 }
 
 // add adds a series to the destination store's current share, or to a new share if the current one
