@@ -43,8 +43,8 @@ func (s *server) Shares(stream grpc.BidiStreamingServer[peerpb.Share, peerpb.Sha
 	}
 	slots := make(chan struct{}, maxConcurrentShares)
 	var sending sync.Mutex
-	var work sync.WaitGroup
-	defer work.Wait()
+	work := pool.NewWorkers()
+	defer work.Close()
 	for {
 		in := &Received{}
 		if err := stream.RecvMsg(in); err != nil {
@@ -61,7 +61,6 @@ func (s *server) Shares(stream grpc.BidiStreamingServer[peerpb.Share, peerpb.Sha
 		}
 		work.Go(func() {
 			defer func() { <-slots }()
-			pool.GrowStack()
 			res := s.store(stream.Context(), in)
 			sending.Lock()
 			defer sending.Unlock()

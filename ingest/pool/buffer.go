@@ -1,4 +1,5 @@
-// Package pool reuses the memory of request bodies and of the frames decoded from them.
+// Package pool reuses the memory of request bodies and of the frames decoded from them, and the
+// goroutines that store frames.
 //
 // A Buffer is reference counted, and returns to the pool when the last reference is released. Using
 // it afterwards is a bug that corrupts other writes; PoisonReleased and the build tag `poison`

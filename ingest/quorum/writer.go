@@ -56,14 +56,14 @@ type Writer struct {
 
 	mu     sync.Mutex
 	closed bool
-	work   sync.WaitGroup // appends to the local storage, which may continue after their requests have ended
+	work   *pool.Workers // appends to the local storage, which may continue after their requests have ended
 }
 
 var errUnknownStore = errors.New("unknown store")
 
 // New returns a Writer; reg may be nil.
 func New(cfg Config, reg prometheus.Registerer) *Writer {
-	q := &Writer{cfg: cfg, metrics: newMetrics(reg)}
+	q := &Writer{cfg: cfg, metrics: newMetrics(reg), work: pool.NewWorkers()}
 	q.life, q.end = context.WithCancel(context.Background())
 	q.startCtx, q.cancelStart = context.WithCancel(context.Background())
 	q.peers = peer.NewSender(q.life, cfg.Peers, cfg.Dialer)
@@ -100,7 +100,7 @@ func (q *Writer) Close() {
 	q.closed = true
 	q.mu.Unlock()
 	q.peers.Close()
-	q.work.Wait()
+	q.work.Close()
 }
 
 // sendShare sends a share to its store, which may be on this node. The done callback is called once
@@ -152,11 +152,7 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		answered(a)
 		s.buf.Release()
 	}
-	store := func() {
-		pool.GrowStack()
-		finish(peer.Answer{Result: q.cfg.Store(ctx, m, true)})
-	}
-	if !q.goBackground(store) {
+	if !q.goBackground(func() { finish(peer.Answer{Result: q.cfg.Store(ctx, m, true)}) }) {
 		finish(peer.Answer{Err: peer.ErrClosed})
 	}
 	return func() {
