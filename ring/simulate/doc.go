@@ -3,6 +3,7 @@
 // writes node failures affect. Besides muster's slot table, it implements two strategies of other
 // systems: a hash ring with many sections per node (ketama, as in Thanos Receive), and random
 // tokens (as in the Dynamo family).
+// For the slot table, it also places tenants of mixed sizes on their shards.
 //
 // Each strategy produces a Layout, which divides the key space into ranges (arcs) and assigns
 // replicas to each. All results are computed from layouts, so they are comparable. All randomness

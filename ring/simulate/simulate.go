@@ -20,6 +20,9 @@ type Input struct {
 	Series  float64
 	Tenants int
 	Zipf    float64
+	// Shards is the tenants' shards setting: a power of two, AllShards or AutoShards. It affects only
+	// Result.Shardings.
+	Shards int
 	// Request is the number of series per request. Fail is the maximum number of simultaneous node
 	// failures.
 	Request float64
@@ -39,6 +42,8 @@ type Result struct {
 	// Steps holds the amount of data moved by each join and removal; see Layout.Moved.
 	Steps  []float64
 	Losses []Loss
+	// Shardings is set only for the slot table. The other fields assume that every tenant uses all slots.
+	Shardings []Sharding
 }
 
 // Check returns an error if the input is invalid.
@@ -65,6 +70,8 @@ func (in Input) Check() error {
 		return fmt.Errorf("%d tenants with %.0f series: want at least one of each, and at most %d tenants", in.Tenants, in.Series, maxTenants)
 	case !(in.Zipf >= 0 && in.Zipf <= maxZipf):
 		return fmt.Errorf("zipf %g: want 0 (tenants of equal size) to %d", in.Zipf, maxZipf)
+	case in.Shards != AutoShards && (in.Shards < 0 || in.Shards&(in.Shards-1) != 0):
+		return fmt.Errorf("shards %d: want a power of two", in.Shards)
 	case in.Series > maxSeries:
 		return fmt.Errorf("%g series: want at most %g", in.Series, maxSeries)
 	case !(in.Request >= 1 && in.Request <= maxRequest):
@@ -116,11 +123,18 @@ func Run(in Input) ([]Result, error) {
 
 // slots simulates the slot table strategy. Each plan starts from the previous table.
 func (in Input) slots() (Result, error) {
-	var table []ring.Set
-	return in.run("slot table", true, func(nodes []Node) (l Layout, err error) {
-		table, err = Slots(table, nodes, in.RF, in.Slots)
-		return OfSlots(table), err
+	var first, last placed
+	r, err := in.run("slot table", true, func(nodes []Node) (Layout, error) {
+		sets, err := Slots(last.sets, nodes, in.RF, in.Slots)
+		if last = (placed{nodes, sets}); first.sets == nil {
+			first = last
+		}
+		return OfSlots(sets), err
 	})
+	if err == nil {
+		r.Shardings, err = in.shardings(first, last)
+	}
+	return r, err
 }
 
 // run simulates one placement strategy: it places the series, applies the joins and removals one by

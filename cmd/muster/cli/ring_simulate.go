@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/ringreport"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ring/simulate"
@@ -30,6 +31,7 @@ func ringSimulate(std stdio) *cli.Command {
 			&cli.StringFlag{Name: "series", Value: "10M", Usage: "total active series: 500k, 10M, 1G"},
 			&cli.IntFlag{Name: "tenants", Value: 100, Usage: "number of tenants"},
 			&cli.Float64Flag{Name: "zipf", Value: 1, Usage: "tenant size skew: the k-th tenant has 1/k^zipf of the first tenant's series"},
+			&cli.StringFlag{Name: "shards", Value: "auto", Usage: "the tenants' shards: auto, all or a power of two"},
 			&cli.IntFlag{Name: "request-series", Value: 500, Usage: "series per write request"},
 			&cli.IntFlag{Name: "fail", Value: 3, Usage: "maximum number of simultaneous node failures"},
 			&cli.Uint64Flag{Name: "seed", Value: 1, Usage: "random seed; the same seed gives the same result"},
@@ -79,6 +81,10 @@ func simulationInput(c *cli.Context) (simulate.Input, error) {
 	if err != nil {
 		return simulate.Input{}, fmt.Errorf("--weights: %w", err)
 	}
+	shards, err := state.ParseShards(c.String("shards"))
+	if err != nil {
+		return simulate.Input{}, fmt.Errorf("--shards %w", err)
+	}
 	nodes, zones := c.Int("nodes"), c.Int("zones")
 	if !c.IsSet("zones") {
 		zones = max(1, min(zones, nodes))
@@ -94,7 +100,10 @@ func simulationInput(c *cli.Context) (simulate.Input, error) {
 		RF: c.Int("replication-factor"), Slots: c.Int("slots"), Series: series, Tenants: c.Int("tenants"), Zipf: c.Float64("zipf"),
 		Request: float64(c.Int("request-series")), Fail: c.Int("fail"), Tries: maxLossCombinations, Seed: c.Uint64("seed"),
 	}
-	in.Quorum = mode.Quorum(in.RF)
+	in.Quorum, in.Shards = mode.Quorum(in.RF), int(shards)
+	if shards == state.ShardsAuto {
+		in.Shards = simulate.AutoShards
+	}
 	for i := range in.Nodes {
 		in.Nodes[i].Zone = i % zones
 		if len(weights) > 0 {

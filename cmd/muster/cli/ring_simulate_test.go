@@ -36,6 +36,8 @@ func TestRingSimulate(t *testing.T) {
 		"ring simulate --nodes 100 --add 0 --fail 2",
 		"ring simulate --nodes 2 --zones 3 --replication-factor 2",
 		"ring simulate --zones 0",
+		"ring simulate --nodes 5 --add 0 --fail 0 --shards 2",
+		"ring simulate --shards 3",
 		"ring simulate --zipf -1",
 		"ring simulate --request-series 0",
 		"ring simulate --fail 9",

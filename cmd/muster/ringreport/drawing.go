@@ -59,6 +59,7 @@ func Drawing(in simulate.Input, results []simulate.Result) string {
 	y := drawLoads(&body, 92, in, results)
 	y = drawSteps(&body, y, in, results)
 	y = drawLosses(&body, y, in, results)
+	y = drawShards(&body, y, in, results[0].Shardings)
 	var d svg
 	d.add(`<svg xmlns="http://www.w3.org/2000/svg" width="%.0f" height="%.0f" viewBox="0 0 %.0f %.0f">`, svgWidth, y, svgWidth, y)
 	d.add(svgStyle)

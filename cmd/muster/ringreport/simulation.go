@@ -31,6 +31,7 @@ func Simulation(w io.Writer, in simulate.Input, results []simulate.Result) {
 	simulatedSteps(w, in, results)
 	simulatedLosses(w, in, results)
 	simulatedBars(w, results[0])
+	simulatedShards(w, in, results[0].Shardings)
 }
 
 func simulatedSteps(w io.Writer, in simulate.Input, results []simulate.Result) {
@@ -157,5 +158,6 @@ func SimulationJSON(in simulate.Input, results []simulate.Result) any {
 	}
 	return map[string]any{
 		"nodes": len(in.Nodes), "replication_factor": in.RF, "write_quorum": in.Quorum, "slots": in.Slots, "placements": placements,
+		"shardings": shardsJSON(results[0].Shardings),
 	}
 }

@@ -1,0 +1,35 @@
+package simulate
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAThousandTenantsOfMixedSizesLoadThirtyNodesEvenly(t *testing.T) {
+	for _, first := range []int{30, 3} { // a table planned for all nodes at once, and one that grew node by node
+		in := Input{Nodes: make([]Node, first), Add: 30 - first, RF: 3, Quorum: 2, Slots: 4096, Series: 10e6, Tenants: 1000, Zipf: 1, Shards: AutoShards}
+		for i := range in.Nodes {
+			in.Nodes[i].Zone = i % 3
+		}
+		var p placed
+		for step, nodes := 0, in.Nodes; step <= in.Add; step++ {
+			sets, err := Slots(p.sets, nodes, in.RF, in.Slots)
+			require.NoError(t, err)
+			if p = (placed{nodes, sets}); step < in.Add {
+				nodes = in.next(nodes, step)
+			}
+		}
+		all, err := in.spread(p, in.tenantLoads(AllShards))
+		require.NoError(t, err)
+		require.InDelta(t, 1000, all.MeanTenants, 0)
+		for in.Seed = range 10 {
+			auto, err := in.spread(p, in.tenantLoads(AutoShards))
+			require.NoError(t, err)
+			require.InDelta(t, 1, auto.Balance.Least, 0.2, "seed %d", in.Seed)
+			require.InDelta(t, 1, auto.Balance.Most, 0.2, "seed %d", in.Seed)
+			require.Less(t, auto.MeanTenants, 300.0)
+			require.Less(t, auto.Stopped, all.Stopped/10)
+		}
+	}
+}
