@@ -88,7 +88,10 @@ type Config struct {
 	// ExpiringInBucket counts the blocks in the bucket that end at or before each tenant's limit, in
 	// Unix milliseconds. It returns nil if no member has counted the bucket. It may be nil.
 	ExpiringInBucket func(ctx context.Context, limits map[string]int64) *BucketBlocks
-	Log              *slog.Logger
+	// TenantSeries returns the active series of the given tenants, and the members that did not
+	// respond. It may be nil.
+	TenantSeries func(ctx context.Context, ids []string) (series map[string]int64, missing []string)
+	Log          *slog.Logger
 }
 
 // api holds the dependencies and helpers that all route handlers share.

@@ -75,7 +75,7 @@ func fieldsOfSchema(name, prefix string) []Field {
 		f := Field{Path: prefix + fmt.Sprint(key), Values: s.Enum, Minimum: s.Minimum, Default: s.Default, Description: s.Description, ReadOnly: s.ReadOnly}
 		if s.Ref != "" {
 			referenced := doc.Components.Schemas[path.Base(s.Ref)]
-			if referenced.Properties != nil {
+			if referenced.Properties != nil && !s.ReadOnly {
 				fields = append(fields, fieldsOfSchema(path.Base(s.Ref), f.Path+".")...)
 				continue
 			}

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"net/http"
 	"slices"
@@ -32,8 +33,35 @@ func (a *ringAPI) plan(req *http.Request, st *state.State) (object, error) {
 	if err != nil {
 		return object{}, err
 	}
-	p, err := planOf(st, r, o, a.node.Health())
-	return object{body: p}, err
+	p, err := plannedRingOf(st, r, o)
+	if err != nil {
+		return object{}, err
+	}
+	p.tenants = a.tenantLoads(req.Context(), st, r)
+	plan, err := p.answer(a.node.Health())
+	return object{body: plan}, err
+}
+
+// tenantLoads returns the slots and active series of a ring's tenants. The series are 0 if so many
+// members do not respond that a slot may be uncounted.
+func (a *ringAPI) tenantLoads(ctx context.Context, st *state.State, r *state.Ring) (loads []ring.TenantLoad) {
+	var ids []string
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if route := t.GetRoute(); route.GetRing() == r.Spec.GetId() {
+			ids = append(ids, t.GetId())
+			loads = append(loads, ring.TenantLoad{Shards: ring.ShardsOf(t.GetId(), int(route.GetShards()), r.Table.Slots())})
+		}
+		return true
+	})
+	if a.cfg.TenantSeries == nil || len(ids) == 0 {
+		return loads
+	}
+	if series, missing := a.cfg.TenantSeries(ctx, ids); len(missing) < r.RF() {
+		for i, id := range ids {
+			loads[i].Series = float64(series[id])
+		}
+	}
+	return loads
 }
 
 // plannedRing is a ring as it would be after the planned change.
@@ -44,19 +72,21 @@ type plannedRing struct {
 	names map[ring.Store]string
 	rf    int
 	next  ring.Store // next unused store number, for added nodes
+
+	tenants []ring.TenantLoad
 }
 
-func planOf(st *state.State, r *state.Ring, o planRequest, healths []*clusterpb.Health) (Plan, error) {
+func plannedRingOf(st *state.State, r *state.Ring, o planRequest) (*plannedRing, error) {
 	p := &plannedRing{st: st, r: r, nodes: st.Eligible(r), names: map[ring.Store]string{}, rf: r.RF(), next: ring.Store(st.Cluster().GetNextStore())}
 	for _, n := range p.nodes {
 		p.names[n.Store] = st.Holder(n.Store).GetName()
 	}
 	for _, change := range []func(planRequest) error{p.addNodes, p.removeNodes, p.setWeights, p.setZones, p.setReplicationFactor} {
 		if err := change(o); err != nil {
-			return Plan{}, err
+			return nil, err
 		}
 	}
-	return p.answer(healths)
+	return p, nil
 }
 
 func (p *plannedRing) find(name string) int {
@@ -157,6 +187,7 @@ func (p *plannedRing) answer(healths []*clusterpb.Health) (Plan, error) {
 	}
 	o.Before, o.After = p.outlook(now, p.holders()), p.outlook(then, p.nodes)
 	o.countMoves(p, target, then, health.EstimateArrivals(p.st, p.r, target, healths))
+	o.countTenants(p, then)
 	return o, nil
 }
 

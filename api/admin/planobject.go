@@ -19,8 +19,10 @@ type Plan struct {
 	MovedPercent float64 `json:"moved_percent"` // percentage of all slot replicas, counted after the change, that would move
 	Steps        int     `json:"steps"`         // number of steps, each of which moves one replica
 	Rounds       int     `json:"rounds"`        // number of rounds needed if each round moves at most one replica per slot
-	// NewSeries estimates how many series the nodes would receive. Seconds is the minimum duration
-	// of the slot move at the rate limit in Pace, which is in series per second per node.
+	Tenants      int     `json:"tenants"`       // number of tenants on the ring
+	// NewSeries estimates how many series the nodes would receive, as if all slots of a node had the
+	// same number. Seconds is the minimum duration of the slot move at the rate limit in Pace, which
+	// is in series per second per node.
 	NewSeries int64       `json:"new_series"`
 	Pace      int64       `json:"move_series_per_second"`
 	Seconds   int64       `json:"seconds"`
@@ -41,6 +43,14 @@ type PlanNode struct {
 	Loses  int     `json:"loses"`
 	// NewSeries estimates how many series the node would receive.
 	NewSeries int64 `json:"new_series"`
+	// TenantsNow and TenantsThen count the tenants with a shard on the node. SeriesNow and SeriesThen
+	// are the series in those shards; they are 0 if the tenants' sizes are unknown.
+	TenantsNow  int   `json:"tenants_now"`
+	TenantsThen int   `json:"tenants_then"`
+	SeriesNow   int64 `json:"series_now"`
+	SeriesThen  int64 `json:"series_then"`
+
+	store ring.Store
 }
 
 // PlanOutlook describes how evenly a ring's slots are spread over its nodes, and which failures the
@@ -54,6 +64,14 @@ type PlanOutlook struct {
 	Below       int                `json:"slots_below_quorum"`
 	Zones       []ring.ZoneOutlook `json:"zones"`
 	Two         planTwo            `json:"two_nodes_lost"`
+	Stopped     planStopped        `json:"tenants_stopped_by_two_nodes"`
+}
+
+// planStopped counts the tenants with a slot that loses its write quorum when two nodes fail.
+type planStopped struct {
+	Average float64  `json:"average"` // over all node pairs
+	Worst   int      `json:"worst"`
+	Names   []string `json:"worst_pair"`
 }
 
 // planTwo describes the effect of losing any two nodes.
@@ -116,18 +134,39 @@ func (o *Plan) countMoves(p *plannedRing, target []ring.Set, then *ring.Table, a
 		o.Nodes = append(o.Nodes, PlanNode{
 			Name: p.names[n.Store], Zone: n.Zone, Weight: n.Weight, Share: math.Round(shares[i]*100) / 100,
 			Now: now[n.Store], Then: will[n.Store], Gains: gains[n.Store], Loses: now[n.Store] + gains[n.Store] - will[n.Store],
-			NewSeries: int64(arrivals[n.Store]),
+			NewSeries: int64(arrivals[n.Store]), store: n.Store,
 		})
 		sum, most = sum+arrivals[n.Store], max(most, arrivals[n.Store])
 		delete(now, n.Store)
 	}
 	for store, held := range now { // nodes that would no longer hold any slots
 		m := p.st.Holder(store)
-		o.Nodes = append(o.Nodes, PlanNode{Name: p.name(store), Zone: m.GetZone(), Weight: m.GetWeight(), Now: held, Loses: held})
+		o.Nodes = append(o.Nodes, PlanNode{Name: p.name(store), Zone: m.GetZone(), Weight: m.GetWeight(), Now: held, Loses: held, store: store})
 	}
 	o.NewSeries = int64(sum)
 	if o.Pace > 0 {
 		o.Seconds = int64(math.Ceil(most / float64(o.Pace)))
 	}
 	slices.SortFunc(o.Nodes, func(x, y PlanNode) int { return strings.Compare(x.Name, y.Name) })
+}
+
+// countTenants fills in each node's tenants and their series, and the tenants that two failed nodes
+// would stop.
+func (o *Plan) countTenants(p *plannedRing, then *ring.Table) {
+	before, after := ring.TenantOutlookOf(p.r.Table, p.holders(), p.tenants), ring.TenantOutlookOf(then, p.nodes, p.tenants)
+	o.Tenants, o.Before.Stopped, o.After.Stopped = len(p.tenants), p.stopped(before), p.stopped(after)
+	for i := range o.Nodes {
+		n := &o.Nodes[i]
+		n.TenantsNow, n.SeriesNow = before.Tenants[n.store], int64(math.Round(before.Series[n.store]))
+		n.TenantsThen, n.SeriesThen = after.Tenants[n.store], int64(math.Round(after.Series[n.store]))
+	}
+}
+
+func (p *plannedRing) stopped(l ring.TenantOutlook) planStopped {
+	o := planStopped{Average: math.Round(l.Stopped*100) / 100, Worst: l.Worst, Names: []string{}}
+	if l.Worst > 0 {
+		o.Names = []string{p.name(l.A), p.name(l.B)}
+		slices.Sort(o.Names)
+	}
+	return o
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -218,7 +219,14 @@ func (o *Status) addRing(st *state.State, r *state.Ring, healths []*clusterpb.He
 	}
 	service := health.AvailabilityOf(st, r, healths)
 	if n := service.Unwritable; n > 0 {
-		o.problem(ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503 because the slots are below their quorum", rs.Name, n, rs.Slots)
+		affected := ""
+		if ids, all := health.UnwritableTenants(st, r, healths); len(ids) < all {
+			affected = fmt.Sprintf("; this affects %d of %d tenants", len(ids), all)
+			if len(ids) > 0 {
+				affected += ": " + state.ShortList(ids)
+			}
+		}
+		o.problem(ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503 because the slots are below their quorum%s", rs.Name, n, rs.Slots, affected)
 	}
 	if n := service.Unreadable; n > 0 {
 		o.warn(ringSteps(rs.Name), "ring %s: query results for recent samples are incomplete for %d of %d slots", rs.Name, n, rs.Slots)

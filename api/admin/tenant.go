@@ -21,6 +21,8 @@ type Tenant struct {
 	Ring    string `json:"ring"`
 	Version uint64 `json:"version"`
 	history
+	// Placement is included by a GET on request, and ignored by a PUT.
+	Placement *Placement `json:"placement,omitempty"`
 	// EffectiveDefaults holds the values that apply to omitted fields. A GET includes them on
 	// request, and a PUT ignores them.
 	EffectiveDefaults map[string]any `json:"effective_defaults,omitempty"`
@@ -158,9 +160,18 @@ func (a *tenantAPI) tenant(r *http.Request, st *state.State) (object, error) {
 	if err != nil {
 		return object{}, err
 	}
+	withPlacement, err := boolParameter(r, "placement")
+	if err != nil {
+		return object{}, err
+	}
 	o, err := showTenant(r.PathValue("id"))(st)
-	if t, found := o.body.(Tenant); found && withDefaults {
-		t.EffectiveDefaults, err = effectiveDefaults(st, st.Tenant(t.ID))
+	if t, found := o.body.(Tenant); found {
+		if withDefaults {
+			t.EffectiveDefaults, err = effectiveDefaults(st, st.Tenant(t.ID))
+		}
+		if withPlacement {
+			t.Placement = a.placementOf(st, st.Tenant(t.ID))
+		}
 		o.body = t
 	}
 	return o, err

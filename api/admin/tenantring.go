@@ -3,13 +3,15 @@ package admin
 import (
 	"fmt"
 	"net/http"
+	"slices"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TenantRing describes the ring that stores a tenant's series, and the tenant's previous rings.
-// Queries for older samples still read from the previous rings.
+// TenantRing describes the ring that stores a tenant's series, and the tenant's previous routes:
+// periods with another ring or other shards. Queries for older samples still read from their nodes.
 type TenantRing struct {
 	ID   string `json:"id"`
 	Ring string `json:"ring"`
@@ -19,19 +21,55 @@ type TenantRing struct {
 	Since   string      `json:"since"`
 	Past    []pastRoute `json:"past"`
 	Version uint64      `json:"version"`
+	// Placement is set only in the response to a GET. Older releases omit it.
+	Placement *Placement `json:"placement,omitempty"`
+}
+
+// Placement describes the slots and nodes that receive a tenant's new samples.
+type Placement struct {
+	// Shards is the number of slots that the tenant uses, and Slots the number that its ring has.
+	Shards int      `json:"shards"`
+	Slots  int      `json:"slots"`
+	Nodes  []string `json:"nodes"`
+	// WriteTolerance and QueryTolerance are the fields of health.Tolerance.
+	WriteTolerance int `json:"write_failure_tolerance"`
+	QueryTolerance int `json:"query_failure_tolerance"`
+}
+
+func (a *tenantAPI) placementOf(st *state.State, t *clusterpb.Tenant) *Placement {
+	tolerance := health.TenantTolerance(st, t, markLateAsFailed(healthsOf(a.node)), a.node.Time().UnixMilli())
+	p := &Placement{Nodes: []string{}, WriteTolerance: tolerance.Writes, QueryTolerance: tolerance.Queries}
+	table := st.TableOf(t, t.GetRoute())
+	if table == nil {
+		return p
+	}
+	p.Shards, p.Slots = table.Slots(), st.RingByID(t.GetRoute().GetRing()).Table.Slots()
+	for store := range table.Held() {
+		if m := st.Holder(store); m != nil {
+			p.Nodes = append(p.Nodes, m.GetName())
+		}
+	}
+	slices.Sort(p.Nodes)
+	return p
 }
 
 type pastRoute struct {
-	Ring string `json:"ring"`
-	From string `json:"from"`
-	To   string `json:"to"`
-	// Closed is the time at which all nodes had stopped writing to the previous ring; omitted while
-	// some node may still write to it.
+	Ring   string `json:"ring"`
+	Shards int    `json:"shards"`
+	From   string `json:"from"`
+	To     string `json:"to"`
+	// Closed is the time at which all nodes had stopped writing under this route; omitted while
+	// some node may still do so.
 	Closed string `json:"closed,omitempty"`
 }
 
 func (a *tenantAPI) tenantRing(r *http.Request, st *state.State) (object, error) {
-	return showTenantRing(r.PathValue("id"))(st)
+	o, err := showTenantRing(r.PathValue("id"))(st)
+	if t, found := o.body.(TenantRing); found {
+		t.Placement = a.placementOf(st, st.Tenant(t.ID))
+		o.body = t
+	}
+	return o, err
 }
 
 func showTenantRing(id string) func(*state.State) (object, error) {
@@ -49,7 +87,11 @@ func showTenantRing(id string) func(*state.State) (object, error) {
 		o := TenantRing{ID: id, Ring: name(t.GetRoute().GetRing()), Since: timeText(t.GetRoute().GetBeginMs()), Past: []pastRoute{}, Version: t.GetVersion()}
 		_, o.Claim = st.ClaimOf(id)
 		for _, p := range t.GetPastRoutes() {
-			o.Past = append(o.Past, pastRoute{name(p.GetRing()), timeText(p.GetBeginMs()), timeText(p.GetEndMs()), timeText(p.GetClosedMs())})
+			past := pastRoute{Ring: name(p.GetRing()), From: timeText(p.GetBeginMs()), To: timeText(p.GetEndMs()), Closed: timeText(p.GetClosedMs())}
+			if table := st.TableOf(t, p); table != nil {
+				past.Shards = table.Slots()
+			}
+			o.Past = append(o.Past, past)
 		}
 		return object{o, o.Version}, nil
 	}

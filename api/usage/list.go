@@ -198,6 +198,16 @@ func (r *Reporter) List(req *http.Request) (any, error) {
 	return out, nil
 }
 
+// Series returns the active series of the given tenants, and the members that did not respond.
+func (r *Reporter) Series(ctx context.Context, ids []string) (series map[string]int64, missing []string) {
+	_, uses, missing := r.sumUsages(ctx, r.cfg.State(), listQuery{Tenants: ids})
+	series = make(map[string]int64, len(uses))
+	for _, u := range uses {
+		series[u.Tenant] = u.Series
+	}
+	return series, missing
+}
+
 // candidatesFor returns how many of its highest-ranking tenants each member must report to find the
 // cluster's top N, where N is the end argument. The result is larger than N because a tenant can rank
 // lower on one member than in the cluster.

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 func tenantCommand(std stdio) *cli.Command {
@@ -28,7 +30,7 @@ func tenantCommand(std stdio) *cli.Command {
 				},
 			},
 			{
-				Name: "show", Usage: "show a tenant and its effective defaults", ArgsUsage: "ID",
+				Name: "show", Usage: "show a tenant, its shards and nodes, and its effective defaults", ArgsUsage: "ID",
 				Action: func(c *cli.Context) error { return showTenant(c, std, c.Args().First()) },
 			},
 			tenantCreate(std),
@@ -49,11 +51,10 @@ const tenantsPath = "/api/v1/tenants"
 func tenantPath(id string) string { return tenantsPath + "/" + url.PathEscape(id) }
 
 func showTenant(c *cli.Context, std stdio, id string) error {
-	const parameter = "effective_defaults"
 	r := getRequest(tenantPath(id))
-	r.query = url.Values{parameter: {"true"}}
+	r.query = url.Values{"effective_defaults": {"true"}, "placement": {"true"}}
 	raw, err := sendRequest(c, r)
-	if f := (*failure)(nil); errors.As(err, &f) && f.Field == parameter { // older releases reject the effective_defaults parameter
+	if f := (*failure)(nil); errors.As(err, &f) && r.query.Has(f.Field) { // older releases reject these parameters
 		return showObject(c, std, r.path)
 	}
 	if err != nil {
@@ -144,7 +145,7 @@ func tenantToken(std stdio) *cli.Command {
 
 func tenantRing(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "ring", Usage: "show a tenant's current and previous rings", ArgsUsage: "ID",
+		Name: "ring", Usage: "show a tenant's nodes, and its current and previous rings and shards", ArgsUsage: "ID",
 		Action: func(c *cli.Context) error {
 			id := c.Args().First()
 			return sendAndPrint(c, std, getRequest(tenantPath(id)+"/ring"), std.tenantRings)
@@ -157,17 +158,42 @@ func (s stdio) tenantRings(a admin.TenantRing) {
 	if a.Claim == "" {
 		claim = "serves the tenants that no other ring claims"
 	}
-	s.printf("TENANT %s  ring %s, which %s\n\n", a.ID, dash(a.Ring), claim)
-	rows := [][]string{{dash(a.Ring), a.Since, "now", "-"}}
+	s.printf("TENANT %s  ring %s, which %s\n", a.ID, dash(a.Ring), claim)
+	shards := 0
+	if p := a.Placement; p != nil && p.Shards > 0 {
+		shards = p.Shards
+		s.printf("uses %d of %d slots, on %s\n", p.Shards, p.Slots, strings.Join(p.Nodes, ", "))
+		s.printf("writes %s; queries %s\n", toleratedFailures(p.WriteTolerance), toleratedFailures(p.QueryTolerance))
+	}
+	s.printf("\n")
+	count := func(n int) string {
+		if n == 0 {
+			return "-"
+		}
+		return fmt.Sprint(n)
+	}
+	rows := [][]string{{dash(a.Ring), a.Since, "now", "-", count(shards)}}
 	for _, p := range slices.Backward(a.Past) {
 		closed := p.Closed
 		if closed == "" {
 			closed = "not yet"
 		}
-		rows = append(rows, []string{dash(p.Ring), p.From, p.To, closed})
+		rows = append(rows, []string{dash(p.Ring), p.From, p.To, closed, count(p.Shards)})
 	}
-	s.table([]string{"RING", "FROM", "TO", "CLOSED"}, rows)
+	s.table([]string{"RING", "FROM", "TO", "CLOSED", "SHARDS"}, rows)
 	if len(a.Past) > 0 {
-		s.printf("Samples written to a previous ring are read from that ring's nodes until they are uploaded to the bucket and deleted locally.\n")
+		s.printf("Samples of an earlier period are read from that period's nodes until they are uploaded to the bucket and deleted locally.\n")
+	}
+}
+
+// toleratedFailures describes a failure tolerance from admin.Placement.
+func toleratedFailures(nodes int) string {
+	switch {
+	case nodes < 0:
+		return "are failing"
+	case nodes == 0:
+		return "tolerate no node failure"
+	default:
+		return "tolerate " + display.Plural(nodes, "node failure")
 	}
 }

@@ -348,7 +348,7 @@ func (t *Translation) noteUnsupported(name string, h Hashring) {
 		t.note("%s: external_labels are ignored: blocks have the tenant and replica labels", name)
 	}
 	if h.Shuffle != nil {
-		t.note("%s: shuffle_sharding_config is ignored (shard_size %d, %d overrides): to keep a tenant on few nodes, create a ring for it", name, h.Shuffle.ShardSize, len(h.Shuffle.Overrides))
+		t.note("%s: shuffle_sharding_config is ignored (shard_size %d, %d overrides): the tenant setting shards keeps a tenant on few nodes", name, h.Shuffle.ShardSize, len(h.Shuffle.Overrides))
 	}
 }
 

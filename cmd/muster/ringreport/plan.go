@@ -29,6 +29,7 @@ func Plan(w io.Writer, plan admin.Plan) {
 	display.Table(w, []string{"THE RING", "NOW", "THEN"}, a.outlooks())
 	fmt.Fprintf(w, "\n")
 	plannedNodes(w, a)
+	plannedTenants(w, a)
 }
 
 func beforeAndAfter(before, after int, noun string) string {
@@ -46,7 +47,7 @@ func (a plannedRing) movement() string {
 	text := fmt.Sprintf("%d of %d slot replicas would move to another node (%s), in %s of at most one replica per slot",
 		a.Moves, a.replicas(), formatPercent(a.MovedPercent), display.Plural(a.Rounds, "round"))
 	if a.NewSeries > 0 {
-		text += fmt.Sprintf("\nabout %s series would be new to a node; at %s per second and node that takes at least %s",
+		text += fmt.Sprintf("\nabout %s series would be new to a node if all slots were equally large; at %s per second and node that takes at least %s",
 			display.Count(float64(a.NewSeries)), display.Count(float64(a.Pace)), time.Duration(a.Seconds)*time.Second)
 	}
 	return text
@@ -89,6 +90,14 @@ func (a plannedRing) outlooks() [][]string {
 				return strings.TrimSpace(formatPercent(o.Two.Worst) + " " + strings.Join(o.Two.Names, "+"))
 			})),
 		)
+		if a.Tenants > 0 {
+			rows = append(rows,
+				pair(fmt.Sprintf("  tenants stopped (of %d), on average", a.Tenants), ifPairs(func(o admin.PlanOutlook) string { return fmt.Sprint(o.Stopped.Average) })),
+				pair("  tenants stopped, at worst", ifPairs(func(o admin.PlanOutlook) string {
+					return strings.TrimSpace(fmt.Sprint(o.Stopped.Worst) + " " + strings.Join(o.Stopped.Names, "+"))
+				})),
+			)
+		}
 	}
 	return rows
 }
@@ -156,6 +165,35 @@ func plannedNodes(w io.Writer, a plannedRing) {
 	display.Table(w, []string{"NODE", "ZONE", "WEIGHT", "DUE", "NOW", "THEN", "GAINS", "LOSES", "NEW SERIES", "█ STAYS  ░ GAINS  · LOSES"}, rows)
 	if left := len(a.Nodes) - len(nodes); left > 0 {
 		fmt.Fprintf(w, "and %d nodes that change less; `-o json` shows all\n", left)
+	}
+}
+
+// plannedTenants prints the tenants and series in each node's slots. If there are too many nodes, it
+// shows the nodes that would have the most series.
+func plannedTenants(w io.Writer, a plannedRing) {
+	if a.Tenants == 0 {
+		return
+	}
+	nodes := slices.Clone(a.Nodes)
+	if len(nodes) > maxPlanRows {
+		slices.SortStableFunc(nodes, func(x, y admin.PlanNode) int { return cmp.Compare(y.SeriesThen, x.SeriesThen) })
+		nodes = nodes[:maxPlanRows]
+	}
+	counted := slices.ContainsFunc(a.Nodes, func(n admin.PlanNode) bool { return n.SeriesNow > 0 })
+	series := func(n int64) string {
+		if !counted {
+			return "-"
+		}
+		return display.Count(float64(n))
+	}
+	rows := make([][]string, 0, len(nodes))
+	for _, n := range nodes {
+		rows = append(rows, []string{n.Name, fmt.Sprint(n.TenantsNow), fmt.Sprint(n.TenantsThen), series(n.SeriesNow), series(n.SeriesThen)})
+	}
+	fmt.Fprintf(w, "\n")
+	display.Table(w, []string{"NODE", "TENANTS NOW", "THEN", "SERIES NOW", "THEN"}, rows)
+	if left := len(a.Nodes) - len(nodes); left > 0 {
+		fmt.Fprintf(w, "and %d nodes with fewer series; `-o json` shows all\n", left)
 	}
 }
 

@@ -87,6 +87,7 @@ func (n *Node) operatorRoutes() http.Handler {
 		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Log: n.component("admin"),
 		Reports: n.newReports(), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
 		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
+		TenantSeries:     n.usage.Series,
 		ReadTimeout:      t.Wait, ChangeTimeout: t.Ask + t.Wait,
 	})))
 	mux.Handle("GET /{$}", console.Handler())

@@ -28,6 +28,7 @@ export function Tenant({ id, me }) {
       </section>
       <${Hour} of=${t.history} />
       <div class="grid even"><${Limits} t=${t} of=${settings} me=${me} /><${Settings} of=${settings} id=${id} /></div>`}<//>
+    <${Placement} path=${path} />
     <${Refusals} path=${path} />
     <div class="grid"><${TryRelabel} path=${path} of=${settings} id=${id} /><${Tokens} path=${path} id=${id} me=${me} /></div>`
 }
@@ -93,6 +94,7 @@ const Settings = ({ of, id }) => html`
   <${Card} title="Settings"><${Loaded} of=${of}>${(t) => html`
     <div class="stack"><dl class="pairs">
       <dt>ring</dt><dd><a class="link" href=${to('slots', { ring: t.ring })}>${t.ring || 'none'}</a></dd>
+      <dt>shards</dt><dd>${t.shards || 'cluster default'}</dd>
       <dt>state</dt><dd>${t.state}</dd>
       <dt>local retention</dt><dd>${t.retention || 'cluster default'}</dd>
       <dt>bucket retention</dt><dd>${t.bucket_retention === '0s' ? 'forever' : t.bucket_retention || 'cluster default'}</dd>
@@ -100,6 +102,26 @@ const Settings = ({ of, id }) => html`
       <dt>identical senders</dt><dd>${t.ha ? (t.ha.enabled ? 'deduplicated' : 'not deduplicated') : 'cluster default'}</dd>
       <dt>relabel rules</dt><dd>${t.relabel ? t.relabel.length || 'none' : 'cluster default'}</dd>
     </dl><${Command} text=${'muster tenant show ' + shellWord(id)} /></div>`}<//><//>`
+
+/** The number of a tenant's earlier routes that its page lists. */
+const shownRoutes = 5
+
+const Tolerance = ({ nodes }) => nodes < 0 ? html`<${Tag} kind="bad" icon="bad">are failing<//>` : nodes === 0 ? 'tolerate no node failure' : 'tolerate ' + plural(nodes, 'node failure')
+
+/** Shows the tenant's shards and nodes, the node failures that it tolerates, and its latest earlier routes. */
+function Placement({ path }) {
+  const route = useLive(path + '/ring?consistency=local', 10000)
+  return html`
+    <${Card} title="Shards and nodes" name="placement"><${Loaded} of=${route}>${({ placement: p, past }) => html`
+      <dl class="pairs">
+        <dt>shards</dt><dd>${exact(p.shards)} of ${plural(p.slots, 'slot')}</dd>
+        <dt>nodes</dt><dd>${p.nodes.join(', ') || 'none'}</dd>
+        <dt>writes</dt><dd><${Tolerance} nodes=${p.write_failure_tolerance} /></dd>
+        <dt>queries</dt><dd><${Tolerance} nodes=${p.query_failure_tolerance} /></dd>
+        ${past.slice(-shownRoutes).reverse().map((r) => html`
+          <dt>until ${ago(r.to)}</dt><dd>${r.ring ? `${plural(r.shards, 'shard')} of ring ${r.ring}` : 'no ring'}${!r.closed && html` <small class="faint">not closed yet</small>`}</dd>`)}
+      </dl>`}<//><//>`
+}
 
 function Refusals({ path }) {
   const refusals = useLive(path + '/refusals', 10000)
