@@ -46,7 +46,7 @@ func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newCluster(t)
-		b.call("PUT", "/tenants/a", `{}`, 200)
+		b.call("PUT", "/tenants/a", `{"shards":"all"}`, 200)
 		h := &clusterpb.Health{Role: "leader", Report: &clusterpb.Report{
 			Node: "n1", Ready: true, DamagedBlocksTotal: 1,
 			DamagedBlocks: []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty", Folder: "/data/01X.damaged"}},

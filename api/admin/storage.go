@@ -37,7 +37,11 @@ func damagedText(r *clusterpb.Report) string {
 }
 
 func closedTenantText(c health.ClosedTenant) string {
-	return fmt.Sprintf("tenant %s: writes to %d slots get 503, because %s cannot open it: %s", c.Tenant, c.Slots, strings.Join(c.Nodes, ", "), c.Cause)
+	slots := "slots"
+	if c.Slots == 1 {
+		slots = "slot"
+	}
+	return fmt.Sprintf("tenant %s: writes to %d %s get 503, because %s cannot open it: %s", c.Tenant, c.Slots, slots, strings.Join(c.Nodes, ", "), c.Cause)
 }
 
 // checkBlocks looks for damaged blocks and for tenants that cannot be opened.
