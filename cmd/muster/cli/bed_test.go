@@ -68,6 +68,18 @@ func slottedBed(t *testing.T, nodes, factor, slots int, change ...func(*server.C
 	t.Helper()
 	require.True(t, nodes == 1 || testkit.WorldOf(t) != nil || testkit.Integration, "several nodes need inBubble or the build tag integration")
 	b := emptyBed(t, nodes, change...)
+	b.form(factor, slots)
+	if nodes > 1 { // spread even the tests' small tenants over all nodes; see shardedBed
+		b.cli(0, "settings", "set", "tenant_defaults.shards=all")
+	}
+	b.settle()
+	return b
+}
+
+// form starts all nodes, creates a cluster on the first, and joins the others.
+func (b *bed) form(factor, slots int) {
+	b.t.Helper()
+	t, nodes := b.t, len(b.nodes)
 	for i := range nodes {
 		b.start(i)
 	}
@@ -80,8 +92,6 @@ func slottedBed(t *testing.T, nodes, factor, slots int, change ...func(*server.C
 	for i := 1; i < nodes; i++ {
 		b.join(i, made.JoinTokens[i-1], 0)
 	}
-	b.settle()
-	return b
 }
 
 // join joins node i to the cluster through another node. It retries, because a join can time out on
