@@ -44,25 +44,47 @@ func (t *Table) For(tenant string, count int) *Table {
 	if t == nil || count <= 0 || count >= len(t.slots) {
 		return t
 	}
-	s := ShardsOf(tenant, count, len(t.slots))
-	part, ok := t.parts.Load(s)
-	if !ok {
-		part, _ = t.parts.LoadOrStore(s, t.part(s))
-	}
-	out, _ := part.(*Table)
-	return out
+	return t.part(partKey{Shards: ShardsOf(tenant, count, len(t.slots))})
 }
 
-func (t *Table) part(s Shards) *Table {
-	p := past{slots: make([][]Epoch, s.Count)}
-	for i := range p.slots {
-		for _, e := range t.past.slots[s.First+i] {
-			e.Slot = i
-			p.add(e)
-		}
+// Since returns a result of For without the epochs that ended at or before a revision. Writes under
+// a route that starts at that revision use a table in which they have ended, so their replicas have
+// none of the route's samples. A ring's whole table is returned unchanged.
+func (t *Table) Since(revision uint64) *Table {
+	if t == nil {
+		return nil
 	}
-	part := newTable(t.slots[s.First:s.First+s.Count], p, 0)
-	part.first = s.First
+	n, _ := slices.BinarySearch(t.ends, revision+1)
+	if n == 0 {
+		return t
+	}
+	return t.part(partKey{Shards{0, len(t.slots)}, t.ends[n-1]})
+}
+
+// partKey selects some slots of a table, and their epochs that ended after a revision.
+type partKey struct {
+	Shards
+	after uint64
+}
+
+func (t *Table) part(k partKey) *Table {
+	cached, ok := t.parts.Load(k)
+	if !ok {
+		p, ends := past{slots: make([][]Epoch, k.Count)}, []uint64(nil)
+		for i := range p.slots {
+			for _, e := range t.past.slots[k.First+i] {
+				if e.Slot = i; e.To > k.after {
+					p.add(e)
+					ends = append(ends, e.To)
+				}
+			}
+		}
+		slices.Sort(ends)
+		part := newTable(t.slots[k.First:k.First+k.Count], p, 0)
+		part.first, part.ends = t.first+k.First, slices.Compact(ends)
+		cached, _ = t.parts.LoadOrStore(k, part)
+	}
+	part, _ := cached.(*Table)
 	return part
 }
 

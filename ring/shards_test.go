@@ -59,6 +59,10 @@ func TestATenantsTableHasOnlyItsSlotsAndTheirEpochs(t *testing.T) {
 	require.Equal(t, []int{1}, missing[0].Slots)
 	require.Equal(t, []int{second}, part.Shards().InRing(missing[0].Slots))
 	require.Equal(t, []int{1}, part.Shards().Of([]int{second, own.First + 2}))
+	require.Same(t, part, part.Since(1))
+	require.Same(t, part.Since(2), part.Since(9))
+	require.Equal(t, own, part.Since(2).Shards())
+	require.Equal(t, []Store{Store(own.First + 1), 20}, part.Since(2).Stores(always, FixedReach(0)))
 	require.Len(t, whole.Open(), 2, "the ring's table is unchanged")
 	require.Contains(t, []int{whole.Open()[0].Slot, whole.Open()[1].Slot}, second)
 }

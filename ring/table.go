@@ -42,9 +42,11 @@ type Table struct {
 	// The spans function groups the table's epochs lazily, on the first read. While slots are
 	// moving, a table may be replaced after half a second without ever being read.
 	spans func() []Span
-	// The parts map caches the results of For by Shards. It has fewer than two entries per slot.
+	// The parts map caches the results of For and Since by partKey.
 	parts sync.Map
-	first int // the ring's number for slot 0; only results of For have another value than 0
+	// Only results of For and Since have the following fields.
+	first int      // the ring's number for slot 0
+	ends  []uint64 // the distinct revisions at which epochs ended, in ascending order
 }
 
 // ErrMoved means that a step was planned for a slot that has changed since.

@@ -130,7 +130,7 @@ func groupKey(routes []route) string {
 			key = binary.AppendVarint(key, r.written.Begin)
 		}
 		shards := r.table.Shards()
-		for _, n := range []int64{int64(r.ring.Spec.GetId()), int64(shards.First), int64(shards.Count), r.written.End, r.newestSample} {
+		for _, n := range []int64{int64(r.ring.Spec.GetId()), int64(shards.First), int64(shards.Count), int64(r.table.Ended()), r.written.End, r.newestSample} {
 			key = binary.AppendVarint(key, n)
 		}
 	}

@@ -68,7 +68,7 @@ func (s *State) shardsSetting(t *clusterpb.Tenant) int64 {
 // if the route has no ring. All code that maps a tenant's series to stores must use this table.
 func (s *ringSet) TableOf(t *clusterpb.Tenant, r *clusterpb.Route) *ring.Table {
 	if of := s.RingByID(r.GetRing()); of != nil {
-		return of.Table.For(t.GetId(), int(r.GetShards()))
+		return of.Table.For(t.GetId(), int(r.GetShards())).Since(r.GetFrom())
 	}
 	return nil
 }
