@@ -43,7 +43,7 @@ var imports = map[string][]string{
 	"cmd/muster/purger":         {"cluster/health", "cluster/state", "cluster/timing", "proto", "ship"},
 	"cmd/muster/quota":          {"cluster/state", "proto", "ring", "tsdb"},
 	"cmd/muster/servicemanager": {},
-	"cmd/muster/shipmembers":    {"api/members", "api/prom", "api/repair", "proto", "ship", "tsdb"},
+	"cmd/muster/shipmembers":    {"api/members", "api/prom", "api/repair", "cluster/coverage", "cluster/state", "proto", "ship", "tsdb"},
 	"cmd/muster/tenantdata":     {"cluster/consensus", "cluster/state", "proto", "ship", "tsdb"},
 	"cmd/muster/tracing":        {"api/tlsconfig", "api/usertext"},
 }
