@@ -56,7 +56,7 @@ func TestShardsAreSetByFlagsFilesAndDefaults(t *testing.T) {
 
 func TestTwoFailedNodesAffectOnlyTheTenantsOnThem(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		b := slottedBed(t, 5, 3, fewSlots)
+		b := shardedBed(t, 5)
 		placements := map[string]admin.Placement{}
 		for k := range 6 {
 			id := fmt.Sprintf("t%d", k)
