@@ -240,7 +240,7 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 	}
 	h.members.Sightings.Saw(r.GetNode(), now)
 	reported := h.demand.Take(r, now)
-	if h.contacts.Put(r, now, h.cfg.Clock()) {
+	if h.contacts.Put(r, now, h.cfg.Clock()) || len(r.GetNeededShards()) > 0 { // a growing tenant must not wait for the next round
 		h.work.Notify()
 	}
 	h.members.Learn([]*clusterpb.Announcement{announcementIn(r)})
