@@ -109,7 +109,7 @@ func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen
 		asked[source] = true
 		for s := range m.own(source).samples {
 			if s.tenant == tenant && slices.ContainsFunc(faults, func(p coverage.Part) bool {
-				return p.Span.Holds(source) && s.ring == p.RingID() && slices.Contains(p.Span.Slots, s.slot) && period.Touches(ring.Period{Begin: s.at, End: s.at})
+				return p.Span.Holds(source) && s.ring == p.RingID() && slices.Contains(p.Table().Shards().InRing(p.Span.Slots), s.slot) && period.Touches(ring.Period{Begin: s.at, End: s.at})
 			}) {
 				m.own(self).samples[s] = true
 			}

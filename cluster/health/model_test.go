@@ -49,6 +49,7 @@ type model struct {
 	down   []string
 	acked  []sample
 	names  int
+	shards bool // whether the tenants change their shards
 	log    []string
 }
 
@@ -56,7 +57,7 @@ var modelTenants = []string{"a", "b", "c"}
 
 func newModel(t *testing.T, seed uint64) *model {
 	rf := []uint32{1, 2, 3, 5}[seed%4]
-	m := &model{history: newHistory(t), random: rand.New(rand.NewPCG(seed, 0)), disks: map[ring.Store]*content{}, names: 1}
+	m := &model{history: newHistory(t), random: rand.New(rand.NewPCG(seed, 0)), disks: map[ring.Store]*content{}, names: 1, shards: seed/4%2 == 1}
 	m.do(initCommand("n1", rf))
 	m.do(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	for range max(int(rf), 3) - 1 + m.random.IntN(3) {
@@ -66,7 +67,7 @@ func newModel(t *testing.T, seed uint64) *model {
 	m.settle()
 	m.now += state.Day
 	for _, name := range modelTenants {
-		m.do(&clusterpb.PutTenant{Id: name})
+		m.do(&clusterpb.PutTenant{Id: name, Spec: m.randomShards()})
 	}
 	m.log = append(m.log, fmt.Sprintf("seed %d, replication factor %d", seed, rf))
 	return m
@@ -75,7 +76,7 @@ func newModel(t *testing.T, seed uint64) *model {
 // actions returns the events that a run chooses from. Writes are listed several times to make them
 // more frequent.
 func (m *model) actions() map[string]func() {
-	return map[string]func(){
+	all := map[string]func(){
 		"write": m.write, "write again": m.write, "write once more": m.write,
 		"wait":        func() { m.now += m.random.Int64N(12 * hour) },
 		"stop":        func() { m.down = append(m.down, m.member().GetName()) },
@@ -86,6 +87,26 @@ func (m *model) actions() map[string]func() {
 		"damage":    m.damageOneTenant,
 		"heal":      func() { m.heal() }, "heal again": func() { m.heal() }, "accept": m.accept,
 		"change factor": m.changeFactor, "delete or restore": m.deleteOrRestore,
+	}
+	if m.shards {
+		all["reshard"] = m.reshard
+	}
+	return all
+}
+
+// randomShards returns a tenant's settings, or nil in a run without shards.
+func (m *model) randomShards() *clusterpb.TenantSpec {
+	if !m.shards {
+		return nil
+	}
+	return &clusterpb.TenantSpec{Shards: &[]int64{state.ShardsAll, 1, 1, 2}[m.random.IntN(4)]}
+}
+
+// reshard changes a tenant's shards, and closes its former route.
+func (m *model) reshard() {
+	if t := m.state.Tenant(modelTenants[m.random.IntN(len(modelTenants))]); t != nil {
+		m.do(&clusterpb.PutTenant{Id: t.GetId(), Spec: m.randomShards()})
+		m.do(&clusterpb.CloseRoutes{Ring: t.GetRoute().GetRing(), Through: m.rev})
 	}
 }
 
@@ -123,9 +144,10 @@ func (m *model) write() {
 	if m.state.Tenant(tenant) == nil {
 		return
 	}
-	r := m.state.RingByID(m.state.Tenant(tenant).GetRoute().GetRing())
+	route := m.state.Tenant(tenant).GetRoute()
+	r, shards := m.state.RingByID(route.GetRing()), m.state.TableOf(m.state.Tenant(tenant), route).Shards()
 	m.now += minute
-	s := sample{tenant, r.Spec.GetId(), m.random.IntN(r.Table.Slots()), m.now - m.random.Int64N(2*hour), m.now}
+	s := sample{tenant, r.Spec.GetId(), shards.First + m.random.IntN(shards.Count), m.now - m.random.Int64N(2*hour), m.now}
 	slot := r.Table.At(s.slot)
 	up := slices.DeleteFunc(slot.Replicas.Append(nil), func(s ring.Store) bool { return !m.isUp(s) })
 	if len(up) < slot.Quorum {
