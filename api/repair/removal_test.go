@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -57,6 +58,27 @@ func TestARemovalKeepsTheSamplesOfEpochsThatARecoveryHasLost(t *testing.T) {
 		}
 		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RecoverCluster{Node: "n1", Known: b.State().Revision(), KnownMs: from.Add(-time.Minute).UnixMilli()})
 		b.removeKeeps(n3)
+	})
+}
+
+// The tenant had outgrown its only shard in changes that a cluster recovery has lost.
+func TestARemovalKeepsTheSamplesOfShardsThatARecoveryHasLost(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestClusterWithRF(t, 3, 1, func(c *clusterpb.InitCluster) { c.ClusterVersion, c.AutoShards = state.NewestVersion, true })
+		b.backfill()
+		from, other := inClosedWindow(), b.nodes[2]
+		if b.Replicas(b.key, labels.EmptyLabels())[0] == other.Store {
+			other = b.nodes[1]
+		}
+		for i := range series {
+			other.Append(b.key, apitest.Series{
+				Labels:  labels.FromStrings("__name__", "up", "i", string(rune('A'+i))),
+				Samples: []apitest.Sample{{T: from.UnixMilli(), V: 1}},
+			})
+		}
+		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RecoverCluster{Node: "n1", Known: b.State().Revision(), KnownMs: from.Add(-time.Minute).UnixMilli()})
+		b.removeKeeps(other)
 	})
 }
 

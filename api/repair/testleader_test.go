@@ -37,14 +37,18 @@ func (b *testCluster) reports() []*clusterpb.Health {
 // newTestClusterOfCopies returns a cluster whose only ring has replication factor 3.
 func newTestClusterOfCopies(t *testing.T, n int) *testCluster { return newTestClusterWithRF(t, n, 3) }
 
-func newTestClusterWithRF(t *testing.T, n int, rf uint32) *testCluster {
+func newTestClusterWithRF(t *testing.T, n int, rf uint32, change ...func(*clusterpb.InitCluster)) *testCluster {
 	b := &testCluster{t: t, down: map[string]bool{}}
 	b.Cluster = apitest.From(t, statetest.From(t, func() time.Time { return time.Now().Add(-5 * time.Hour) }, state.EmptyState()))
 	id := statetest.StoreID("n1")
-	b.Apply(&clusterpb.InitCluster{
+	cmd := &clusterpb.InitCluster{
 		Name: "test", Id: strings.Repeat("0a", 16), StoreId: id[:], ReplicationFactor: rf, Slots: 16,
 		Member: &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "n1")},
-	})
+	}
+	for _, f := range change {
+		f(cmd)
+	}
+	b.Apply(cmd)
 	b.key = b.AddTenant("acme")
 	for i := 2; i <= n; i++ {
 		b.Join(fmt.Sprintf("n%d", i))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/relabel"
 
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/proto/sendergroup"
@@ -79,6 +80,8 @@ type Tenant struct {
 	Shards int
 	// Routed is the revision at which the tenant's ring or its shards last changed.
 	Routed uint64
+	// FormerRoutes lists the rings and shards that the tenant used before, oldest first.
+	FormerRoutes []*clusterpb.Route
 	// Suspended is true if the tenant's writes are refused.
 	Suspended bool
 	// OutOfOrderWindow is how old a sample may be; at least MinWindow.
