@@ -25,12 +25,22 @@ func TestAPairIsStoredOnceWhileItsShardsChange(t *testing.T) {
 	for i := range 10 {
 		metrics = append(metrics, fmt.Sprint("m", i))
 	}
-	for name, behind := range map[string]bool{"a healthy standby": false, "a standby with a backlog": true} {
+	for name, c := range map[string]struct {
+		offset time.Duration
+		behind bool
+		extra  int
+	}{
+		"a healthy standby":        {5 * time.Second, false, 0},
+		"a standby with a backlog": {5 * time.Second, true, 0},
+		// No replica has the preferred sender's scrapes on both sides of a change, and neither is near enough.
+		"scrapes half an interval apart": {7 * time.Second, true, 2},
+	} {
 		t.Run(name, func(t *testing.T) {
 			onPairBeds(t, func(t *testing.T, p *pairBed) {
 				a, b := p.scrapers(metrics...)
+				b.offset = c.offset
 				p.play(time.Minute+3*time.Second, a, b)
-				b.cutOff = behind
+				b.cutOff = c.behind
 				for _, shards := range []int{1, 8} {
 					p.reshard(shards)
 					p.play(time.Minute, a, b)
@@ -39,8 +49,9 @@ func TestAPairIsStoredOnceWhileItsShardsChange(t *testing.T) {
 				p.play(2*time.Minute, a, b)
 				require.LessOrEqual(t, len(b.queue), 1)
 				for _, m := range metrics {
-					least, most := p.spacing(m)
-					require.Equal(t, [2]time.Duration{scrapeInterval, scrapeInterval}, [2]time.Duration{least, most}, m)
+					_, most := p.spacing(m)
+					require.Equal(t, scrapeInterval, most, m)
+					require.InDelta(t, 21, len(p.times(m)), float64(c.extra), m)
 				}
 			})
 		})

@@ -15,7 +15,8 @@
 // (replica/coverage.go). A stale marker is also covered while a standby still scrapes the series
 // (replica/lastasked.go). The replicas are queried about all samples from standbys. For a preferred
 // sender they are queried only about stale markers, and about late samples at times when another
-// sender's samples may have been stored in its place (fills.go).
+// sender's samples may have been stored in its place (fills.go). For samples from before a change of
+// the tenant's ring or shards, the former replicas are queried too (question.go).
 //
 // Waiting samples are not buffered in this process: the standby keeps the request and retries it.
 // Age is measured from the sample's timestamp, so a standby does not fall further behind with each

@@ -2,6 +2,7 @@ package ha
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -64,5 +65,52 @@ func (f *Filter) ask(ctx context.Context, r quorum.Request, senders []sender, as
 	// A scrape is overdue only after two thirds of the failover timeout: a sample's timestamp is
 	// the start of its scrape, and with default settings Prometheus sends it up to 15 seconds
 	// later.
-	return f.cfg.Ask(ctx, r, now.Add(-r.Tenant.HA.Failover*2/3))
+	dueBefore := now.Add(-r.Tenant.HA.Failover * 2 / 3)
+	outcomes := f.cfg.Ask(ctx, r, dueBefore)
+	f.askFormerRoutes(ctx, r, dueBefore, outcomes)
+	return outcomes
+}
+
+const (
+	// maxFormerRoutes limits the additional queries for one request. Automatic shards may double
+	// several times in quick succession.
+	maxFormerRoutes = 4
+	// routeOverlap is how long after the end of a route a sample stored under it can cover another
+	// sender's sample: 0.4 scrape intervals of at most five minutes.
+	routeOverlap = 2 * time.Minute
+)
+
+// askFormerRoutes repeats a query for duplicates on the replicas that a tenant had before its ring or
+// its shards changed, because only those have the samples written until then. It updates the outcomes
+// of the samples that they cover.
+func (f *Filter) askFormerRoutes(ctx context.Context, r quorum.Request, dueBefore time.Time, outcomes []peerpb.Outcome) {
+	routes := r.Tenant.FormerRoutes
+	for _, route := range slices.Backward(routes[max(len(routes)-maxFormerRoutes, 0):]) {
+		open := uncovered(r.Batch, outcomes, max(route.GetEndMs(), route.GetClosedMs())+routeOverlap.Milliseconds())
+		if len(open) == 0 {
+			return
+		}
+		r.Tenant.Ring, r.Tenant.Shards = route.GetRing(), int(route.GetShards())
+		former := f.cfg.Ask(ctx, r, dueBefore)
+		for _, k := range open {
+			if former[k] == peerpb.Outcome_STORED || former[k] == peerpb.Outcome_ASK_WITH_LABELS {
+				outcomes[k] = former[k]
+			}
+		}
+	}
+}
+
+// uncovered returns the indexes of a query's samples up to the given time that are not known to be
+// duplicates. It omits stale markers, because only the current replicas know whether a series has ended.
+func uncovered(question *wire.Batch, outcomes []peerpb.Outcome, until int64) (indexes []int) {
+	k := 0
+	for r := wire.NewReader(question.Frames); r.Next(); {
+		for t, v, ok := r.Sample(); ok; t, v, ok = r.Sample() {
+			if v >= 0 && t <= until && outcomes[k] != peerpb.Outcome_STORED && !wire.AskerOf(v).Marker {
+				indexes = append(indexes, k)
+			}
+			k++
+		}
+	}
+	return indexes
 }
