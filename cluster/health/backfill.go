@@ -30,7 +30,12 @@ func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, 
 	}
 	judged := map[key][]coverage.Part{}
 	s.WalkTenantsWithData(func(t *clusterpb.Tenant) {
-		for _, source := range coverage.Sources(s, t, coverage.Always, now) {
+		sources := coverage.Sources(s, t, coverage.Always, now)
+		recovered := slices.ContainsFunc(sources, func(source coverage.Source) bool { return source.Kind == coverage.Recovery })
+		for _, source := range sources {
+			if recovered { // the recovery may have lost a change of the tenant's shards, so any slot may have its samples
+				source.Shards = nil
+			}
 			k := key{copies.classOf(t), source.Within(coverage.Always)}
 			if source.Kind != coverage.Epochs {
 				continue
