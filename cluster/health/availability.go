@@ -2,7 +2,9 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -27,6 +29,18 @@ func AvailabilityOf(s *state.State, r *state.Ring, healths []*clusterpb.Health) 
 	out := countSlots(s, r, silent)
 	out.Unwritable = countSlots(s, r, silent.OrElse(RefusingSamples(healths))).Unwritable
 	return out
+}
+
+// Serves reports whether a tenant on the given slots of a ring (see ring.Table.For) could write now,
+// and read its recent samples completely. now is the cluster time in Unix milliseconds.
+func Serves(s *state.State, r *state.Ring, shards *ring.Table, healths []*clusterpb.Health, now int64) bool {
+	if AvailabilityOf(s, &state.Ring{Spec: r.Spec, Table: shards}, healths).Unwritable > 0 {
+		return false
+	}
+	copies := reportedCopies(s, healths, NotHeardFor(healths, ContactTimeout(healths...)))
+	view := coverage.View{State: s, Now: now, Copies: copies.of("", r.Spec.GetId())}
+	recent := coverage.Source{Ring: r, Shards: shards, Period: s.Reach()(ring.Period{Begin: now, End: now})}
+	return !slices.ContainsFunc(view.Faults(recent), func(p coverage.Part) bool { return p.Verdict >= coverage.Unavailable })
 }
 
 func countSlots(s *state.State, r *state.Ring, absent state.Absence) Availability {

@@ -4,7 +4,11 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -27,7 +31,9 @@ func neededShards(f *Facts) (counts []*clusterpb.ShardCount) {
 		if !ok || f.now.Sub(c.Heard) > f.timing.Fresh {
 			continue
 		}
-		responding++
+		if responding++; c.Report.GetReplaying() { // the member has not loaded its series yet
+			continue
+		}
 		for _, count := range c.Report.GetNeededShards() {
 			if id := count.GetTenant(); f.st.NeedsShards(count) {
 				if reports[id]++; count.GetShards() > highest[id].GetShards() {
@@ -36,10 +42,30 @@ func neededShards(f *Facts) (counts []*clusterpb.ShardCount) {
 			}
 		}
 	}
+	healths := sync.OnceValue(f.Healths)
 	for _, id := range slices.Sorted(maps.Keys(highest)) {
-		if reports[id] >= responding || !f.st.AwaitsShards(f.st.Tenant(id)) {
-			counts = append(counts, highest[id])
+		if reports[id] < responding && f.st.AwaitsShards(f.st.Tenant(id)) {
+			continue
+		}
+		if count := availableShards(f, highest[id], healths()); f.st.NeedsShards(count) {
+			counts = append(counts, count)
 		}
 	}
 	return counts
+}
+
+// availableShards lowers a number of shards until it adds no slots that lack a quorum, which would make
+// the tenant's writes or queries fail. It keeps the number if they fail already.
+func availableShards(f *Facts, needed *clusterpb.ShardCount, healths []*clusterpb.Health) *clusterpb.ShardCount {
+	t := f.st.Tenant(needed.GetTenant())
+	r, count := f.st.RingByID(t.GetRoute().GetRing()), proto.CloneOf(needed)
+	serves := func(shards uint32) bool {
+		return health.Serves(f.st, r, r.Table.For(t.GetId(), int(shards)), healths, f.now.UnixMilli())
+	}
+	if r != nil && serves(t.GetRoute().GetShards()) {
+		for count.Shards > 1 && !serves(count.Shards) {
+			count.Shards /= 2
+		}
+	}
+	return count
 }
