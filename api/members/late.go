@@ -68,10 +68,11 @@ func (a *absences) expect(live []string) []string {
 	return slices.DeleteFunc(live, func(name string) bool { return slices.Contains(a.missing, name) })
 }
 
-func (a *absences) setMissing(names []string) {
+// setMissing records which of the selected members did not respond.
+func (a *absences) setMissing(names []string, selected func(node string) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.missing = slices.Clone(names)
+	a.missing = append(slices.DeleteFunc(a.missing, selected), names...)
 }
 
 // askInTime requests a report from a member. A hung member delays only one report: its response is
@@ -110,14 +111,19 @@ func (q Question[Q, A]) askInTime(ctx context.Context, node string, query Q) (no
 // members respond. The query callback builds the request from the members that are expected to
 // respond, based on the previous call. If a different set responds, the request is repeated once.
 func (q Question[Q, A]) AskTogether(ctx context.Context, query func(answering []string) Q) (answers []Answer[A], missing []string) {
+	return q.AskSomeTogether(ctx, query, func(string) bool { return true })
+}
+
+// AskSomeTogether is like AskTogether, but asks only the members that the selected callback accepts.
+func (q Question[Q, A]) AskSomeTogether(ctx context.Context, query func(answering []string) Q, selected func(node string) bool) (answers []Answer[A], missing []string) {
 	for range 2 {
 		live, _ := q.group.Live()
-		expected := q.absences.expect(live)
-		answers, missing = q.AskAll(ctx, query(expected))
+		expected := slices.DeleteFunc(q.absences.expect(live), func(node string) bool { return !selected(node) })
+		answers, missing = q.AskSome(ctx, query(expected), selected)
 		if ctx.Err() != nil { // the caller canceled, so do not record the members that did not respond as missing
 			break
 		}
-		q.absences.setMissing(missing)
+		q.absences.setMissing(missing, selected)
 		if slices.EqualFunc(answers, expected, func(a Answer[A], name string) bool { return a.Node == name }) {
 			break
 		}

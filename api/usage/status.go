@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb/census"
 )
 
@@ -129,6 +130,17 @@ func writeResponse(w http.ResponseWriter, code int, a statusResponse) {
 	_ = json.NewEncoder(w).Encode(a) // the client may have disconnected
 }
 
+// holdersOf returns a function that reports whether a member holds any of a tenant's slots. It accepts
+// every member if the tenant has no slots, or if the ID is empty.
+func (r *Reporter) holdersOf(id string) func(node string) bool {
+	st := r.cfg.State()
+	var held map[ring.Store]int
+	if table := st.TableOf(st.Tenant(id), st.Tenant(id).GetRoute()); table != nil {
+		held = table.Held()
+	}
+	return func(node string) bool { return len(held) == 0 || held[storeOf(st, node)] > 0 }
+}
+
 func (r *Reporter) status(ctx context.Context, tenant string, limit int, own bool) (*Status, []string, error) {
 	most := 400
 	if limit > most/4 {
@@ -138,9 +150,9 @@ func (r *Reporter) status(ctx context.Context, tenant string, limit int, own boo
 	if own {
 		question = r.ownCardinality
 	}
-	answers, missing := question.AskTogether(ctx, func(answering []string) cardinalityQuery {
+	answers, missing := question.AskSomeTogether(ctx, func(answering []string) cardinalityQuery {
 		return cardinalityQuery{moment: r.moment(answering), Tenant: tenant, Own: own, Most: most}
-	})
+	}, r.holdersOf(tenant))
 	if len(answers) == 0 {
 		return nil, missing, errors.New("no member responded")
 	}
