@@ -114,7 +114,7 @@ const (
 	// One TSDB for each memoryPerLargeHead bytes of the memory limit gets largeStripes regardless of
 	// its WAL, which takes less than 1% of the limit. At most maxLargeHeads do.
 	memoryPerLargeHead = 512 << 20
-	maxLargeHeads      = 4
+	maxLargeHeads      = 2
 )
 
 // chooseStripes returns the number of stripes for the head that is about to be opened. The size of

@@ -79,7 +79,7 @@ func TestRefTableIsEmptiedWhenMostSeriesAreGone(t *testing.T) {
 }
 
 func TestOnlyTheFirstOpenTSDBsGetALargeHead(t *testing.T) {
-	for limit, want := range map[int64]int{256 << 20: 0, 1 << 30: 2, 64 << 30: maxLargeHeads, math.MaxInt64: 0} {
+	for limit, want := range map[int64]int{256 << 20: 0, 600 << 20: 1, 64 << 30: maxLargeHeads, math.MaxInt64: 0} {
 		e := &engine{dir: t.TempDir(), cfg: &Config{largeHeads: new(atomic.Int64), memoryLimit: func() int64 { return limit }}}
 		for range 2 { // the second pass finds the places of the first pass free again
 			var releases []func()

@@ -24,7 +24,7 @@ const (
 	// garbageDivisor, but at most maxGarbageBytes. Larger heaps are collected rarely enough with
 	// the default GOGC.
 	garbageDivisor   = 16
-	maxGarbageBytes  = 512 << 20
+	maxGarbageBytes  = 128 << 20
 	gcTunerInterval  = 250 * time.Millisecond
 	defaultGCPercent = 100 // Go's default GOGC
 )

@@ -12,12 +12,12 @@ func TestAllowedGarbageDependsOnBudgetAndLiveHeap(t *testing.T) {
 		budget, live int64
 		percent      int
 	}{
-		{16 << 30, 64 << 20, 800},
-		{16 << 30, 512 << 20, 100},
+		{16 << 30, 16 << 20, 800},
+		{16 << 30, 128 << 20, 100},
 		{16 << 30, 4 << 30, 100},
 		{1 << 30, 32 << 20, 200},
 		{128 << 20, 32 << 20, 100},
-		{16 << 30, 0, 51200}, // the live heap is 0 before the first collection
+		{16 << 30, 0, 12800}, // the live heap is 0 before the first collection
 	} {
 		if got := newGCTuner(c.budget).percentFor(c.live); got != c.percent {
 			t.Errorf("%d MiB of %d MiB alive: %d%% of that may be garbage, want %d%%", c.live>>20, c.budget>>20, got, c.percent)
