@@ -169,7 +169,7 @@ func measurePeer(ctx context.Context, o options, start startPeerCluster) (r resu
 			return err
 		}
 		defer l.Close()
-		r = measureLoad(ctx, l, o, first, s.usage)
+		r = measureLoad(ctx, l, o, first, s.usage, sendNow)
 		return nil
 	})
 	r.name = p.name
@@ -216,7 +216,10 @@ func measure(ctx context.Context, o options, nodes int) (result, error) {
 	defer l.Close()
 	start := time.Now().UnixMilli() - int64(o.rounds+4)*step
 	s := musterOf(f)
-	r := measureLoad(ctx, l, o, start, s.usage)
+	r, err := measureMuster(ctx, f, l, o, start)
+	if err != nil {
+		return r, err
+	}
 	r.name = s.name
 	r.counted, err = s.countSamples(ctx, time.UnixMilli(start))
 	fmt.Fprintf(os.Stderr, "%d acknowledged, %d counted back\n", r.acked+r.warm, r.counted)
@@ -242,7 +245,7 @@ func measureOthers(ctx context.Context, o options) error {
 			}
 		}
 		return sum
-	})
+	}, sendNow)
 	r.name = fmt.Sprintf("other, %d", len(targets))
 	return printResults([]result{r})
 }
@@ -251,13 +254,14 @@ func measureOthers(ctx context.Context, o options) error {
 const step = 15_000
 
 // measureLoad measures the cost of writes. It sends rounds of one sample per series: one round that
-// creates the series, one warm-up round, and then the measured rounds.
-func measureLoad(ctx context.Context, l *load.Load, o options, start int64, usage func() fleet.Usage) result {
+// creates the series, one warm-up round, and then the measured rounds. The warmUp callback sends the
+// warm-up round, and may wait before and after it.
+func measureLoad(ctx context.Context, l *load.Load, o options, start int64, usage func() fleet.Usage, warmUp func(send func())) result {
 	at := func(round int) int64 { return start + int64(round)*step }
 	before := usage()
 	l.Closed(ctx, l.Rounds(0, 1, at))
 	created := usage()
-	l.Closed(ctx, l.Rounds(1, 2, at))
+	warmUp(func() { l.Closed(ctx, l.Rounds(1, 2, at)) })
 	warm := l.Take()
 	settled, began := usage(), time.Now()
 	l.Closed(ctx, l.Rounds(2, 2+o.rounds, at))
@@ -279,6 +283,8 @@ func measureLoad(ctx context.Context, l *load.Load, o options, start int64, usag
 	}
 	return r
 }
+
+func sendNow(send func()) { send() }
 
 func newLoad(targets []load.Target, o options) (*load.Load, error) {
 	return load.New(load.Config{Tenants: []string{tenant}, Series: o.series, Labels: o.labels, PerRequest: o.perReq, InFlight: o.inFlight}, targets)

@@ -109,7 +109,10 @@ func (c *scalingCluster) run(ctx context.Context, o options, tenants []string) (
 	}
 	defer l.Close()
 	start := time.Now().UnixMilli() - int64(o.rounds+4)*step
-	written := measureLoad(ctx, l, o, start, musterOf(f).usage)
+	written, err := measureMuster(ctx, f, l, o, start)
+	if err != nil {
+		return r, err
+	}
 	r.cpu, r.memoryMiB = written.cpu, float64(written.rss>>20)
 	series, err := metricOfEach(ctx, f, "muster_tsdb_head_series")
 	if err != nil {
