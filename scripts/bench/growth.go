@@ -16,6 +16,8 @@ const (
 	growthWait = 3 * time.Minute
 	// keptSeries is the number of moved series below which a node does not evict them.
 	keptSeries = 5000
+	// evictionQuiet is longer than a node waits before it evicts moved series.
+	evictionQuiet = 40 * time.Second
 )
 
 // measureMuster is measureLoad for a muster cluster. A new tenant starts with one shard, so the
@@ -31,7 +33,8 @@ func measureMuster(ctx context.Context, f *fleet.Fleet, l *load.Load, o options,
 	r = measureLoad(ctx, l, o, start, musterOf(f).usage, func(send func()) {
 		err = fleet.AwaitWithin(ctx, growthWait, time.Second, func(ctx context.Context) error { return checkShards(ctx, f, id, series) })
 		send()
-		err = errors.Join(err, fleet.AwaitWithin(ctx, growthWait, time.Second, func(ctx context.Context) error { return checkEvicted(ctx, f, o) }))
+		e := evictions{}
+		err = errors.Join(err, fleet.AwaitWithin(ctx, growthWait, time.Second, func(ctx context.Context) error { return e.check(ctx, f, o) }))
 	})
 	return r, err
 }
@@ -50,8 +53,15 @@ func checkShards(ctx context.Context, f *fleet.Fleet, id string, series int) err
 	return nil
 }
 
-// checkEvicted returns an error while the nodes hold series that have moved to other nodes.
-func checkEvicted(ctx context.Context, f *fleet.Fleet, o options) error {
+// evictions tracks how many series the nodes hold although they have moved to other nodes.
+type evictions struct {
+	moved int
+	last  time.Time // when that number last changed
+}
+
+// check returns an error while nodes may still be evicting moved series. They finish at different
+// times, and may keep a few series, so the number must also have stopped falling.
+func (e *evictions) check(ctx context.Context, f *fleet.Fleet, o options) error {
 	series, err := metricOfEach(ctx, f, "muster_tsdb_head_series")
 	if err != nil {
 		return err
@@ -61,7 +71,10 @@ func checkEvicted(ctx context.Context, f *fleet.Fleet, o options) error {
 	for _, n := range series {
 		moved += int(n)
 	}
-	if moved >= keptSeries*len(f.Nodes) {
+	if moved != e.moved {
+		e.moved, e.last = moved, time.Now()
+	}
+	if moved >= keptSeries*len(f.Nodes) || moved > 0 && time.Since(e.last) < evictionQuiet {
 		return fmt.Errorf("the nodes still hold %d series that have moved", moved)
 	}
 	return nil
