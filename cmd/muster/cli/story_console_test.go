@@ -36,6 +36,8 @@ func TestAnOperatorWatchesTheCluster(t *testing.T) {
 	f := newFleet(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 4*testkit.Patience)
 	defer cancel()
+	_, err := f.Nodes[0].CLI(ctx, "tenant", "create", "team-a", "--shards", "all") // so that its queries need the killed nodes
+	require.NoError(t, err)
 	raw, err := fleet.Samples("up", 100, func(i int) string { return strconv.Itoa(i) }, 1, time.Now())
 	require.NoError(t, err)
 	require.NoError(t, fleet.Await(ctx, pollInterval, func() error {
