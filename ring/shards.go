@@ -1,7 +1,6 @@
 package ring
 
 import (
-	"math/bits"
 	"slices"
 )
 
@@ -33,7 +32,6 @@ func ShardsOf(tenant string, count, slots int) Shards {
 	if count <= 0 || count >= slots {
 		return Shards{0, slots}
 	}
-	count = 1 << (bits.Len(uint(count)) - 1)
 	return Shards{Key(TenantHash(tenant)).Slot(slots) &^ (count - 1), count}
 }
 

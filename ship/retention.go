@@ -155,8 +155,8 @@ func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation u
 // deleted blocks, and finds blocks whose upload was recorded late.
 func (p *Purger) Recheck() { p.checked, p.imports = nil, nil }
 
-// recordGracePeriod is how long after the end of its month an upload record is always kept, because
-// its blocks may still be arriving.
+// recordGracePeriod is how long an upload record is kept at least after its month has ended,
+// because the blocks that it lists may still be uploading.
 const recordGracePeriod = 7 * 24 * time.Hour
 
 // PruneRecords deletes the upload records of past months from which no block in the bucket has a

@@ -73,7 +73,8 @@ type ShorterBucketRetention struct {
 	// Field is the shortened setting: bucket_retention, or retention if that alone kept the blocks.
 	Field string `json:"field"`
 	// From is the previous bucket retention and To is the new one. 0s means unlimited. If several
-	// tenants are affected, these and the following times are those of the shortest new retention.
+	// tenants are affected, the durations and times describe the tenant with the shortest new
+	// bucket retention.
 	From duration `json:"from"`
 	To   duration `json:"to"`
 	// Before is the time before which a block must end to be deleted.

@@ -29,9 +29,9 @@ const (
 	// recentMs is the age below which a time counts as recent. Queries of recent times must work
 	// without a gateway, even if they reach back before the creation of a new tenant.
 	recentMs = int64(3 * time.Hour / time.Millisecond)
-	// syncMs is how long after a write a gateway may lack its sample: the block is uploaded within
-	// four hours, and loaded within another hour, as in ship.DelayedLedger.
-	syncMs = int64(5 * time.Hour / time.Millisecond)
+	// gatewayLagMs is the longest time from a write until a Store Gateway serves the sample: four
+	// hours until its block is uploaded, and one hour until the gateway has loaded the block.
+	gatewayLagMs = int64(5 * time.Hour / time.Millisecond)
 	// lastScrapeMs is how long before its removal a node received an active tenant's last sample.
 	lastScrapeMs = int64(defaultLookback / time.Millisecond)
 )

@@ -27,11 +27,11 @@ func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.
 	expired := q.state.ExpiredBefore(t, now)
 	border := max(expired, min(t.GetCreatedMs(), recent))
 	removedEnd, removedAt := removedUntil(q.state, t, p, now)
-	if border = max(border, removedEnd); p.End < border && removedAt < now-syncMs {
+	if border = max(border, removedEnd); p.End < border && removedAt < now-gatewayLagMs {
 		return border
 	}
 	blocks := q.api.cfg.Gateway.Blocks(ctx, tenant)
-	if removedAt >= now-syncMs && blocks.All.End < min(p.End, removedAt-lastScrapeMs) {
+	if removedAt >= now-gatewayLagMs && blocks.All.End < min(p.End, removedAt-lastScrapeMs) {
 		q.bucket.warn("removed", "samples may be missing: a removed node that took writes until %s left them in the bucket only, and the Store Gateway may not have loaded its last blocks yet", timeText(removedAt))
 	}
 	first := p.Begin

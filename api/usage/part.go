@@ -54,7 +54,7 @@ func (p *parts) of(t *clusterpb.Tenant) tsdb.Part {
 	part := p.ofTable(p.state.TableOf(t, t.GetRoute()))
 	// A tenant that just moved to this ring or changed its shards is still recreating its series here.
 	// Ignore a move time in the future, which was recorded by a clock that was ahead.
-	came, moved := state.Arrival(t)
+	came, moved := state.ArrivalOnRing(t)
 	if p.state.GainedSeries(t, p.self, p.at-(time.Hour+settleTime).Milliseconds()) {
 		came, moved = t.GetRoute().GetBeginMs(), true
 	}
@@ -110,7 +110,7 @@ func (p *parts) countsAt(table *ring.Table, slot int) (st ring.Store, since int6
 
 // slotRange identifies the slots that a tenant uses under one route, across changes of the table.
 type slotRange struct {
-	id     uint64 // of the ring
+	ringID uint64
 	shards ring.Shards
 }
 

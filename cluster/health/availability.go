@@ -31,9 +31,9 @@ func AvailabilityOf(s *state.State, r *state.Ring, healths []*clusterpb.Health) 
 	return out
 }
 
-// Serves reports whether a tenant on the given slots of a ring (see ring.Table.For) could write now,
+// CanServeTenant reports whether a tenant on the given slots of a ring (see ring.Table.For) could write now,
 // and read its recent samples completely. now is the cluster time in Unix milliseconds.
-func Serves(s *state.State, r *state.Ring, shards *ring.Table, healths []*clusterpb.Health, now int64) bool {
+func CanServeTenant(s *state.State, r *state.Ring, shards *ring.Table, healths []*clusterpb.Health, now int64) bool {
 	if AvailabilityOf(s, &state.Ring{Spec: r.Spec, Table: shards}, healths).Unwritable > 0 {
 		return false
 	}

@@ -51,6 +51,16 @@ func (c closedSet) has(tenant string) bool {
 	return len(c.names) > 0 && tenant != "" && slices.Contains(c.names, coverage.ShortName(tenant))
 }
 
+// cannotOpen selects the members that report that they cannot open a tenant's TSDB.
+func cannotOpen(healths []*clusterpb.Health, tenant string) state.Absence {
+	return func(m *clusterpb.Member) string {
+		if closedSetOf(Of(healths, m.GetName()).GetReport()).has(tenant) {
+			return "cannot open the tenant"
+		}
+		return ""
+	}
+}
+
 // ClosedTenant is a tenant whose writes to some slots fail because nodes cannot open its TSDB.
 type ClosedTenant struct {
 	Tenant string
@@ -85,12 +95,7 @@ func ClosedTenants(s *state.State, healths []*clusterpb.Health) (out []ClosedTen
 				c.Nodes = append(c.Nodes, h.GetReport().GetNode())
 			}
 		}
-		c.Slots = countSlots(s, r, absent.OrElse(func(m *clusterpb.Member) string {
-			if slices.Contains(c.Nodes, m.GetName()) {
-				return "cannot open the tenant"
-			}
-			return ""
-		})).Unwritable
+		c.Slots = countSlots(s, r, absent.OrElse(cannotOpen(healths, c.Tenant))).Unwritable
 		if c.Slots > countSlots(s, r, absent).Unwritable {
 			slices.Sort(c.Nodes)
 			out = append(out, *c)

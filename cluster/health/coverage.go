@@ -54,7 +54,8 @@ type storePeriod struct {
 }
 
 // judgeAll checks the replication of each ring. If it finds a problem, it also checks each range of
-// shards that tenants use, and each tenant that a report of missing samples or an accepted data loss names.
+// shards that tenants use, and each tenant that a report of missing samples or an accepted data loss
+// names.
 func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 	c := &Coverage{st: s, now: now, planner: coverage.NewPlanner(s, now), tolerance: len(s.Members())}
 	type key struct {

@@ -1,8 +1,6 @@
 package health
 
 import (
-	"slices"
-
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -26,12 +24,7 @@ func TenantTolerance(s *state.State, t *clusterpb.Tenant, healths []*clusterpb.H
 func tenantToleranceWithout(s *state.State, t *clusterpb.Tenant, healths []*clusterpb.Health, absent state.Absence, now int64) Tolerance {
 	out := Tolerance{Writes: -1, Queries: len(s.Members()) - 1}
 	if table := s.TableOf(t, t.GetRoute()); table != nil {
-		present := s.PresentStores(absent.OrElse(RefusingSamples(healths)).OrElse(func(m *clusterpb.Member) string {
-			if closedSetOf(Of(healths, m.GetName()).GetReport()).has(t.GetId()) {
-				return "cannot open the tenant"
-			}
-			return ""
-		}))
+		present := s.PresentStores(absent.OrElse(RefusingSamples(healths)).OrElse(cannotOpen(healths, t.GetId())))
 		out.Writes = len(s.Members())
 		for i := range table.Slots() {
 			slot := table.At(i)
@@ -64,7 +57,7 @@ func UnwritableTenants(s *state.State, r *state.Ring, healths []*clusterpb.Healt
 		}
 		all++
 		shards := ring.ShardsOf(t.GetId(), int(t.GetRoute().GetShards()), r.Table.Slots())
-		if i, _ := slices.BinarySearch(below, shards.First); i < len(below) && below[i] < shards.First+shards.Count {
+		if len(shards.Of(below)) > 0 {
 			ids = append(ids, t.GetId())
 		}
 		return true

@@ -60,7 +60,7 @@ func availableShards(f *Facts, needed *clusterpb.ShardCount, healths []*clusterp
 	t := f.st.Tenant(needed.GetTenant())
 	r, count := f.st.RingByID(t.GetRoute().GetRing()), proto.CloneOf(needed)
 	serves := func(shards uint32) bool {
-		return health.Serves(f.st, r, r.Table.For(t.GetId(), int(shards)), healths, f.now.UnixMilli())
+		return health.CanServeTenant(f.st, r, r.Table.For(t.GetId(), int(shards)), healths, f.now.UnixMilli())
 	}
 	if r != nil && serves(t.GetRoute().GetShards()) {
 		for count.Shards > 1 && !serves(count.Shards) {

@@ -123,7 +123,7 @@ func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Re
 	if to := ringID(e.next.RouteOf(c.GetId())); to != next.GetRoute().GetRing() {
 		next = e.withRoute(next, to)
 	}
-	next, r := e.followShards(next) // the default may have changed meanwhile
+	next, r := e.applyShardsSetting(next) // the default may have changed meanwhile
 	if r != nil {
 		return 0, r
 	}

@@ -46,7 +46,7 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	recomputeWidestWindow(e)
 	e.keepDefaultExpiry(was.ConfiguredRetention)
 	if was.Shards != is.Shards {
-		if r := e.followDefaultShards(); r != nil {
+		if r := e.applyDefaultShards(); r != nil {
 			return 0, r
 		}
 	}

@@ -20,10 +20,10 @@ func (e *edit) setFirstShards(t *clusterpb.Tenant) {
 	}
 }
 
-// followShards returns a copy of the tenant whose route has the number of shards in its settings, or
+// applyShardsSetting returns a copy of the tenant whose route has the number of shards in its settings, or
 // t itself if nothing changes. A tenant that is switched to automatic shards keeps its route until
 // the members have counted its series.
-func (e *edit) followShards(t *clusterpb.Tenant) (*clusterpb.Tenant, *clusterpb.Refusal) {
+func (e *edit) applyShardsSetting(t *clusterpb.Tenant) (*clusterpb.Tenant, *clusterpb.Refusal) {
 	n := e.next.shardsSetting(t)
 	if n == ShardsAuto || !t.GetShardsFitted() && uint32(n) == t.GetRoute().GetShards() {
 		return t, nil
@@ -35,10 +35,10 @@ func (e *edit) followShards(t *clusterpb.Tenant) (*clusterpb.Tenant, *clusterpb.
 	return next, nil
 }
 
-// followDefaultShards applies a changed default to the tenants without their own shards setting.
-func (e *edit) followDefaultShards() (refusal *clusterpb.Refusal) {
+// applyDefaultShards applies a changed default to the tenants without their own shards setting.
+func (e *edit) applyDefaultShards() (refusal *clusterpb.Refusal) {
 	e.replaceTenants(func(t *clusterpb.Tenant) *clusterpb.Tenant {
-		next, r := e.followShards(t)
+		next, r := e.applyShardsSetting(t)
 		if refusal = cmp.Or(refusal, r); next == t {
 			return nil
 		}

@@ -40,7 +40,7 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	was, is := e.next.TenantConfig(old), e.next.TenantConfig(next)
 	next.FormerRetention = e.delayRetention(was.local(), is.local(), old.GetFormerRetention(), c.GetNow())
 	next.FormerBucketRetention = e.delayRetention(was.bucket(), is.bucket(), old.GetFormerBucketRetention(), c.GetNow())
-	next, r := e.followShards(next)
+	next, r := e.applyShardsSetting(next)
 	if r != nil {
 		return 0, r
 	}

@@ -88,9 +88,9 @@ func (s *State) NeedsShards(c *clusterpb.ShardCount) bool {
 	return s.AwaitsShards(t) || t.GetShardsFitted() && c.GetShards() > t.GetRoute().GetShards()
 }
 
-// Arrival returns the time at which a tenant came to its current ring, in Unix milliseconds, and
+// ArrivalOnRing returns the time at which a tenant came to its current ring, in Unix milliseconds, and
 // whether it came from another ring. Changes of its shards do not count.
-func Arrival(t *clusterpb.Tenant) (ms int64, moved bool) {
+func ArrivalOnRing(t *clusterpb.Tenant) (ms int64, moved bool) {
 	first := t.GetRoute()
 	for _, past := range slices.Backward(t.GetPastRoutes()) {
 		if past.GetRing() != first.GetRing() || past.GetTo() != first.GetFrom() {

@@ -43,7 +43,7 @@ func TestAutomaticShardsStartAtOneAndOnlyGrow(t *testing.T) {
 	h.do(&clusterpb.PutTenant{Id: "a", Spec: withShards(2)})
 	h.fit("a", 8)
 	require.Equal(t, []uint32{1, 4, 2}, h.shardsOver("a"), "an operator's number is fixed")
-	came, moved := Arrival(h.state.Tenant("a"))
+	came, moved := ArrivalOnRing(h.state.Tenant("a"))
 	require.Equal(t, created.GetCreatedMs(), came)
 	require.False(t, moved)
 }

@@ -14,8 +14,8 @@ type TenantConfig struct {
 	Retention int64
 	// ConfiguredRetention is the retention that the operator has set.
 	ConfiguredRetention int64
-	// BucketRetention is how long blocks stay in the bucket, in milliseconds; 0 means for ever. It is
-	// never shorter than Retention, because nodes rely on the bucket's copy of their blocks. Like
+	// BucketRetention is how long blocks stay in the bucket, in milliseconds; 0 means for ever. The
+	// value is never shorter than Retention, because nodes rely on the bucket's copy of their blocks. Like
 	// Retention, it keeps its previous value until the deletion delay has passed.
 	BucketRetention int64
 	// ConfiguredBucketRetention is the bucket retention that the operator has set.

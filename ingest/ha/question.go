@@ -75,8 +75,8 @@ const (
 	// maxFormerRoutes limits the additional queries for one request. Automatic shards may double
 	// several times in quick succession.
 	maxFormerRoutes = 4
-	// routeOverlap is how long after the end of a route a sample stored under it can cover another
-	// sender's sample: 0.4 scrape intervals of at most five minutes.
+	// routeOverlap is how far past the end of a route its replicas are still asked for duplicates.
+	// Samples within 0.4 scrape intervals are duplicates, and an interval is at most five minutes.
 	routeOverlap = 2 * time.Minute
 )
 

@@ -99,7 +99,7 @@ func (q *Quotas) countedSlots(st *state.State, t *clusterpb.Tenant, self ring.St
 // another ring so recently that no slot has all of its series.
 func heldSince(t *clusterpb.Tenant, now time.Time) (before int64, ok bool) {
 	cutoff := now.Add(-minTenure).UnixMilli()
-	routeBegin, moved := state.Arrival(t)
+	routeBegin, moved := state.ArrivalOnRing(t)
 	switch {
 	case routeBegin <= cutoff:
 		return cutoff, true
