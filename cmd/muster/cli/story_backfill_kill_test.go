@@ -109,9 +109,14 @@ func send(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 // tenants, and kills that node twice during its backfill. Then another node fails permanently.
 func TestABackfillIsKilledAgainAndAgain(t *testing.T) {
 	t.Parallel()
-	const tenants = 12
+	// Only the tenants with all slots are certain to have a block on the victim. The others have one shard.
+	const onAllSlots, tenants = 12, 18
 	f := newFleet(t, 5)
 	first, victim := f.Nodes[0], f.Nodes[2]
+	for i := onAllSlots; i < tenants; i++ {
+		_, err := first.CLI(t.Context(), "tenant", "create", fmt.Sprintf("t-%d", i), "--shards", "auto")
+		require.NoError(t, err)
+	}
 	now := time.Now().UnixMilli()
 	for i := range tenants {
 		for _, at := range []int64{now, now - 30*60_000, now - 100*60_000} {
@@ -127,7 +132,7 @@ func TestABackfillIsKilledAgainAndAgain(t *testing.T) {
 	require.NoError(t, err)
 	_, err = victim.CLI(ctx, "cluster", "join", "--replace", "--token", strings.TrimSpace(string(token)), first.Peer, "-o", "json")
 	require.NoError(t, err)
-	for _, n := range []int{1, tenants / 2} {
+	for _, n := range []int{1, onAllSlots / 2} {
 		awaitBlocks(t, victim, n, func() bool { return false })
 		victim.Kill()
 		require.NoError(t, victim.Start(ctx))

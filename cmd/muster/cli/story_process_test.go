@@ -26,6 +26,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
+// newFleet starts a cluster of real processes. Tenants use all slots by default: a tenant with one
+// shard is on only three nodes, so a fault that a test injects into a fourth would not affect it.
 func newFleet(t *testing.T, nodes int, change ...func(*fleet.Config)) *fleet.Fleet {
 	t.Helper()
 	bin, err := built()
@@ -52,6 +54,10 @@ func newFleet(t *testing.T, nodes int, change ...func(*fleet.Config)) *fleet.Fle
 			}
 		}
 	})
+	if nodes > cfg.Factor {
+		_, err = f.Nodes[0].CLI(ctx, "settings", "set", "tenant_defaults.shards=all")
+		require.NoError(t, err)
+	}
 	return f
 }
 
