@@ -125,20 +125,29 @@ func (b *Backfiller) round(ctx context.Context) {
 	} else if start.Before(b.retryAt) {
 		return
 	}
+	copied := h.Progress().GetSamples()
 	err := b.pass(ctx, st, assigned)
 	if b.retryAt = start; err == nil || ctx.Err() != nil {
 		return
 	}
-	// A backfill pass compares every time window that is not copied yet, which is expensive. Back
-	// off for at least ten times the duration of the pass, but at most gapBackoff.
+	// A backfill pass compares every time window that is not copied yet, which is expensive. A first
+	// failure, or one after samples were copied, may be due to a source's restart. After any other
+	// failure, back off for at least ten times the duration of the pass, but at most gapBackoff.
+	var least time.Duration
+	if h.Progress().GetSamples() > copied {
+		b.backoff = 0
+	} else if b.backoff > 0 {
+		least = min(10*time.Since(start), gapBackoff)
+	}
 	b.backoff = min(max(2*b.backoff, h.cfg.Every), gapBackoff)
 	if errors.Is(err, errLowDiskSpace) {
 		b.backoff = min(b.backoff, maxBackoff)
 	}
-	b.retryAt = time.Now().Add(max(b.backoff, min(10*time.Since(start), gapBackoff)))
+	pause := max(b.backoff, least)
+	b.retryAt = time.Now().Add(pause)
 	h.metrics.failures.Inc()
 	h.progress.setError(err)
-	h.cfg.Log.Warn("backfill incomplete, retrying", "pause", b.backoff, "err", err)
+	h.cfg.Log.Warn("backfill incomplete, retrying", "pause", pause.Round(time.Millisecond), "err", err)
 }
 
 // assigned returns this store's backfill assignments. Each is keyed by the control state revision
