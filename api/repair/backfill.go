@@ -119,31 +119,32 @@ func (b *Backfiller) Run(ctx context.Context) error {
 // not changed since.
 func (b *Backfiller) round(ctx context.Context) {
 	h, st, start := b.h, b.h.cfg.State(), time.Now()
-	assigned := h.assigned(st)
+	assigned, oldest := h.assigned(st), b.oldestSample(st)
 	if fingerprint := b.fingerprintOf(st, assigned); fingerprint != b.fingerprint {
 		b.fingerprint, b.backoff = fingerprint, 0
 	} else if start.Before(b.retryAt) {
 		return
 	}
-	copied := h.Progress().GetSamples()
+	windowsLeft := func() int { return len(b.missingWindows(assigned, oldest)) }
+	before := windowsLeft()
 	err := b.pass(ctx, st, assigned)
 	if b.retryAt = start; err == nil || ctx.Err() != nil {
 		return
 	}
 	// A backfill pass compares every time window that is not copied yet, which is expensive. A first
-	// failure, or one after samples were copied, may be due to a source's restart. After any other
-	// failure, back off for at least ten times the duration of the pass, but at most gapBackoff.
-	var least time.Duration
-	if h.Progress().GetSamples() > copied {
+	// failure, or one in a pass that completed a window, may be due to a source's restart. After any
+	// other failure, back off for at least ten times the duration of the pass.
+	least, most := time.Duration(0), gapBackoff
+	if windowsLeft() < before {
 		b.backoff = 0
 	} else if b.backoff > 0 {
-		least = min(10*time.Since(start), gapBackoff)
+		least = 10 * time.Since(start)
 	}
-	b.backoff = min(max(2*b.backoff, h.cfg.Every), gapBackoff)
 	if errors.Is(err, errLowDiskSpace) {
-		b.backoff = min(b.backoff, maxBackoff)
+		most = maxBackoff
 	}
-	pause := max(b.backoff, least)
+	b.backoff = min(max(2*b.backoff, h.cfg.Every), most)
+	pause := min(max(b.backoff, least), most)
 	b.retryAt = time.Now().Add(pause)
 	h.metrics.failures.Inc()
 	h.progress.setError(err)

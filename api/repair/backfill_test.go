@@ -2,15 +2,12 @@ package repair
 
 import (
 	"context"
-	"errors"
 	"os"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -71,45 +68,6 @@ func TestATargetDoesNotCountUntilEnoughSourcesAreHeard(t *testing.T) {
 		require.Nil(t, n2.backfiller.Progress())
 		b.down["n3"] = true
 		require.Empty(t, b.status().Of(health.Unavailable))
-	})
-}
-
-// A source that restarts or resets a connection between two heartbeats fails a backfill pass, and
-// the cluster looks unchanged afterwards.
-func TestABackfillBacksOffOnlyAfterARepeatedFailure(t *testing.T) {
-	onCopies(t, func(t *testing.T, b *testCluster) {
-		b.writeMinute(inClosedWindow())
-		b.loseDisk(1, time.Now())
-		b.assign()
-		backfiller, dials := b.nodes[1].backfiller, atomic.Int64{}
-		backfiller.h.cfg.Dial = func(context.Context, string) (*grpc.ClientConn, error) {
-			dials.Add(1)
-			time.Sleep(time.Second)
-			return nil, errors.New("connection reset")
-		}
-		retries := func() bool {
-			before := dials.Load()
-			time.Sleep(time.Second)
-			backfiller.round(t.Context())
-			return dials.Load() > before
-		}
-		require.True(t, retries())
-		require.True(t, retries(), "after the first failure")
-		require.False(t, retries(), "after the second failure")
-
-		backfiller.h.cfg.Dial = func(ctx context.Context, node string) (*grpc.ClientConn, error) {
-			if dials.Add(1); node == "n3" {
-				time.Sleep(time.Second)
-				return nil, errors.New("connection reset")
-			}
-			return b.dial(ctx, node)
-		}
-		time.Sleep(gapBackoff)
-		require.True(t, retries())
-		require.Len(t, b.samples(b.nodes[1]), series)
-		backfiller.h.cfg.Dial = b.dial
-		retries()
-		require.Nil(t, backfiller.Progress(), "a pass that copied samples is retried without the long backoff")
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +14,31 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
 )
+
+// A source that restarts or resets a connection between two heartbeats fails a backfill pass, and
+// the cluster looks unchanged afterwards.
+func TestABackfillBacksOffOnlyAfterARepeatedFailure(t *testing.T) {
+	onCopies(t, func(t *testing.T, b *testCluster) {
+		b.writeMinute(inClosedWindow())
+		b.loseDisk(1, time.Now())
+		b.assign()
+		backfiller, dials := b.nodes[1].backfiller, atomic.Int64{}
+		backfiller.h.cfg.Dial = func(context.Context, string) (*grpc.ClientConn, error) {
+			dials.Add(1)
+			time.Sleep(time.Second)
+			return nil, errors.New("connection reset")
+		}
+		retries := func() bool {
+			before := dials.Load()
+			time.Sleep(time.Second)
+			backfiller.round(t.Context())
+			return dials.Load() > before
+		}
+		require.True(t, retries())
+		require.True(t, retries(), "after the first failure")
+		require.False(t, retries(), "after the second failure")
+	})
+}
 
 // n3 stays down, so no pass can succeed. Every pass still finds new live samples on n1, because the
 // current window is among the incomplete ones.

@@ -34,8 +34,8 @@ type gapAttempt struct {
 	comparedFrom int64     // start of the part of the lost range that has been compared, as a write time; 0 if none
 	peers        []peer    // peers that were reachable when the attempt started
 	retryAt      time.Time // end of the backoff
-	failed       bool      // whether a replica returned an error
-	failures     int       // number of attempts in which a replica returned an error
+	failed       bool      // whether a replica returned an error or went out of contact
+	failures     int       // number of failed attempts
 	// The added and backfills fields record the situation at the start of the attempt, to detect changes.
 	// The added field is the store's counter of recorded losses (Gaps.Added). The backfills field encodes
 	// this store's backfill assignments and the data losses that an operator has accepted.
@@ -165,7 +165,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	tenants := h.tenantsWithGap(st, lost)
 	err = h.fetchAll(ctx, st, minutes, scope{isolateUnreadable: func(_, _ string) bool { return true }, written: written, tenants: tenants}, func(in diff.Minutes, a comparedStores, someFailed bool) bool {
 		h.progress.step(len(slices.Collect(in.All())))
-		compared, attempt.failed = append(compared, a), attempt.failed || someFailed || a.anyUnreadable()
+		compared, attempt.failed = append(compared, a), attempt.failed || someFailed || a.anyUnreadable() || a.lacksAny(attempt.peers)
 		return true
 	})
 	if err != nil {
@@ -253,6 +253,11 @@ func (h *Healer) tenantsWithGap(st *state.State, in tsdb.Interval) map[string]bo
 		tenants[t.GetId()] = slices.ContainsFunc(gaps, func(g tsdb.Interval) bool { return g.Mint <= in.Maxt && in.Mint <= g.Maxt })
 	})
 	return tenants
+}
+
+// lacksAny reports whether one of the peers was not compared, for example because it was out of contact.
+func (a comparedStores) lacksAny(peers []peer) bool {
+	return slices.ContainsFunc(peers, func(p peer) bool { return len(a[p.store]) == 0 })
 }
 
 func (a comparedStores) anyUnreadable() bool {
