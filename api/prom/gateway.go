@@ -45,9 +45,10 @@ type bucketReads struct {
 	used    bool
 	hidden  int64                         // creation time of a tenant whose older samples were not read, or 0
 	oldest  map[string]int64              // time of each tenant's oldest sample on any member
-	written map[[2]string]func() []string // sorted values by tenant and label; see membersHave
+	written map[[2]string]func() []string // sorted values by tenant and label; see valuesOnMembers
 
 	otherCluster string       // ID of a cluster whose blocks were not read, or ""
+	guessed      [2]string    // a label name that wroteAs chose without evidence, and the name that it rejected
 	lookups      atomic.Int64 // number of single series that wroteAs has looked up
 }
 
@@ -115,12 +116,24 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, mint, 
 const maxSeriesLookups = 1000
 
 // wroteAs implements gateway.Selection.WroteAs with the series that the members have. If they have
-// the value under both names, it looks up the series itself, and warns unless they have exactly one
-// of its two forms.
+// the value under neither name, the name that the tenant uses for other values decides. If they have
+// it under both, wroteAs looks up the series itself, and warns unless they have exactly one of its
+// two forms.
 func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name string, ls labels.Labels) bool {
 	value := ls.Get(name)
-	if found := q.membersHave(ctx, t, name, value, exported.Lacking(original)); !found || !q.membersHave(ctx, t, original, value, nil) {
-		return found
+	prefixed, plain := q.valuesOnMembers(ctx, t, name, exported.Lacking(original)), q.valuesOnMembers(ctx, t, original, nil)
+	_, isPrefixed := slices.BinarySearch(prefixed, value)
+	_, isPlain := slices.BinarySearch(plain, value)
+	switch {
+	case isPrefixed != isPlain:
+		return isPrefixed
+	case (len(prefixed) > 0) != (len(plain) > 0):
+		return len(prefixed) > 0
+	case !isPrefixed:
+		q.bucket.mu.Lock()
+		defer q.bucket.mu.Unlock()
+		q.bucket.guessed = [2]string{original, name}
+		return false
 	}
 	has := func(ls labels.Labels, without string) bool {
 		ms := exported.Lacking(without)
@@ -137,9 +150,9 @@ func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name
 	return true
 }
 
-// membersHave reports whether a member has a series with a label value that also matches ms. The
+// valuesOnMembers returns the sorted values of a label in the members' series that match ms. The
 // values are cached by name, so ms must be the same in all calls for a name.
-func (q *query) membersHave(ctx context.Context, t *clusterpb.Tenant, name, value string, ms []*labels.Matcher) bool {
+func (q *query) valuesOnMembers(ctx context.Context, t *clusterpb.Tenant, name string, ms []*labels.Matcher) []string {
 	b, key := &q.bucket, [2]string{t.GetId(), name}
 	b.mu.Lock()
 	if b.written == nil {
@@ -157,8 +170,7 @@ func (q *query) membersHave(ctx context.Context, t *clusterpb.Tenant, name, valu
 	}
 	values := b.written[key]
 	b.mu.Unlock()
-	_, found := slices.BinarySearch(values(), value)
-	return found
+	return values()
 }
 
 // inquire sends a request for labels to all members that may hold samples of a tenant, and returns
@@ -330,6 +342,9 @@ func (b *bucketReads) infos() (texts []string) {
 	}
 	if b.hidden != 0 {
 		texts = append(texts, "samples before "+timeText(b.hidden)+" were not read from the bucket, because a deleted tenant had the same name")
+	}
+	if b.guessed[0] != "" {
+		texts = append(texts, "the label "+b.guessed[0]+" of series that only the bucket has may have been written as "+b.guessed[1])
 	}
 	if b.otherCluster != "" {
 		texts = append(texts, "blocks that the cluster "+b.otherCluster+" uploaded for a tenant of this name were not read; see --store-gateway.all-clusters")

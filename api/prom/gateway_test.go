@@ -115,7 +115,9 @@ func TestNoMatcherReachesAnotherTenant(t *testing.T) {
 			blockOf("b", "n1", seriesAt("secret 1", old)),
 			blockOf("", "n1", seriesAt("secret 2 tenant_id a", old)))
 		b := gatewayCluster(t, 3, g.Address)
-		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m", "exported_tenant_id", "own"), sample{ms(time.Minute), 1})
+		key := b.AddTenant("a")
+		b.write(key, labels.FromStrings("__name__", "m", "exported_tenant_id", "own"), sample{ms(time.Minute), 1})
+		b.write(key, labels.FromStrings("__name__", "m", "tenant_id", "b"), sample{ms(time.Minute), 1})
 		b.AddTenant("b")
 		m := b.members[0]
 		for selector, want := range map[string]int{
@@ -335,4 +337,32 @@ func TestALabelValueThatIsWrittenUnderBothNamesIsNotCountedTwiceSilently(t *test
 		require.False(t, got.complete, string(got.Data))
 		require.Contains(t, got.Warnings[0], `both tenant_id="x" and exported_tenant_id="x"`)
 	})
+}
+
+// The members no longer have the series, nor any other with its label value.
+func TestAnExpiredLabelValueGetsTheNameThatTheTenantWrites(t *testing.T) {
+	for _, c := range []struct {
+		writes  []string
+		want    string
+		guessed bool
+	}{
+		{[]string{"exported_tenant_id"}, "exported_tenant_id", false},
+		{[]string{"tenant_id"}, "tenant_id", false},
+		{[]string{"tenant_id", "exported_tenant_id"}, "tenant_id", true},
+		{nil, "tenant_id", true},
+	} {
+		t.Run(fmt.Sprint(c.writes), func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
+				b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("exported_tenant_id gone", 20*oneDay))).Address)
+				key := b.AddTenant("a")
+				for _, name := range c.writes {
+					b.write(key, labels.FromStrings("__name__", "m", name, "current"), sample{ms(time.Minute), 1})
+				}
+				query := fmt.Sprintf(`count(count_over_time(m{%s="gone"}[30d]))`, c.want)
+				requireValue(t, b.members[0], "a", query, 1)
+				infos := fmt.Sprint(b.members[0].query("a", query).Infos)
+				require.Equal(t, c.guessed, strings.Contains(infos, "may have been written as exported_tenant_id"), infos)
+			})
+		})
+	}
 }
