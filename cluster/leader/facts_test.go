@@ -28,9 +28,10 @@ type testFacts struct {
 
 func newTestFacts(t testing.TB, names ...string) testFacts {
 	t.Helper()
-	now := time.Now()
+	st := clustertest.InitialState(t)
+	now := time.Now() // must not precede the cluster's creation, because the state's time never goes back
 	f := testFacts{t: t, Facts: &Facts{
-		now: now, timing: timing.Timing{}.WithDefaults(), node: "n1", process: 1, leads: true, st: clustertest.InitialState(t),
+		now: now, timing: timing.Timing{}.WithDefaults(), node: "n1", process: 1, leads: true, st: st,
 		lastSeen: func(string) time.Time { return time.Time{} },
 	}}
 	f.heard = roster.NewContacts(f.timing.Fresh).Copy()
