@@ -48,7 +48,7 @@ type bucketReads struct {
 	written map[[2]string]func() []string // sorted values by tenant and label; see valuesOnMembers
 
 	otherCluster string       // ID of a cluster whose blocks were not read, or ""
-	guessed      [2]string    // a label name that wroteAs chose without evidence, and the name that it rejected
+	guessedLabel string       // a label for which wroteAs had to guess the written name, or ""
 	lookups      atomic.Int64 // number of single series that wroteAs has looked up
 }
 
@@ -116,24 +116,22 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, mint, 
 const maxSeriesLookups = 1000
 
 // wroteAs implements gateway.Selection.WroteAs with the series that the members have. If they have
-// the value under neither name, the name that the tenant uses for other values decides. If they have
-// it under both, wroteAs looks up the series itself, and warns unless they have exactly one of its
+// the value under neither name, it guesses the name that the tenant uses for other values. If they
+// have it under both, it looks up the series itself, and warns unless they have exactly one of its
 // two forms.
 func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name string, ls labels.Labels) bool {
 	value := ls.Get(name)
 	prefixed, plain := q.valuesOnMembers(ctx, t, name, exported.Lacking(original)), q.valuesOnMembers(ctx, t, original, nil)
 	_, isPrefixed := slices.BinarySearch(prefixed, value)
 	_, isPlain := slices.BinarySearch(plain, value)
-	switch {
-	case isPrefixed != isPlain:
+	if isPrefixed != isPlain {
 		return isPrefixed
-	case (len(prefixed) > 0) != (len(plain) > 0):
-		return len(prefixed) > 0
-	case !isPrefixed:
+	}
+	if !isPrefixed {
 		q.bucket.mu.Lock()
 		defer q.bucket.mu.Unlock()
-		q.bucket.guessed = [2]string{original, name}
-		return false
+		q.bucket.guessedLabel = original
+		return len(prefixed) > 0 && len(plain) == 0
 	}
 	has := func(ls labels.Labels, without string) bool {
 		ms := exported.Lacking(without)
@@ -343,8 +341,8 @@ func (b *bucketReads) infos() (texts []string) {
 	if b.hidden != 0 {
 		texts = append(texts, "samples before "+timeText(b.hidden)+" were not read from the bucket, because a deleted tenant had the same name")
 	}
-	if b.guessed[0] != "" {
-		texts = append(texts, "the label "+b.guessed[0]+" of series that only the bucket has may have been written as "+b.guessed[1])
+	if b.guessedLabel != "" {
+		texts = append(texts, "the bucket does not record whether the label "+b.guessedLabel+" was written with the prefix exported_, so older series may have the wrong label name")
 	}
 	if b.otherCluster != "" {
 		texts = append(texts, "blocks that the cluster "+b.otherCluster+" uploaded for a tenant of this name were not read; see --store-gateway.all-clusters")

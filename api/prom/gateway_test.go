@@ -342,14 +342,13 @@ func TestALabelValueThatIsWrittenUnderBothNamesIsNotCountedTwiceSilently(t *test
 // The members no longer have the series, nor any other with its label value.
 func TestAnExpiredLabelValueGetsTheNameThatTheTenantWrites(t *testing.T) {
 	for _, c := range []struct {
-		writes  []string
-		want    string
-		guessed bool
+		writes []string
+		want   string
 	}{
-		{[]string{"exported_tenant_id"}, "exported_tenant_id", false},
-		{[]string{"tenant_id"}, "tenant_id", false},
-		{[]string{"tenant_id", "exported_tenant_id"}, "tenant_id", true},
-		{nil, "tenant_id", true},
+		{[]string{"exported_tenant_id"}, "exported_tenant_id"},
+		{[]string{"tenant_id"}, "tenant_id"},
+		{[]string{"tenant_id", "exported_tenant_id"}, "tenant_id"},
+		{nil, "tenant_id"},
 	} {
 		t.Run(fmt.Sprint(c.writes), func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
@@ -360,8 +359,7 @@ func TestAnExpiredLabelValueGetsTheNameThatTheTenantWrites(t *testing.T) {
 				}
 				query := fmt.Sprintf(`count(count_over_time(m{%s="gone"}[30d]))`, c.want)
 				requireValue(t, b.members[0], "a", query, 1)
-				infos := fmt.Sprint(b.members[0].query("a", query).Infos)
-				require.Equal(t, c.guessed, strings.Contains(infos, "may have been written as exported_tenant_id"), infos)
+				require.Contains(t, fmt.Sprint(b.members[0].query("a", query).Infos), "older series may have the wrong label name")
 			})
 		})
 	}

@@ -23,7 +23,7 @@ const (
 	gapPartWidth = 24 * time.Hour
 	// gapBackoff is how long to wait, per gapPartWidth of lost time, before retrying the repair of
 	// lost samples when too few other replicas are complete. The backoff ends when another replica
-	// comes back, and is shorter if a replica returned an error.
+	// comes back, and is shorter if a replica returned an error or went out of contact.
 	gapBackoff = time.Hour
 )
 
