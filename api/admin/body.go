@@ -42,6 +42,9 @@ func decode(r *http.Request, v any) error {
 		return nil
 	}
 	if err := checkShape(raw, v); err != nil {
+		if cause := usertext.CheckPasted(raw); cause != nil {
+			return bad("body", "invalid body: %v", cause)
+		}
 		return err
 	}
 	err = json.Unmarshal(raw, v)
@@ -85,8 +88,12 @@ func fieldName(field string) string {
 
 func expectedType(e *json.UnmarshalTypeError) string {
 	switch k := e.Type.Kind().String(); k {
-	case "int64", "uint64", "uint32", "int":
+	case "int64", "uint64", "int32", "uint32", "int", "uint":
 		return "a whole number"
+	case "float64":
+		return "a number"
+	case "bool":
+		return "true or false"
 	case "struct", "map":
 		return "an object"
 	case "slice":

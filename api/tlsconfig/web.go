@@ -28,26 +28,27 @@ type Web struct {
 
 // ReadWeb reads the file of --web.config.file.
 func ReadWeb(file string) (*Web, error) {
-	c, err := readWeb(file)
+	text, err := usertext.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("--web.config.file: %w", err)
+	}
+	c, err := parseWeb(file, text)
+	if err != nil {
+		return nil, fmt.Errorf("--web.config.file: %w", usertext.Explain(text, err))
 	}
 	return c, nil
 }
 
-func readWeb(file string) (*Web, error) {
-	text, err := usertext.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
+func parseWeb(file string, text []byte) (*Web, error) {
 	conf := web.Config{
 		TLSConfig:  web.TLSConfig{MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS13},
 		HTTPConfig: web.HTTPConfig{HTTP2: true},
 	}
-	if text, err = usertext.YAML(text, conf); err != nil {
-		return nil, err
+	normalized, err := usertext.YAML(text, conf)
+	if err == nil {
+		err = yaml.UnmarshalStrict(normalized, &conf)
 	}
-	if err := yaml.UnmarshalStrict(text, &conf); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if err := checkHeaders(conf.HTTPConfig.Header); err != nil {

@@ -52,7 +52,7 @@ func TestServerTakesFlagsAndFilesAsPeopleWriteThem(t *testing.T) {
 	}{
 		{"--objstore.config-file " + input("objstore-empty.yml"), input("objstore-empty.yml") + ": the file is empty"},
 		{"--objstore.config-file " + input("objstore-env.yml"), ""},
-		{"--objstore.config-file " + input("objstore-typo.yml"), "--objstore.config-file " + input("objstore-typo.yml") + ": open S3 bucket: yaml: unmarshal errors:\n  line 8: field acess_key not found"},
+		{"--objstore.config-file " + input("objstore-typo.yml"), "--objstore.config-file " + input("objstore-typo.yml") + ": open S3 bucket: line 8: unknown field \"acess_key\""},
 		{"--objstore.config-file " + input("objstore-endpoint-url.yml"), `endpoint "http://127.0.6.9:9": want HOST:PORT without http://`},
 		{"--tracing.config-file " + input("tracing-endpoint-url.yml"), ""},
 		{"--tenant-header THANOS-TENANT:", ""},

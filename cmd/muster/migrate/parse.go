@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -18,13 +17,13 @@ import (
 func Parse(raw []byte) ([]Hashring, error) {
 	var syntax *json.SyntaxError
 	if errors.As(json.Unmarshal(raw, new(any)), &syntax) {
-		return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(raw[:syntax.Offset], []byte("\n")), syntax)
+		return nil, usertext.Explain(raw, fmt.Errorf("line %d: %w", 1+bytes.Count(raw[:syntax.Offset], []byte("\n")), syntax))
 	}
 	dec := yaml.NewDecoder(bytes.NewReader(usertext.FromJSON(raw)))
 	dec.KnownFields(true)
 	var rings []Hashring
 	if err := dec.Decode(&rings); err != nil {
-		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " ")) // collapse the error to one line
+		return nil, usertext.Explain(raw, err)
 	}
 	if len(rings) == 0 {
 		return nil, errors.New("the file has no hashring")

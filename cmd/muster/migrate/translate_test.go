@@ -53,17 +53,17 @@ func TestTranslate(t *testing.T) {
 func TestInvalidFiles(t *testing.T) {
 	tr := &Translator{Nodes: threeNodes(), NodeOf: map[string]string{"gone:1": "n9"}, Factor: 2}
 	for file, says := range map[string]string{
-		`{}`:                                "line 1: cannot unmarshal !!map",
+		`{}`:                                "line 1: got an object, want a list",
 		`[]`:                                "no hashring",
 		`[{"hashring":"a"}] more`:           "line 1: invalid character 'm' after top-level value",
-		"[\n{\"name\":\"a\"}]":              "line 2: field name not found",
-		`[{"endpoints":[{"at":1}]}]`:        "line 1: field at not found",
+		"[\n{\"name\":\"a\"}]":              `line 2: unknown field "name"`,
+		`[{"endpoints":[{"at":1}]}]`:        `line 1: unknown field "at"`,
 		"[{\"endpoints\":\n[\n3]}]":         "endpoint 3 is not the address of a member",
 		`[{"hashring":"a",]`:                "line 1: ",
 		`[{"hashring":"a","hashring":"b"}]`: "line 1: mapping key \"hashring\" already defined",
 		`[{"hashring":"a"`:                  "line 1: unexpected end",
-		`[{"tenants":{"a":1}}]`:             "line 1: cannot unmarshal !!map",
-		`[{"shuffle_sharding_config":{"overrides":[{"shards":1}]}}]`:                                                          "line 1: field shards not found",
+		`[{"tenants":{"a":1}}]`:             "line 1: got an object, want a list",
+		`[{"shuffle_sharding_config":{"overrides":[{"shards":1}]}}]`:                                                          `line 1: unknown field "shards"`,
 		`[{"hashring":"default","tenants":["a"],"endpoints":["n1","n2"]}]`:                                                    "rename the hashring",
 		`[{"hashring":"a","tenants":["x"],"endpoints":["n1","n2"]},{"hashring":"a","tenants":["y"],"endpoints":["n1","n2"]}]`: "hashrings number 1 and 2 are both called a",
 

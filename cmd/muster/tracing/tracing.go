@@ -67,6 +67,11 @@ type Exporter struct{ Provider *sdktrace.TracerProvider }
 
 // Parse parses a tracing configuration. It returns nil if conf is blank.
 func Parse(conf []byte) (*Config, error) {
+	c, err := parse(conf)
+	return c, usertext.Explain(conf, err)
+}
+
+func parse(conf []byte) (*Config, error) {
 	if len(strings.TrimSpace(string(conf))) == 0 {
 		return nil, nil
 	}
@@ -76,7 +81,7 @@ func Parse(conf []byte) (*Config, error) {
 		return nil, err
 	}
 	if err := yaml.UnmarshalStrict(conf, &c); err != nil {
-		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " ")) // joins the multi-line YAML error into one line
+		return nil, err
 	}
 	if !strings.EqualFold(c.Type, "OTLP") {
 		return nil, fmt.Errorf("type %q: want OTLP", c.Type)
@@ -99,6 +104,25 @@ func Parse(conf []byte) (*Config, error) {
 		return nil, fmt.Errorf("tls_config: %w", err)
 	}
 	return &c, nil
+}
+
+// Warnings describes each field that is set but has no effect. The configuration may be nil.
+func (c *Config) Warnings() (lines []string) {
+	if c == nil {
+		return nil
+	}
+	check := func(ignored bool, line string) {
+		if ignored {
+			lines = append(lines, line)
+		}
+	}
+	o := c.Config
+	check(o.URLPath != "" && o.ClientType == "grpc", "url_path has no effect with client_type grpc")
+	check(o.ReconnectionPeriod != 0 && o.ClientType == "http", "reconnection_period has no effect with client_type http")
+	check(o.TLS != promconfig.TLSConfig{} && o.Insecure, "tls_config has no effect with insecure or an http:// endpoint")
+	check(o.Retry != retryConfig{} && !o.Retry.Enabled, "retry_config has no effect without retry_enabled")
+	check(o.SamplerParam != "" && !strings.HasSuffix(strings.ToLower(o.SamplerType), "traceidratiobased"), "sampler_param has no effect without sampler_type traceidratiobased")
+	return lines
 }
 
 // splitURL splits an endpoint given as a URL into host and path. The scheme http disables TLS.
