@@ -2,7 +2,7 @@
 // samples, on three and five nodes with replication factor 3, and then counts the samples with a
 // query. With --reads it measures queries, with --dashboard a dashboard under write load, and with
 // --scaling how the cost of writes grows with the cluster. It also measures Prometheus, Thanos and
-// VictoriaMetrics if they are on the PATH.
+// VictoriaMetrics if they are on the PATH. With --bursts it compares two muster binaries.
 package main
 
 import (
@@ -43,6 +43,7 @@ type options struct {
 	dashboard       bool
 	pairs           bool
 	scaling         string
+	bursts          string
 	baseline        string
 	times           int
 	prometheus      string
@@ -69,8 +70,9 @@ func main() {
 	flag.BoolVar(&o.dashboard, "dashboard", false, "measure a dashboard while the series are written")
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
 	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
-	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --scaling")
-	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, and to run each cluster of --scaling")
+	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
+	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts or --scaling")
+	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")
 	installed, _ = exec.LookPath("thanos")
@@ -106,11 +108,14 @@ func run(ctx context.Context, o options) (err error) {
 		defer os.RemoveAll(o.dir)
 	}
 	fmt.Printf("machine: %s; %s; servers and generator share it\n", machine(), runtime.Version())
+	if o.bursts != "" {
+		return measureBursts(ctx, o)
+	}
 	if o.scaling != "" {
 		return measureScaling(ctx, o)
 	}
 	if o.baseline != "" {
-		return errors.New("--baseline needs --scaling, such as --scaling large")
+		return errors.New("--baseline needs --bursts or --scaling, such as --bursts large")
 	}
 	if o.reads {
 		fmt.Printf("reads: %d series, %d labels, %d samples each, %d times, replication factor %d\n\n", o.series, o.labels, readRounds, o.times, o.factor)
@@ -286,8 +291,12 @@ func measureLoad(ctx context.Context, l *load.Load, o options, start int64, usag
 
 func sendNow(send func()) { send() }
 
-func newLoad(targets []load.Target, o options) (*load.Load, error) {
-	return load.New(load.Config{Tenants: []string{tenant}, Series: o.series, Labels: o.labels, PerRequest: o.perReq, InFlight: o.inFlight}, targets)
+// newLoad returns the load of the given tenants, or of the benchmark's single tenant if none is given.
+func newLoad(targets []load.Target, o options, tenants ...string) (*load.Load, error) {
+	if len(tenants) == 0 {
+		tenants = []string{tenant}
+	}
+	return load.New(load.Config{Tenants: tenants, Series: o.series, Labels: o.labels, PerRequest: o.perReq, InFlight: o.inFlight}, targets)
 }
 
 func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -23,13 +23,21 @@ const readRounds = 20
 
 // The reads table lists the benchmarked queries, each as a Prometheus API path and a parameter. The
 // first query runs only once: it makes the server sort all series, and later queries reuse that order.
-var reads = []struct{ name, path, parameter, value string }{
+var reads = []read{
 	{"first count", "query", "query", `count({__name__=~".+"})`},
 	{"count", "query", "query", `count({__name__=~".+"})`},
 	{"sum by", "query", "query", `sum by (job) ({__name__=~".+"})`},
 	{"rate", "query", "query", `sum(rate({__name__="` + load.Name(0) + `"}[5m]))`},
 	{"series", "series", "match[]", `{__name__=~".+"}`},
 	{"label values", "label/pod/values", "match[]", `{__name__=~".+"}`},
+}
+
+type read struct{ name, path, parameter, value string }
+
+// pathAfter returns the request's path for series that have readRounds samples from the start timestamp on.
+func (q read) pathAfter(start int64) string {
+	at := strconv.FormatInt((start+readRounds*step)/1000, 10)
+	return "/api/v1/" + q.path + "?" + url.Values{q.parameter: {q.value}, "time": {at}}.Encode()
 }
 
 // cost is the resource usage of one read, summed over all processes of a server.
@@ -87,13 +95,12 @@ func (r *reading) fill(ctx context.Context, s *server) error {
 
 // The read method measures each benchmark query on the server s, and prints a table row per query.
 func (r *reading) read(ctx context.Context, s *server) {
-	at := strconv.FormatInt(r.start/1000+readRounds*step/1000, 10)
 	for i, q := range reads {
 		times := r.times
 		if i == 0 {
 			times = 1
 		}
-		costs, err := inTurn(ctx, times, append([]*server{s}, r.beside...), "/api/v1/"+q.path+"?"+url.Values{q.parameter: {q.value}, "time": {at}}.Encode())
+		costs, err := inTurn(ctx, times, append([]*server{s}, r.beside...), q.pathAfter(r.start))
 		if err != nil {
 			r.failed = errors.Join(r.failed, fmt.Errorf("%s: %w", q.name, err))
 			fmt.Fprintf(r.table, "%s\t%s\tfailed%s\n", s.name, q.name, strings.Repeat("\t", 7))
@@ -144,8 +151,7 @@ func (r *reading) readCluster(ctx context.Context, nodes int) error {
 const minTurn = 300 * time.Millisecond
 
 // inTurn sends the request to each server in turn, repeats that the given number of times, and
-// returns each server's mean cost. The responses must be about equally long: annotations and the
-// last digits of sums may differ, and Thanos adds a label.
+// returns each server's mean cost. The responses must be about equally long.
 func inTurn(ctx context.Context, times int, servers []*server, path string) ([]cost, error) {
 	costs, sizes := make([]cost, len(servers)), make([]int64, len(servers))
 	for range times {
@@ -158,7 +164,7 @@ func inTurn(ctx context.Context, times int, servers []*server, path string) ([]c
 				return nil, fmt.Errorf("%s: %w", s.name, err)
 			}
 			costs[i] = cost{costs[i].wall + c.wall/time.Duration(times), costs[i].cpu + c.cpu/time.Duration(times), max(costs[i].memory, c.memory)}
-			if math.Abs(float64(sizes[i]-sizes[0])) > 1000+0.1*float64(sizes[0]) {
+			if !similarLength(sizes[0], sizes[i]) {
 				return nil, fmt.Errorf("%s responded with %d bytes, %s with %d", servers[0].name, sizes[0], s.name, sizes[i])
 			}
 		}

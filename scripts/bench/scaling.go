@@ -42,9 +42,9 @@ type scalingCluster struct {
 // measureScaling measures each load on each cluster size, also with the baseline binary. The
 // clusters run in turn, several times, so that a change in the machine's speed affects all of them.
 func measureScaling(ctx context.Context, o options) error {
-	loads := strings.Split(o.scaling, ",")
-	if i := slices.IndexFunc(loads, func(name string) bool { return name != "large" && name != "small" }); i >= 0 {
-		return fmt.Errorf("--scaling: unknown load %q; use large or small", loads[i])
+	loads, err := loadNames("--scaling", o.scaling)
+	if err != nil {
+		return err
 	}
 	if o.times < 1 || o.rounds < 1 {
 		return fmt.Errorf("--times %d and --rounds %d must both be at least 1", o.times, o.rounds)
@@ -77,6 +77,15 @@ func measureScaling(ctx context.Context, o options) error {
 	return nil
 }
 
+// loadNames returns the loads that a flag's value lists.
+func loadNames(flag, list string) ([]string, error) {
+	loads := strings.Split(list, ",")
+	if i := slices.IndexFunc(loads, func(name string) bool { return name != "large" && name != "small" }); i >= 0 {
+		return nil, fmt.Errorf("%s: unknown load %q; use large or small", flag, loads[i])
+	}
+	return loads, nil
+}
+
 // scalingLoad returns the options and the tenant IDs of the load `large` or `small`.
 func (o options) scalingLoad(name string) (_ options, tenants []string) {
 	if name == "large" {
@@ -103,7 +112,7 @@ func (c *scalingCluster) run(ctx context.Context, o options, tenants []string) (
 		return r, err
 	}
 	defer f.Stop()
-	l, err := load.New(load.Config{Tenants: tenants, Series: o.series, Labels: o.labels, PerRequest: o.perReq, InFlight: o.inFlight}, load.TargetsOf(f.Nodes))
+	l, err := newLoad(load.TargetsOf(f.Nodes), o, tenants...)
 	if err != nil {
 		return r, err
 	}

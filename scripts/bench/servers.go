@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,6 +27,7 @@ type server struct {
 	name    string
 	dir     string // data directory
 	url     string // base URL for queries
+	tenant  string // tenant of the queries, if not the default of the benchmark
 	targets []load.Target
 	pids    []int
 }
@@ -211,7 +213,7 @@ func (s *server) get(ctx context.Context, path string, to io.Writer) (int64, err
 	if err != nil {
 		return 0, err
 	}
-	req.Header.Set("THANOS-TENANT", tenant)
+	req.Header.Set("THANOS-TENANT", cmp.Or(s.tenant, tenant))
 	resp, err := client.Do(req)
 	if err != nil {
 		return 0, err

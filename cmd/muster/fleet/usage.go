@@ -1,9 +1,11 @@
 package fleet
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 )
 
 // ticks converts USER_HZ units to a duration. USER_HZ is 100 on every Linux that Go supports.
@@ -26,6 +28,23 @@ func UsageOf(pid int) (Usage, error) {
 	}
 	s, err := p.Stat()
 	return Usage{ticks(s.UTime), ticks(s.STime), int64(s.ResidentMemory())}, err
+}
+
+// CPUTime returns the CPU time that the nodes have used so far. Unlike UsageOf, which counts in units
+// of 10 ms, it is exact. It needs Linux, and fails if a node is not running.
+func (f *Fleet) CPUTime() (sum time.Duration, _ error) {
+	for _, n := range f.Nodes {
+		pid := n.PID()
+		if pid == 0 {
+			return 0, fmt.Errorf("%s has exited: %s", n.Name, n.lastLog())
+		}
+		var used unix.Timespec
+		if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // the clock ID that clock_getcpuclockid(3) returns
+			return 0, fmt.Errorf("read the CPU clock of %s: %w", n.Name, err)
+		}
+		sum += time.Duration(used.Nano())
+	}
+	return sum, nil
 }
 
 // Machine returns the busy and the total CPU time since boot, summed over all CPUs.
