@@ -59,7 +59,7 @@ func (e *otlpRequest) bodyFormat(h http.Header) (bodyFormat, error) {
 
 // lay reserves the memory needed to decode a decompressed OTLP body, then converts its data points
 // to series and adds them to the batch b.
-func (e *otlpRequest) lay(ctx context.Context, body []byte, lim wire.Limits, b *wire.Batch) error {
+func (e *otlpRequest) lay(ctx context.Context, body []byte, promoted []string, lim wire.Limits, b *wire.Batch) error {
 	size, err := otlp.Measure(body, e.json())
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (e *otlpRequest) lay(ctx context.Context, body []byte, lim wire.Limits, b *
 	if _, err := lim.Grow(int(size)); err != nil {
 		return err
 	}
-	points, warnings, err := otlp.Lay(ctx, body, e.json(), lim, b)
+	points, warnings, err := otlp.Lay(ctx, body, e.json(), promoted, lim, b)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (e *otlpRequest) lay(ctx context.Context, body []byte, lim wire.Limits, b *
 func (e *otlpRequest) answer(out *account.Result, status int, text string) (int, string) {
 	switch status {
 	case http.StatusNoContent:
-		return http.StatusOK, ""
+		return http.StatusOK, e.warning()
 	case http.StatusBadRequest:
 	default:
 		return status, text
@@ -98,7 +98,31 @@ func (e *otlpRequest) answer(out *account.Result, status int, text string) (int,
 		return status, text
 	}
 	e.rejected = rejected
+	if warning := e.warning(); warning != "" {
+		text = strings.TrimSuffix(text, "\n") + "; " + warning
+	}
 	return http.StatusOK, text
+}
+
+// warning returns the message for a request whose resources can be merged with others, or "".
+func (e *otlpRequest) warning() string {
+	if len(e.points.Unpromoted) == 0 {
+		return ""
+	}
+	return "resources that differ only in " + strings.Join(e.points.Unpromoted, " or ") + " are merged into the same series: " +
+		"set the resource attribute service.instance.id, or add " + strings.Join(e.points.Unpromoted, ", ") + " to the tenant's otlp.promote_resource_attributes"
+}
+
+// recordUnpromoted records for the cluster status that a request's resources can be merged with others.
+func (e *otlpRequest) recordUnpromoted(a *account.Account, q *account.Request) {
+	if len(e.points.Unpromoted) == 0 || q.Result.Stored == 0 {
+		return
+	}
+	tenant := q.Tenant
+	if !q.Known {
+		tenant = ""
+	}
+	a.Unpromoted(tenant, e.points.Unpromoted)
 }
 
 // respond sends the response in OTLP's format, or as plain text if the request's content type was

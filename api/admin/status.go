@@ -180,6 +180,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addZones(st, sure)
 	o.addRefusals(healths)
 	o.addLosses(healths)
+	o.addUnpromoted(st, healths)
 	o.addSenderGroups(st)
 	o.addGateways(healths)
 	for _, name := range nodesWithoutBucket(healths) {

@@ -41,6 +41,8 @@ type specObject struct {
 	Query *clusterpb.QueryOptions `json:"query,omitempty"`
 	// HA configures deduplication, which stores one copy of the samples from identical senders.
 	HA *haObject `json:"ha,omitempty"`
+	// OTLP configures the conversion of OTLP metrics to series.
+	OTLP *otlpObject `json:"otlp,omitempty"`
 	// Relabel lists the relabelling rules for the tenant's series. An empty list means no rules; if
 	// the field is omitted, the default rules apply.
 	Relabel *[]*clusterpb.RelabelRule `json:"relabel,omitempty"`
@@ -62,7 +64,7 @@ func specOf(s *clusterpb.TenantSpec) specObject {
 		Retention: durationOrNil(s.RetentionMs), BucketRetention: durationOrNil(s.BucketRetentionMs),
 		OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)),
 		FutureWindow:     durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps), Shards: shardsOf(s.Shards),
-		Limits: s.GetLimits(), Query: s.GetQuery(), HA: haOf(s.GetHa()), Relabel: relabelOf(s.GetRelabel()),
+		Limits: s.GetLimits(), Query: s.GetQuery(), HA: haOf(s.GetHa()), OTLP: otlpOf(s.GetOtlp()), Relabel: relabelOf(s.GetRelabel()),
 	}
 }
 
@@ -97,7 +99,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	}
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,
-		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha, Shards: shards,
+		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha, Shards: shards, Otlp: o.OTLP.options(),
 	}
 	if r := state.CheckSpecLimits(prefix, spec); r != nil {
 		return nil, refusal(r)

@@ -208,5 +208,5 @@ func checkSpec(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	if starts := s.GetStartTimestamps(); StartTimestampsText(starts) == "" {
 		return Invalid(prefix+"start_timestamps", "%sstart_timestamps %d: want %s or %s", prefix, starts, StartTimestampsIgnore, StartTimestampsZeroSamples)
 	}
-	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()), checkShards(prefix, s))
+	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()), checkShards(prefix, s), checkOTLP(prefix, s.GetOtlp()))
 }

@@ -58,7 +58,8 @@ func specEventFields(prefix string, s *clusterpb.TenantSpec) []eventField {
 		experimental = strconv.FormatBool(q.GetExperimentalFunctions())
 	}
 	return append(facts, eventField{field: prefix + "start_timestamps", value: starts}, eventField{field: prefix + "relabel", list: ruleTexts(s.GetRelabel())},
-		eventField{field: prefix + "query.experimental_functions", value: experimental})
+		eventField{field: prefix + "query.experimental_functions", value: experimental},
+		eventField{field: prefix + "otlp.promote_resource_attributes", list: s.GetOtlp().GetPromoteResourceAttributes()})
 }
 
 func ringEventFields(r *clusterpb.Ring) []eventField {

@@ -71,6 +71,9 @@ const (
 	BucketRetention Feature = 5
 	// Shards lets a tenant use only some slots of its ring.
 	Shards Feature = 5
+	// PromotedAttributes enables the setting that promotes OTLP resource attributes to labels. An
+	// older node would write the same data points to other series.
+	PromotedAttributes Feature = 6
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -111,6 +114,7 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(SenderGroups, prefix+"ha", s.GetHa() != nil)
 		needs(BucketRetention, prefix+"bucket_retention", s != nil && s.BucketRetentionMs != nil)
 		needs(Shards, prefix+"shards", s != nil && s.Shards != nil)
+		needs(PromotedAttributes, prefix+"otlp.promote_resource_attributes", s.GetOtlp() != nil)
 	}
 	settings := func(s *clusterpb.Settings) {
 		if s == nil {

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -39,6 +41,8 @@ type TenantConfig struct {
 	// Relabel holds the tenant's relabelling rules, or nil. The pointer only changes when the rules
 	// do.
 	Relabel *clusterpb.RelabelRules
+	// PromotedAttributes lists the OTLP resource attributes that become labels.
+	PromotedAttributes []string
 }
 
 // minOutOfOrder is the smallest out-of-order window. It allows for the lag between two senders of
@@ -143,6 +147,7 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 	if c.Relabel = spec.GetRelabel(); c.Relabel == nil {
 		c.Relabel = defaults.GetRelabel()
 	}
+	c.PromotedAttributes = cmp.Or(spec.GetOtlp(), defaults.GetOtlp()).GetPromoteResourceAttributes()
 	starts := spec.StartTimestamps
 	if starts == nil {
 		starts = defaults.StartTimestamps

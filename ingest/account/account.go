@@ -37,6 +37,8 @@ type Account struct {
 	log      rejectionLog
 	senders  *senderTable
 	totals   totals
+
+	unpromoted unpromotedLog
 }
 
 // New returns an empty Account; reg may be nil.

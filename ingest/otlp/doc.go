@@ -9,6 +9,9 @@
 // the filter first removes and counts such data points. Points maps each sample back to its data
 // point, because an OTLP response counts rejected data points.
 //
+// A resource's series are identified only by job, instance and the promoted attributes. The filter
+// reports the attributes that must also be promoted to keep resources apart (resource.go).
+//
 // A small body can decode to a hundred times its size, and can nest deeply. Measure detects both
 // before anything is decoded.
 //

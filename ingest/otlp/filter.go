@@ -1,6 +1,8 @@
 package otlp
 
 import (
+	"slices"
+
 	"github.com/prometheus/otlptranslator"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
@@ -26,11 +28,13 @@ type filter struct {
 	names  otlptranslator.MetricNamer
 	labels otlptranslator.LabelNamer
 	err    error // set if the request exceeds a limit
+
+	collisions collisionCheck
 }
 
-func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points) *filter {
+func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points, promoted []string) *filter {
 	return &filter{
-		lim: lim, layout: l, batch: b, points: p,
+		lim: lim, layout: l, batch: b, points: p, collisions: collisionCheck{promoted: promoted},
 		names: otlptranslator.MetricNamer{WithMetricSuffixes: settings.AddMetricSuffixes},
 		labels: otlptranslator.LabelNamer{
 			UnderscoreLabelSanitization: settings.LabelNameUnderscoreSanitization, //nolint:staticcheck // deprecated, but the OTLP converter uses it too
@@ -56,14 +60,17 @@ func (s *filter) apply(md pmetric.Metrics) error {
 var identifying = map[string]bool{"service.name": true, "service.namespace": true, "service.instance.id": true}
 
 // resource validates the attributes of a resource. If they cannot be converted to labels, it keeps
-// only the identifying attributes, and the resource gets no target_info series.
+// only the identifying and the promoted attributes, so that the resource keeps its own series.
 func (s *filter) resource(attributes pcommon.Map) {
 	reason, ok := s.attributes(attributes)
+	s.collisions.resource(attributes)
 	if ok {
 		return
 	}
 	s.refuse(reason, 0, 1, targetInfo, attributes)
-	attributes.RemoveIf(func(name string, _ pcommon.Value) bool { return !identifying[name] })
+	attributes.RemoveIf(func(name string, _ pcommon.Value) bool {
+		return !identifying[name] && !slices.Contains(s.collisions.promoted, name)
+	})
 }
 
 // metric removes the invalid data points of a metric and returns the number that remain.
@@ -74,7 +81,9 @@ func (s *filter) metric(m pmetric.Metric) int {
 		if good {
 			reason, good = s.checkPoint(p)
 		}
-		if !good {
+		if good {
+			s.collisions.point(p)
+		} else {
 			s.refuse(reason, timeOf(p), samples, m.Name(), p.Attributes())
 			s.points.filtered++
 		}

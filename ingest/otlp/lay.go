@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
 	"go.opentelemetry.io/collector/pdata/pmetric"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
@@ -27,16 +28,22 @@ var converters = sync.Pool{New: func() any { return prometheusremotewrite.NewPro
 // which must be empty. It fails with wire.ErrFraming, wire.TooLarge or the context's error, and b
 // is then unusable. Invalid data points are reported in b.Refused and the returned Points. The
 // warnings map counts, by category, the data that the converter stored differently than the sender
-// may expect.
-func Lay(ctx context.Context, body []byte, isJSON bool, lim wire.Limits, b *wire.Batch) (_ *Points, warnings map[string]int, _ error) {
+// may expect. The resource attributes in promoted become labels of their resource's series.
+func Lay(ctx context.Context, body []byte, isJSON bool, promoted []string, lim wire.Limits, b *wire.Batch) (_ *Points, warnings map[string]int, _ error) {
 	md, err := decode(body, isJSON)
 	if err != nil {
 		return nil, nil, err
 	}
 	p := &Points{Total: md.DataPointCount()}
 	a := &appender{layout: wire.NewLayout(lim, b), batch: b, points: p}
-	if err := newFilter(lim, a.layout, b, p).apply(md); err != nil {
+	f := newFilter(lim, a.layout, b, p, promoted)
+	if err := f.apply(md); err != nil {
 		return nil, nil, err
+	}
+	p.Unpromoted = f.collisions.unpromoted
+	conversion := settings
+	if len(promoted) > 0 {
+		conversion.PromoteResourceAttributes = prometheusremotewrite.NewPromoteResourceAttributes(config.OTLPConfig{PromoteResourceAttributes: promoted})
 	}
 	c := converters.Get().(*prometheusremotewrite.PrometheusConverter)
 	c.Reset(a)
@@ -44,7 +51,7 @@ func Lay(ctx context.Context, body []byte, isJSON bool, lim wire.Limits, b *wire
 		c.Reset(nil)
 		converters.Put(c)
 	}()
-	notes, err := c.FromMetrics(ctx, md, settings)
+	notes, err := c.FromMetrics(ctx, md, conversion)
 	switch {
 	case a.err != nil:
 		return nil, nil, a.err

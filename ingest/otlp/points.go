@@ -13,6 +13,9 @@ import (
 type Points struct {
 	// Total is the number of data points of the request.
 	Total int
+	// Unpromoted lists the resource attributes that must be promoted to labels, or else the data
+	// points of different resources can be merged into the same series.
+	Unpromoted []string
 
 	of          []uint32            // index of the OTLP data point that each sample and exemplar of the batch came from
 	refused     map[uint32]struct{} // data points with a refused sample

@@ -94,7 +94,9 @@ type Tenant struct {
 	FutureWindow time.Duration
 	// ZeroSamples is true if a series' start timestamp is stored as a sample with the value zero.
 	ZeroSamples bool
-	Limits      limits.Values
+	// Promoted lists the OTLP resource attributes that become labels.
+	Promoted []string
+	Limits   limits.Values
 	// Relabel holds the rules applied to the tenant's series before they are routed.
 	Relabel []*relabel.Config
 	// HA configures the deduplication of identical senders; nil disables it. Groups holds the

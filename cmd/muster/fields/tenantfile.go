@@ -77,7 +77,7 @@ func tenantNodes(n *yaml.Node) ([]*yaml.Node, error) {
 func parseTenant(n *yaml.Node) (Tenant, error) {
 	t := Tenant{line: n.Line, Fields: map[string]string{"state": "active"}}
 	err := eachField(n, "a tenant", func(key string, line int, value *yaml.Node) error {
-		if key == "limits" || key == "query" || key == "ha" {
+		if key == "limits" || key == "query" || key == "ha" || key == "otlp" {
 			if isNull(value) {
 				return nil
 			}

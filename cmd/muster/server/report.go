@@ -84,6 +84,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 		})
 	}
 	out.TenantLosses = r.ingest.Account.Losses(maxReportedTenants)
+	out.UnpromotedAttributes = r.ingest.Account.UnpromotedAttributes(maxReportedTenants)
 	out.Emptied, out.RemovalProgress = r.evacuator.Progress()
 	out.KeptStores = r.custodian.KeptStores()
 	out.Gaps, out.Replaying = r.healer.Gaps(), !r.ready.replayed.Load()

@@ -90,6 +90,7 @@ func tenantOf(st *state.State, rules *relabelCache, t *clusterpb.Tenant) view.Te
 		FutureWindow:     time.Duration(c.FutureWindow) * time.Millisecond,
 		Retention:        time.Duration(c.Retention) * time.Millisecond,
 		ZeroSamples:      c.ZeroSamples,
+		Promoted:         c.PromotedAttributes,
 		Limits:           c.Limits,
 		HA:               st.HA(t),
 		Groups:           t.GetSenderGroups(),

@@ -100,6 +100,7 @@ const Settings = ({ of, id }) => html`
       <dt>bucket retention</dt><dd>${t.bucket_retention === '0s' ? 'forever' : t.bucket_retention || 'cluster default'}</dd>
       <dt>out-of-order window</dt><dd>${t.out_of_order_window || 'cluster default'}</dd>
       <dt>identical senders</dt><dd>${t.ha ? (t.ha.enabled ? 'deduplicated' : 'not deduplicated') : 'cluster default'}</dd>
+      <dt>promoted OTLP attributes</dt><dd>${t.otlp ? t.otlp.promote_resource_attributes.join(', ') || 'none' : 'cluster default'}</dd>
       <dt>relabel rules</dt><dd>${t.relabel ? t.relabel.length || 'none' : 'cluster default'}</dd>
     </dl><${Command} text=${'muster tenant show ' + shellWord(id)} /></div>`}<//><//>`
 

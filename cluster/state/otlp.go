@@ -1,0 +1,35 @@
+package state
+
+import (
+	"regexp"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// Limits for a tenant's promoted resource attributes, each of which is a label of every series of
+// the resource.
+const (
+	maxPromotedAttributes = 64
+	maxAttributeBytes     = 256
+)
+
+// attributeName matches the names that can be promoted. A name without a letter or digit cannot be
+// converted to a label name.
+var attributeName = regexp.MustCompile(`^[._:/@-]*[A-Za-z0-9][A-Za-z0-9._:/@-]*$`)
+
+// checkOTLP validates the OTLP options. prefix is prepended to field names in refusals.
+func checkOTLP(prefix string, o *clusterpb.OTLPOptions) *clusterpb.Refusal {
+	field, names := prefix+"otlp.promote_resource_attributes", o.GetPromoteResourceAttributes()
+	if len(names) > maxPromotedAttributes {
+		return Invalid(field, "%s has %d attributes: want at most %d", field, len(names), maxPromotedAttributes)
+	}
+	for _, name := range names {
+		switch {
+		case len(name) > maxAttributeBytes || !attributeName.MatchString(name):
+			return Invalid(field, "%s %s: want an attribute name such as host.name, of at most %d letters, digits and ._:/@-", field, Quote(name), maxAttributeBytes)
+		case name == "__name__":
+			return Invalid(field, "%s: __name__ is reserved for the metric name; promote another attribute", field)
+		}
+	}
+	return nil
+}
