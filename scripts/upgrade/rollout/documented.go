@@ -51,6 +51,11 @@ var documentedSince = map[string][]string{
 		"tenant create doc-p --ha --ha-failover 20s --experimental-functions", "tenant show doc-p", "tenant usage doc-p", "tenant delete doc-p --now",
 		"cluster verify --compare 1h",
 	},
+	"373525d": {
+		"tenant create doc-s --shards 2 --bucket-retention 1y", "tenant show doc-s", "tenant ring doc-s", "tenant set doc-s --shards 3",
+		"tenant set doc-s --retention 1d --now", "tenant token create doc-s --access read", "tenant token revoke doc-s MADE", "tenant delete doc-s --now",
+		"cluster accept-loss --dry-run",
+	},
 }
 
 // transientFields matches the output fields that are present only if there is something to report.

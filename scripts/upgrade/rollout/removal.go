@@ -17,11 +17,12 @@ import (
 type removalUpgrade struct {
 	*testbed.Run
 	written time.Time
+	adopts  bool // whether the release keeps a removed node's blocks in adopted/ instead of backfilling them
 }
 
 // UpgradeDuringRemoval tests an upgrade in the middle of a node removal. With an old release, it
-// removes n5, whose blocks another node keeps in its adopted/ directory, and starts removing n4.
-// Only these two nodes have the samples of the tenant named "solo". It then upgrades all nodes, n4
+// removes n5, whose blocks another node adopts or backfills, and starts removing n4.
+// Only these two nodes have the samples of the tenant named "solo". It then upgrades the nodes, n4
 // last. The removal must finish, adopted/ must become empty, and all samples must be readable
 // whenever all members are running.
 func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) error {
@@ -34,13 +35,17 @@ func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) 
 		return err
 	}
 	defer r.Stop()
-	u, began := &removalUpgrade{Run: r, written: time.Now()}, time.Now()
+	version, err := versionOf(ctx, r.Fleet)
+	if err != nil {
+		return err
+	}
+	u, began := &removalUpgrade{Run: r, written: time.Now(), adopts: version < backfillVersion}, time.Now()
 	for _, step := range []func(context.Context) error{u.leaveAdopted, u.beginRemoval, u.upgradeOthers, u.finishRemoval} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	r.Summary = fmt.Sprintf("adopted blocks and a removal in progress were backfilled in %v", time.Since(began).Round(time.Second))
+	r.Summary = fmt.Sprintf("the samples of both removed nodes were backfilled in %v", time.Since(began).Round(time.Second))
 	return nil
 }
 
@@ -67,7 +72,7 @@ func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
 	if err := u.cli(ctx, "cluster", "remove", "n5"); err != nil {
 		return err
 	}
-	if len(adoptedBlocks(u.Dir)) == 0 {
+	if u.adopts && len(adoptedBlocks(u.Dir)) == 0 {
 		return errors.New("no node has taken over the blocks of n5")
 	}
 	return errors.Join(u.Fleet.Remove(u.Fleet.Node("n5")), u.Fleet.Settle(ctx))
@@ -104,14 +109,14 @@ func (u *removalUpgrade) awaitStatus(ctx context.Context, text string, do func(c
 }
 
 // upgradeOthers upgrades the nodes that remain members. n4, which still runs the old release, then
-// tries to hand its blocks to one of them.
+// tries to hand its blocks to one of them, or is the source of their backfill.
 func (u *removalUpgrade) upgradeOthers(ctx context.Context) error {
 	for _, n := range u.Fleet.Nodes[:3] {
 		if err := u.restart(ctx, n); err != nil {
 			return err
 		}
 	}
-	if err := u.cli(ctx, "settings", "set", "maintenance=false"); err != nil {
+	if err := u.cli(ctx, "settings", "set", "maintenance=false"); err != nil || !u.adopts {
 		return err
 	}
 	return u.awaitStatus(ctx, "upgrade all nodes", u.requireSamples)
@@ -119,8 +124,10 @@ func (u *removalUpgrade) upgradeOthers(ctx context.Context) error {
 
 func (u *removalUpgrade) finishRemoval(ctx context.Context) error {
 	leaver := u.Fleet.Node("n4")
-	if err := u.restart(ctx, leaver); err != nil {
-		return err
+	if u.adopts { // a release that backfills can leave without being upgraded
+		if err := u.restart(ctx, leaver); err != nil {
+			return err
+		}
 	}
 	err := fleet.AwaitWithin(ctx, 5*time.Minute, 500*time.Millisecond, func(ctx context.Context) error {
 		u.requireSamples(ctx)

@@ -9,8 +9,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// checkAllSlots checks that the upgrade has left the tenants on all slots of their ring.
-func (u *upgrade) checkAllSlots(ctx context.Context) error {
+// checkShards checks that the upgrade has left the tenants on their slots.
+func (u *upgrade) checkShards(ctx context.Context) error {
+	want := "all"
+	if u.version >= backfillVersion {
+		want = "auto"
+	}
 	for _, id := range loaded {
 		var tenant struct {
 			Defaults struct{ Shards string } `json:"effective_defaults"`
@@ -22,28 +26,30 @@ func (u *upgrade) checkAllSlots(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if tenant.Defaults.Shards != "all" || changes > 0 {
-			u.Found("after the upgrade, tenant %s has shards %q and %d former routes, want all and none", id, tenant.Defaults.Shards, changes)
+		if tenant.Defaults.Shards != want || changes > 0 {
+			u.Found("after the upgrade, tenant %s has shards %q and %d former routes, want %s and none", id, tenant.Defaults.Shards, changes, want)
 		}
 	}
 	return nil
 }
 
-// shrinkTenants switches one upgraded tenant to automatic shards and another to one shard, under
-// load. No write may be refused.
-func (u *upgrade) shrinkTenants(ctx context.Context) error {
+// changeShards changes the shards of two upgraded tenants under load. No write may be refused.
+func (u *upgrade) changeShards(ctx context.Context) error {
 	defer u.load.Close()
 	stop := u.load.Open(ctx, 800, 0)
 	defer stop()
-	first := u.Fleet.Nodes[0]
-	for i, shards := range []string{"auto", "1"} {
+	first, next := u.Fleet.Nodes[0], []string{"auto", "1"}
+	if u.version >= backfillVersion {
+		next = []string{"all", "4"}
+	}
+	for i, shards := range next {
 		if _, err := first.CLI(ctx, "tenant", "set", loaded[i], "--shards", shards); err != nil {
 			return fmt.Errorf("set the shards of tenant %s: %w", loaded[i], err)
 		}
 		err := fleet.AwaitWithin(ctx, retryTimeout, 200*time.Millisecond, func(ctx context.Context) error {
 			changes, err := testbed.RouteChanges(ctx, first, loaded[i])
 			if err == nil && changes == 0 {
-				err = fmt.Errorf("tenant %s still uses all slots after its shards were set to %s", loaded[i], shards)
+				err = fmt.Errorf("tenant %s still uses the same slots after its shards were set to %s", loaded[i], shards)
 			}
 			return err
 		})

@@ -37,7 +37,12 @@ type upgrade struct {
 	Upgrade
 	load      *load.Load
 	inventory *Inventory
+	version   int // cluster version before the upgrade
 }
+
+// backfillVersion is the cluster version from which a removed node's samples are backfilled rather than
+// adopted, and new clusters have automatic shards.
+const backfillVersion = 5
 
 // Run starts a cluster of the release, upgrades it to r.Binary, and checks it. Failed checks are
 // recorded in r; an error means that the test could not be completed.
@@ -53,14 +58,10 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	if err != nil {
 		return err
 	}
-	before, err := versionOf(ctx, u.Fleet)
-	if err != nil {
-		return err
-	}
 	if err := u.replaceAll(ctx); err != nil {
 		return err
 	}
-	if err := u.compare(ctx, answers, before); err != nil {
+	if err := u.compare(ctx, answers, u.version); err != nil {
 		return err
 	}
 	after, err := versionOf(ctx, u.Fleet)
@@ -71,7 +72,7 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	for _, n := range u.load.Acknowledged() {
 		samples += n
 	}
-	u.Summary = fmt.Sprintf("upgraded in %v: %d samples acknowledged meanwhile, cluster version %d, then %d", time.Since(began).Round(time.Second), samples, before, after)
+	u.Summary = fmt.Sprintf("upgraded in %v: %d samples acknowledged meanwhile, cluster version %d, then %d", time.Since(began).Round(time.Second), samples, u.version, after)
 	if samples == 0 {
 		u.Found("nothing was written during the upgrade: nothing was tested")
 	}
@@ -111,6 +112,9 @@ func (u *upgrade) fill(ctx context.Context) error {
 		}
 	}
 	var err error
+	if u.version, err = versionOf(ctx, u.Fleet); err != nil {
+		return err
+	}
 	if u.inventory, err = createObjects(ctx, first, u.Dir, nodes[u.Nodes-1].Name+","+leaver.Name); err != nil {
 		return err
 	}
@@ -125,7 +129,7 @@ func (u *upgrade) fill(ctx context.Context) error {
 	if _, err := first.CLI(ctx, "cluster", "remove", leaver.Name); err != nil {
 		return err
 	}
-	if adopted, err := filepath.Glob(filepath.Join(u.Dir, "n*", "adopted", "*", "solo.*", "*", "meta.json")); err != nil || len(adopted) == 0 {
+	if adopted, err := filepath.Glob(filepath.Join(u.Dir, "n*", "adopted", "*", "solo.*", "*", "meta.json")); err != nil || len(adopted) == 0 && u.version < backfillVersion {
 		return fmt.Errorf("no node has taken over the blocks of %s: %w", leaver.Name, err)
 	}
 	if err := u.Fleet.Remove(leaver); err != nil {
@@ -311,7 +315,7 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 		return now, err
 	}
 	u.unchanged(ctx, "after the backfill of the adopted blocks")
-	if err := errors.Join(u.checkAllSlots(ctx), u.shrinkTenants(ctx)); err != nil {
+	if err := errors.Join(u.checkShards(ctx), u.changeShards(ctx)); err != nil {
 		return now, err
 	}
 	u.agree(ctx)

@@ -24,8 +24,8 @@ func TestMain(m *testing.M) {
 }
 
 // TestAReleaseIsUpgradedUnderLoad runs `make upgrade` on three nodes for each release, without
-// waiting a minute for the cluster version to rise. The upgrade during a removal needs that wait,
-// so it runs only for the newest release.
+// waiting a minute for the cluster version to rise. The upgrade during a removal may need that wait,
+// so it runs only for the last release that adopts blocks, and for the newest release.
 func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
@@ -61,15 +61,20 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	t.Run("during a removal", func(t *testing.T) {
-		r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, "removal"), Say: t.Logf, Out: t.Output()}
-		if err := UpgradeDuringRemoval(t.Context(), r, releases[len(releases)-1]); err != nil {
-			t.Fatalf("%v; logs are in %s", err, dir)
+	for i, release := range releases {
+		if release.Name != "a312d2c" && i < len(releases)-1 {
+			continue
 		}
-		for _, finding := range r.Findings() {
-			t.Error(finding)
-		}
-	})
+		t.Run(release.Name+" during a removal", func(t *testing.T) {
+			r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name+"-removal"), Say: t.Logf, Out: t.Output()}
+			if err := UpgradeDuringRemoval(t.Context(), r, release); err != nil {
+				t.Fatalf("%v; logs are in %s", err, dir)
+			}
+			for _, finding := range r.Findings() {
+				t.Error(finding)
+			}
+		})
+	}
 }
 
 // A shallow clone yields ErrNoRelease, which explains how to fetch the history.
