@@ -102,11 +102,15 @@ func (c *comparison) run(ctx context.Context, nodes int) (err error) {
 // shards have grown. It then runs each tenant's first query, which costs more than later queries.
 func (c *comparison) fill(ctx context.Context) error {
 	o := c.options
-	o.rounds = readRounds - 2
+	o.rounds = 1 // measureMuster sends two more
 	work, ctx := errgroup.WithContext(ctx)
 	for side, f := range c.clusters {
 		work.Go(func() error {
 			_, err := measureMuster(ctx, f, c.loads[side], o, c.start)
+			if err == nil {
+				err = c.write(ctx, side, 3, readRounds)
+				c.loads[side].Take() // retries do not matter before the measurement
+			}
 			for i := 0; i < len(c.tenants) && err == nil; i++ {
 				_, err = c.query(ctx, side, reads[0], i)
 			}
@@ -148,14 +152,26 @@ func (c *comparison) compareQuery(ctx context.Context, q read) error {
 // compareWrites prints the CPU time per sample. A burst has the given number of rounds.
 func (c *comparison) compareWrites(ctx context.Context, rounds int) error {
 	return c.compare("writes", "µs per sample", float64(rounds*c.series)/1e6, func(side, burst int) error {
-		l, first := c.loads[side], readRounds+burst*rounds
-		l.Closed(ctx, l.Rounds(first, first+rounds, func(round int) int64 { return c.start + int64(round)*step }))
-		if refused := l.Take().Refused(); len(refused) > 0 {
+		first := readRounds + burst*rounds
+		if err := c.write(ctx, side, first, first+rounds); err != nil {
+			return err
+		}
+		if refused := c.loads[side].Take().Refused(); len(refused) > 0 {
 			return fmt.Errorf("%s refused a write, so the clusters did different work: %d %.200s",
 				[]string{c.binary, c.baseline}[side], refused[0].Status, refused[0].Says)
 		}
-		return ctx.Err()
+		return nil
 	})
+}
+
+// write sends a cluster the rounds [from, to), one after another. Overlapping rounds would store a
+// random number of samples out of order, which makes one cluster's queries more expensive.
+func (c *comparison) write(ctx context.Context, side, from, to int) error {
+	l := c.loads[side]
+	for round := from; round < to; round++ {
+		l.Closed(ctx, l.Rounds(round, round+1, func(int) int64 { return c.start + int64(round)*step }))
+	}
+	return ctx.Err()
 }
 
 // compare runs the bursts and prints a table row. A burst's CPU-seconds divided by perBurst are in
