@@ -3,6 +3,8 @@ package cli
 import (
 	"errors"
 	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/urfave/cli/v2"
 
@@ -23,8 +25,11 @@ func demoCommand(std stdio) *cli.Command {
 			if err != nil {
 				return err
 			}
+			restart := make(chan os.Signal, 1)
+			signal.Notify(restart, syscall.SIGUSR1)
+			defer signal.Stop(restart)
 			err = demo.Run(c.Context, demo.Config{
-				Binary: self, Duration: c.Duration("duration"), Keep: c.Bool("keep"), Out: display.Raw(std.out),
+				Binary: self, Duration: c.Duration("duration"), Keep: c.Bool("keep"), Out: display.Raw(std.out), Restart: restart,
 			})
 			if errors.Is(err, demo.ErrVerdict) {
 				return exitError{exitFailed}

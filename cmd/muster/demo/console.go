@@ -24,13 +24,12 @@ func (d *demo) newConsole(ctx context.Context) (*console.Local, error) {
 	if err != nil {
 		return nil, err
 	}
-	to := &failoverDialer{nodes: d.fleet.Nodes}
 	return console.NewLocal(l, console.Node{
 		URL: &url.URL{Scheme: "http", Host: "muster"},
 		// Keep-alive is off because an idle connection may lead to a node that has since hung.
-		Transport:   &http.Transport{DialContext: to.dial, DisableKeepAlives: true},
+		Transport:   &http.Transport{DialContext: d.responding.dial, DisableKeepAlives: true},
 		Unreachable: func(err error) any { return map[string]string{"error": "no demo node responds: " + err.Error()} },
-	}, func(address string) { fmt.Fprintf(d.cfg.Out, "Open the console in a browser:  %s\n", address) }), nil
+	}, func(address string) { d.printf("Open the console in a browser:  %s\n", address) }), nil
 }
 
 // failoverDialer dials the first node that passes a health check, because users kill and stop nodes
@@ -44,6 +43,15 @@ type failoverDialer struct {
 const healthCheckTimeout = time.Second
 
 func (a *failoverDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	n, err := a.node(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(n.Dir, server.SocketName))
+}
+
+// node returns a node that responds, preferably the same as last time.
+func (a *failoverDialer) node(ctx context.Context) (*fleet.Node, error) {
 	var errs []error
 	first := a.turn.Load()
 	for i := range int64(len(a.nodes)) {
@@ -53,7 +61,7 @@ func (a *failoverDialer) dial(ctx context.Context, _, _ string) (net.Conn, error
 		cancel()
 		if err == nil {
 			a.turn.Store(first + i)
-			return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(n.Dir, server.SocketName))
+			return n, nil
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", n.Name, err))
 	}

@@ -1,5 +1,6 @@
 // Package demo shows muster on one machine: three nodes as separate processes, a writer for
-// each of three tenants, and the console.
+// each of three tenants, and the console. It prints how the cluster reacts when the user kills a
+// node and starts it again.
 package demo
 
 import (
@@ -26,6 +27,8 @@ type Config struct {
 	Out      io.Writer
 	// Keep preserves the data directories and logs when the demo exits.
 	Keep bool
+	// Restart delivers SIGUSR1, which makes the demo start the nodes that are not running.
+	Restart <-chan os.Signal
 }
 
 const nodes = 3
@@ -75,19 +78,29 @@ func Run(ctx context.Context, cfg Config) error {
 		s := d.writer(i, tenant)
 		work.Go(func() { _ = s.run(working) })
 	}
-	fmt.Fprint(cfg.Out, d.introduction())
+	status, err := d.awaitTolerance(ctx)
+	if err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return fmt.Errorf("wait until the cluster tolerates a failure: %w", err)
+	}
+	d.printf("%s", d.introduction(status))
 	console, err := d.newConsole(ctx)
 	if err != nil {
 		return fmt.Errorf("start the console: %w", err)
 	}
 	work.Go(func() { _ = console.Run(working) }) // the demo continues if the console fails
+	work.Go(func() { d.watch(working, status) })
 	return d.wait(ctx)
 }
 
 type demo struct {
-	cfg   Config
-	dir   string
-	fleet *fleet.Fleet
+	cfg        Config
+	dir        string
+	fleet      *fleet.Fleet
+	responding *failoverDialer
+	printing   sync.Mutex // serializes writes to cfg.Out
 }
 
 func (d *demo) startFleet(ctx context.Context) error {
@@ -107,50 +120,68 @@ func (d *demo) startFleet(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("start the cluster: %w", err)
 	}
-	_, err = f.Nodes[0].CLI(ctx, "ring", "create", "hard", "--tenants", tenantA+","+tenantB, "--nodes", "n1,n2", "--replication-factor", "2")
-	if err == nil {
-		err = f.Settle(ctx)
-	}
-	if err != nil {
-		f.Stop()
-		return fmt.Errorf("create ring hard: %w", err)
-	}
-	d.fleet = f
+	d.fleet, d.responding = f, &failoverDialer{nodes: f.Nodes}
 	return nil
 }
 
-// writer returns a scraper that scrapes all nodes and writes to node i as the given tenant.
+// awaitTolerance waits until every node has samples of all tenants and reports that the cluster
+// tolerates a failure, and returns that status.
+func (d *demo) awaitTolerance(ctx context.Context) (st fleet.Status, err error) {
+	err = fleet.AwaitWithin(ctx, 2*time.Minute, 200*time.Millisecond, func(ctx context.Context) (err error) {
+		for _, n := range d.fleet.Nodes {
+			if st, err = n.Status(ctx); err != nil {
+				return err
+			}
+			if !st.Healthy || st.Tolerance < 1 {
+				return fmt.Errorf("%s reports: %s", n.Name, st.Outlook)
+			}
+			if stored, err := streamedTenants(ctx, n); err != nil || len(stored) < len(tenants) {
+				return errors.Join(fmt.Errorf("%s has samples of %d of %d tenants", n.Name, len(stored), len(tenants)), err)
+			}
+		}
+		return nil
+	})
+	return st, err
+}
+
+// writer returns a scraper that scrapes all nodes and writes as the given tenant, at first to node i.
 func (d *demo) writer(i int, tenant string) *scraper {
-	s := &scraper{url: d.fleet.Nodes[i].WriteURL(), interval: scrapeInterval, log: slog.New(slog.DiscardHandler)}
+	all := d.fleet.Nodes
+	s := &scraper{current: i, interval: scrapeInterval, log: slog.New(slog.DiscardHandler), failedOver: func(from, to int) {
+		d.report(fmt.Sprintf("the writer of %s has failed over from %s to %s", tenant, all[from].Name, all[to].Name))
+	}}
 	if tenant != defaultTenant {
 		s.tenant = tenant
 	}
-	for _, n := range d.fleet.Nodes {
-		s.targets = append(s.targets, target{"muster", n.HTTP})
+	for _, n := range all {
+		s.targets, s.urls = append(s.targets, target{"muster", n.HTTP}), append(s.urls, n.WriteURL())
 	}
 	return s
 }
 
 // introduction returns the text that describes the demo cluster and suggests commands.
-func (d *demo) introduction() string {
+func (d *demo) introduction(st fleet.Status) string {
 	out := &strings.Builder{}
-	fmt.Fprintf(out, "\nThree nodes, each a `muster server` process:\n")
+	fmt.Fprintf(out, "\nThree nodes, each a `muster server` process with a replica of every sample:\n")
 	for _, n := range d.fleet.Nodes {
 		fmt.Fprintf(out, "  %s  remote write %s  metrics http://%s/metrics  StoreAPI %s\n", n.Name, n.WriteURL(), n.HTTP, n.GRPC)
 	}
-	fmt.Fprintf(out, "Three writers, each scraping the three nodes every %v:\n", scrapeInterval)
+	fmt.Fprintf(out, "Three writers, each scraping the three nodes every %v. If its node fails, a writer uses the next:\n", scrapeInterval)
 	for i, tenant := range tenants {
 		fmt.Fprintf(out, "  %-14s  writes to %s\n", tenant, d.fleet.Nodes[i].Name)
 	}
-	fmt.Fprintf(out, "Rings: default on all nodes with 3 replicas; hard for %s and %s on n1 and n2 with 2 replicas.\n", tenantA, tenantB)
+	fmt.Fprintf(out, "The cluster is HEALTHY, with failure tolerance %d. %s\n\n", st.Tolerance, st.Outlook)
 	fmt.Fprintf(out, "Try in another terminal:\n")
 	for _, line := range []string{
-		"cluster status", "ring show hard", "tenant list", "query --all-tenants 'count(up) by (tenant_id)'", "query -t " + tenantA + " up",
+		"cluster status", "tenant list", "query --all-tenants 'count(up) by (tenant_id)'", "query -t " + tenantA + " up",
 	} {
 		fmt.Fprintf(out, "  %s --data-dir %s %s\n", d.cfg.Binary, d.fleet.Nodes[0].Dir, line)
 	}
-	fmt.Fprintf(out, "Kill a node; the cluster keeps working: kill -9 %d\n", d.fleet.Nodes[2].PID())
-	fmt.Fprintf(out, "Blocks are uploaded to %s. The logs are in its parent directory. Press Ctrl-C to stop.\n\n", filepath.Join(d.dir, "bucket"))
+	victim := d.fleet.Nodes[nodes-1]
+	fmt.Fprintf(out, "Then watch here and in the console while a node fails and is repaired:\n")
+	fmt.Fprintf(out, "  %-18s  # kills %s; writes and queries continue\n", fmt.Sprintf("kill -9 %d", victim.PID()), victim.Name)
+	fmt.Fprintf(out, "  %-18s  # starts it again; within a minute it fetches the samples that it missed\n\n", restartCommand())
+	fmt.Fprintf(out, "Blocks are uploaded to %s. The logs are in its parent directory. Press Ctrl-C to stop.\n", filepath.Join(d.dir, "bucket"))
 	return out.String()
 }
 
@@ -162,17 +193,17 @@ func (d *demo) wait(ctx context.Context) error {
 	}
 	select {
 	case <-ctx.Done():
-		fmt.Fprintf(d.cfg.Out, "\nstopping ...\n")
+		d.printf("\nstopping ...\n")
 		return nil
 	case <-deadline:
 	}
 	problems := d.verify(ctx)
 	if len(problems) == 0 {
-		fmt.Fprintf(d.cfg.Out, "\nevery node counts 3 series of up for each of %s, and each StoreAPI returns exactly the tenants of its node's rings\n", strings.Join(tenants, ", "))
+		d.printf("\nevery node counts 3 series of up for each of %s, and each StoreAPI returns exactly these tenants\n", strings.Join(tenants, ", "))
 		return nil
 	}
 	for _, p := range problems {
-		fmt.Fprintf(d.cfg.Out, "check failed: %s\n", p)
+		d.printf("check failed: %s\n", p)
 	}
 	return ErrVerdict
 }

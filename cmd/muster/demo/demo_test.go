@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -50,7 +51,7 @@ func TestScraperSendsWhatItScrapes(t *testing.T) {
 	defer receiver.Close()
 
 	one, two := strings.TrimPrefix(answers.URL, "http://"), strings.TrimPrefix(failing.URL, "http://")
-	s := &scraper{targets: []target{{"muster", one}, {"muster", two}}, url: receiver.URL, log: slog.New(slog.DiscardHandler)}
+	s := &scraper{targets: []target{{"muster", one}, {"muster", two}}, urls: []string{receiver.URL}, log: slog.New(slog.DiscardHandler)}
 	for range 2 {
 		require.NoError(t, s.scrape(t.Context(), time.Now()))
 		s.send(t.Context())
@@ -72,4 +73,35 @@ func TestScraperWantsItsConfiguration(t *testing.T) {
 	require.ErrorContains(t, Scrape(t.Context(), file), "read the scraper's configuration")
 	require.NoError(t, os.WriteFile(file, []byte("scrape_configs: []\n"), 0o600))
 	require.ErrorContains(t, Scrape(t.Context(), file), "must set global.scrape_interval")
+}
+
+func TestScraperFailsOverToTheNextReceiver(t *testing.T) {
+	var statuses, requests [3]atomic.Int32
+	var failovers [][2]int
+	s := &scraper{current: 1, log: slog.New(slog.DiscardHandler), failedOver: func(from, to int) { failovers = append(failovers, [2]int{from, to}) }}
+	var receivers []*httptest.Server
+	for i := range statuses {
+		statuses[i].Store(http.StatusNoContent)
+		receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			requests[i].Add(1)
+			w.WriteHeader(int(statuses[i].Load()))
+		}))
+		defer receiver.Close()
+		receivers, s.urls = append(receivers, receiver), append(s.urls, receiver.URL)
+	}
+	send := func() []int32 {
+		require.NoError(t, s.scrape(t.Context(), time.Now()))
+		s.send(t.Context())
+		return []int32{requests[0].Swap(0), requests[1].Swap(0), requests[2].Swap(0)}
+	}
+	require.Equal(t, []int32{0, 1, 0}, send())
+	receivers[1].Close()
+	statuses[2].Store(http.StatusServiceUnavailable)
+	require.Equal(t, []int32{1, 0, 1}, send())
+	require.Equal(t, []int32{1, 0, 0}, send(), "the scraper stays with the receiver that works")
+	require.Empty(t, s.pending)
+	statuses[0].Store(http.StatusTooManyRequests)
+	require.Equal(t, []int32{1, 0, 0}, send(), "a rate limit applies to all receivers")
+	require.Len(t, s.pending, 1)
+	require.Equal(t, [][2]int{{1, 0}}, failovers)
 }

@@ -29,12 +29,15 @@ const maxPending = 100
 // scraper scrapes targets and sends their samples by remote write.
 type scraper struct {
 	targets  []target
-	url      string // remote write URL
-	tenant   string // tenant to write as; empty for the default tenant
+	urls     []string // remote write URLs of the receivers
+	current  int      // index of the URL that is in use
+	tenant   string   // tenant to write as; empty for the default tenant
 	interval time.Duration
 	client   http.Client
 	log      *slog.Logger
 	pending  [][]byte // requests that were not acknowledged yet, oldest first
+	// failedOver, if not nil, is called when another receiver than before has accepted a request.
+	failedOver func(from, to int)
 }
 
 type target struct{ job, address string }
@@ -68,7 +71,7 @@ func Scrape(ctx context.Context, configFile string) error {
 		return fmt.Errorf("%s must set global.scrape_interval and exactly one remote_write entry", configFile)
 	}
 	s := &scraper{
-		url: config.RemoteWrite[0].URL, interval: time.Duration(config.Global.ScrapeInterval),
+		urls: []string{config.RemoteWrite[0].URL}, interval: time.Duration(config.Global.ScrapeInterval),
 		log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}
 	for _, job := range config.ScrapeConfigs {
@@ -160,9 +163,9 @@ func (s *scraper) read(ctx context.Context, address string) (model.Vector, error
 // requests that fail permanently.
 func (s *scraper) send(ctx context.Context) {
 	for len(s.pending) > 0 {
-		status, body := fleet.Post(ctx, &s.client, s.url, s.tenant, s.pending[0], 0)
+		status, body := s.post(ctx, s.pending[0])
 		switch {
-		case status == 0, status/100 == 5, status == http.StatusTooManyRequests:
+		case isUnavailable(status), status == http.StatusTooManyRequests:
 			s.log.Warn("remote write failed, retrying after the next scrape", "status", status, "answer", body, "pending", len(s.pending))
 			return
 		case status/100 != 2:
@@ -171,3 +174,23 @@ func (s *scraper) send(ctx context.Context) {
 		s.pending = s.pending[1:]
 	}
 }
+
+// post sends a request to the current receiver and, while receivers are unavailable, once to each
+// of the others, as a load balancer would. It returns the last response.
+func (s *scraper) post(ctx context.Context, request []byte) (status int, body string) {
+	for attempt := range s.urls {
+		next := (s.current + attempt) % len(s.urls)
+		if status, body = fleet.Post(ctx, &s.client, s.urls[next], s.tenant, request, attempt); isUnavailable(status) {
+			continue
+		}
+		if next != s.current && s.failedOver != nil {
+			s.failedOver(s.current, next)
+		}
+		s.current = next
+		break
+	}
+	return status, body
+}
+
+// isUnavailable reports whether a status of fleet.Post means that another receiver may succeed.
+func isUnavailable(status int) bool { return status == 0 || status/100 == 5 }

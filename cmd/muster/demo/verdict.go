@@ -28,16 +28,12 @@ func (d *demo) verify(ctx context.Context) []string {
 		case !maps.Equal(counts, map[string]int{defaultTenant: wantUp, tenantA: wantUp, tenantB: wantUp}):
 			problems = append(problems, fmt.Sprintf("%s counts %v, want %d series for each tenant", n.Name, counts, wantUp))
 		}
-		want := tenants
-		if n.Name == "n3" {
-			want = []string{defaultTenant}
-		}
 		streamed, err := streamedTenants(ctx, n)
 		switch {
 		case err != nil:
 			problems = append(problems, fmt.Sprintf("StoreAPI request to %s failed: %v", n.Name, err))
-		case !slices.Equal(streamed, want):
-			problems = append(problems, fmt.Sprintf("StoreAPI of %s returns tenants %v, want %v", n.Name, streamed, want))
+		case !slices.Equal(streamed, tenants):
+			problems = append(problems, fmt.Sprintf("StoreAPI of %s returns tenants %v, want %v", n.Name, streamed, tenants))
 		}
 	}
 	return problems

@@ -71,6 +71,7 @@ type Status struct {
 	Leader   string
 	Revision uint64
 	Problems []string
+	Outlook  string
 	Nodes    []Member
 	Rings    []struct{ Short, Moving int }
 	// Tolerance is the number of additional node failures that the cluster tolerates.
@@ -81,7 +82,11 @@ type Status struct {
 type Member struct {
 	Name, State, Role string
 	Applied           uint64
+	Repair            *Repair // nil unless the node is missing samples
 }
+
+// Repair is the progress of a Member in fetching missing samples.
+type Repair struct{ State, Text string }
 
 // Moving returns the number of slots that are still moving, over all rings.
 func (s Status) Moving() int {
