@@ -1,0 +1,28 @@
+package account
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestUnpromotedAttributesExpireAndAreBounded(t *testing.T) {
+	now := time.Now()
+	a := New(Config{Now: func() time.Time { return now }}, nil)
+	a.Unpromoted("a", []string{"host.name", "container.id"})
+	now = now.Add(unpromotedAge)
+	a.Unpromoted("a", []string{"host.name"})
+	require.Equal(t, []string{"container.id", "host.name"}, a.UnpromotedAttributes(1)[0].GetAttributes())
+	now = now.Add(time.Second)
+	require.Equal(t, []string{"host.name"}, a.UnpromotedAttributes(1)[0].GetAttributes())
+
+	for i := range 2 * maxLosingTenants {
+		a.Unpromoted(fmt.Sprint("t", i), []string{"host.name"})
+	}
+	require.Len(t, a.UnpromotedAttributes(10), 10)
+	require.Len(t, a.UnpromotedAttributes(2*maxLosingTenants), maxLosingTenants)
+	now = now.Add(unpromotedAge + time.Second)
+	require.Empty(t, a.UnpromotedAttributes(10))
+}
