@@ -67,6 +67,8 @@ type Node interface {
 type Config struct {
 	// Name is this node's name.
 	Name string
+	// MaxRequestBytes is this node's limit on the compressed size of a write, or 0 if unknown.
+	MaxRequestBytes int64
 	// Version is the release version of this binary.
 	Version string
 	// ReadTimeout bounds the wait for a linearizable read. Default 5s.

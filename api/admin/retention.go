@@ -161,6 +161,8 @@ type PutOutcome struct {
 	EndedDeletion    string            `json:"ended_deletion,omitempty"`
 	ShorterRetention *ShorterRetention `json:"shorter_retention,omitempty"`
 	BucketOutcome
+	// Warnings describes the fields that have no effect, or probably not the intended effect.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // BucketOutcome describes how a change affects the blocks in the bucket.
@@ -171,12 +173,15 @@ type BucketOutcome struct {
 }
 
 // putAnswer returns a function that builds the response to a change of a tenant, or of the cluster
-// settings if tenant is "".
-func (a *api) putAnswer(ctx context.Context, cmd *clusterpb.Command, tenant string) func(Outcome) any {
+// settings if tenant is "". The warn callback receives the states before and after a valid change.
+func (a *api) putAnswer(ctx context.Context, cmd *clusterpb.Command, tenant string, warn func(st, next *state.State) []string) func(Outcome) any {
 	answer := PutOutcome{ShorterRetention: a.shorterRetention(ctx, cmd, tenant)}
 	st, now := a.node.State(), a.node.Time().UnixMilli()
-	if next, result := st.Apply(st.Revision()+1, &clusterpb.Command{Change: cmd.GetChange(), TimeMs: now}); result.Refusal == nil && st.Supports(state.BucketRetention) {
-		answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
+	if next, result := st.Apply(st.Revision()+1, &clusterpb.Command{Change: cmd.GetChange(), TimeMs: now}); result.Refusal == nil {
+		answer.Warnings = warn(st, next)
+		if st.Supports(state.BucketRetention) {
+			answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
+		}
 	}
 	if ts := a.node.State().Tombstone(tenant); ts.GetKept() != nil {
 		answer.EndedDeletion = timeText(ts.GetUntilMs())

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -51,6 +53,13 @@ type Status struct {
 	Maintenance    bool   `json:"maintenance"`
 	// Local is true if there is no leader and the status is based only on this node's local view.
 	Local bool `json:"local"`
+}
+
+// IsSilent reports whether the status lists the named node as not responding.
+func (o *Status) IsSilent(node string) bool {
+	return slices.ContainsFunc(o.Problems, func(p string) bool { // matches the texts of silentText
+		return strings.HasPrefix(p, node+" has not responded") || strings.HasPrefix(p, node+" has not contacted")
+	})
 }
 
 // raftStatus counts the voters: in total, currently responding, and needed to elect a leader.
@@ -183,6 +192,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addUnpromoted(st, healths)
 	o.addSenderGroups(st)
 	o.addGateways(healths)
+	o.addUnusedBucketRetention(st, healths)
 	for _, name := range nodesWithoutBucket(healths) {
 		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, unlike other nodes: its blocks stay on its disk", name)
 	}

@@ -283,7 +283,8 @@ func (a *tenantAPI) putTenant(r *http.Request) (change, error) {
 		return change{}, err
 	}
 	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}}
-	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r.Context(), cmd, id)}, nil
+	warn := func(_, next *state.State) []string { return a.tenantWarnings(next, id, o) }
+	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r.Context(), cmd, id, warn)}, nil
 }
 
 func (a *tenantAPI) tenantTokens(r *http.Request, st *state.State) (object, error) {

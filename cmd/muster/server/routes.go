@@ -88,6 +88,7 @@ func (n *Node) operatorRoutes() http.Handler {
 		Reports: n.newReports(), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
 		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
 		TenantSeries:     n.usage.Series,
+		MaxRequestBytes:  n.cfg.MaxRequestBytes,
 		ReadTimeout:      t.Wait, ChangeTimeout: t.Ask + t.Wait,
 	})))
 	mux.Handle("GET /{$}", console.Handler())

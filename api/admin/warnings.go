@@ -1,0 +1,173 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// warnings collects the fields of a valid request that have no effect, or probably not the intended
+// effect. Every client sets tenants and settings through the admin API, so the rules are only here.
+type warnings struct {
+	subject string // prefix of a field's path in messages: "tenant a: " or "tenant_defaults."
+	lines   []string
+}
+
+func (w *warnings) addf(format string, args ...any) {
+	w.lines = append(w.lines, w.subject+fmt.Sprintf(format, args...))
+}
+
+// tenantWarnings returns the warnings for a PUT of a tenant that leads to the state next.
+func (a *api) tenantWarnings(next *state.State, id string, o Tenant) []string {
+	w, t := warnings{subject: "tenant " + id + ": "}, next.Tenant(id)
+	config := next.TenantConfig(t)
+	a.checkSpec(&w, o.specObject, config)
+	if h := o.HA; h != nil && h.Enabled != nil && !*h.Enabled && (h.ReplicaLabel != nil || h.ClusterLabels != nil || h.Failover != nil || h.MaxGroups != nil) {
+		w.addf("the other ha fields have no effect while ha.enabled is false; `muster tenant set %s --ha` enables deduplication", id)
+	}
+	ring := next.RingByID(t.GetRoute().GetRing())
+	if ring == nil {
+		return append(w.lines, RingWarning(id, o.Ring, "")...)
+	}
+	if slots := ring.Table.Slots(); o.Shards != nil && config.Shards > int64(slots) {
+		w.addf("shards %d has the effect of %d, the number of slots in ring %s", config.Shards, slots, ring.Spec.GetName())
+	}
+	return append(w.lines, RingWarning(id, o.Ring, ring.Spec.GetName())...)
+}
+
+// RingWarning returns a warning if the definition of a tenant names a ring other than the ring that
+// stores the tenant.
+func RingWarning(id, named, actual string) []string {
+	if named == "" || named == actual {
+		return nil
+	}
+	return []string{fmt.Sprintf("tenant %s: ring %q is ignored, because rings claim their tenants: its ring is %s; `muster tenant set %s --ring RING` moves it",
+		id, shorten(named), cmp.Or(actual, "none"), id)}
+}
+
+// settingsWarnings returns the warnings for a PUT of the settings that leads from st to next.
+func (a *api) settingsWarnings(st, next *state.State, o settingsObject) []string {
+	var w warnings
+	s := next.Settings()
+	auth := tenantAuths[s.GetTenantAuth()]
+	if s.GetTenantCertificateField() != "" && auth != "certificate" {
+		w.addf("tenant_certificate_field has no effect with tenant_auth=%s; it needs tenant_auth=certificate", auth)
+	}
+	if s.GetDefaultTenant() != st.Settings().GetDefaultTenant() && auth != "header" { // always has a value, so only a change is a request
+		w.addf("default_tenant has no effect on requests with tenant_auth=%s; it needs tenant_auth=header", auth)
+	}
+	if o.TenantLabel != nil && *o.TenantLabel == "" || o.ReplicaLabel != nil && *o.ReplicaLabel == "" {
+		w.addf("an empty tenant_label or replica_label is ignored: both are fixed when the cluster is created")
+	}
+	if o.TenantDefaults != nil {
+		w.subject = "tenant_defaults."
+		a.checkSpec(&w, *o.TenantDefaults, next.TenantConfig(nil))
+	}
+	return w.lines
+}
+
+// checkSpec checks the fields that a tenant and tenant_defaults share. The config argument holds
+// the effective values after the change.
+func (a *api) checkSpec(w *warnings, o specObject, config state.TenantConfig) {
+	w.checkMinutes("retention", o.Retention)
+	w.checkMinutes("bucket_retention", o.BucketRetention)
+	if o.BucketRetention != nil && lacksBucket(a.node.Health()) {
+		kept := ""
+		if config.ConfiguredRetention > 0 {
+			kept = fmt.Sprintf(", so samples are deleted after the retention of %s; raise retention, or", durationOf(config.ConfiguredRetention))
+		}
+		w.addf("bucket_retention has no effect: no node has a bucket%s start the nodes with --objstore.config-file", cmp.Or(kept, ";"))
+	}
+	if ms, _ := o.OutOfOrderWindow.milliseconds(""); ms != nil && *ms < MinOutOfOrderWindow {
+		w.addf("out_of_order_window %s has the effect of the minimum, %s", durationOf(*ms), durationOf(MinOutOfOrderWindow))
+	}
+	if o.Limits.GetBurstSamples() > 0 && config.Limits.SamplesPerSecond == 0 {
+		w.addf("limits.burst_samples has no effect without limits.samples_per_second")
+	}
+	if most := a.cfg.MaxRequestBytes; most > 0 && o.Limits.GetRequestBytes() > most {
+		w.addf("limits.request_bytes has no effect above --max-request-bytes, which is %d on %s", most, a.cfg.Name)
+	}
+	if o.Relabel != nil {
+		for i, rule := range *o.Relabel {
+			if unused := unusedRuleFields(rule); len(unused) > 0 {
+				w.addf("relabel[%d]: the action %s ignores %s", i, ruleAction(rule), strings.Join(unused, " and "))
+			}
+		}
+	}
+}
+
+var onlyMinutes = regexp.MustCompile(`^[0-9._\s]+m\s*$`)
+
+// checkMinutes points out a retention that is written in minutes or is shorter than an hour,
+// because users take m for months.
+func (w *warnings) checkMinutes(field string, text *duration) {
+	if text == nil {
+		return
+	}
+	d, _ := usertext.Duration(string(*text)) // the request has been validated
+	if d < time.Minute || d >= time.Hour && !onlyMinutes.MatchString(string(*text)) {
+		return
+	}
+	n := strconv.FormatFloat(d.Minutes(), 'g', 6, 64)
+	w.addf("%s %sm is in minutes, not months; for months, write %.0fd", field, n, d.Minutes()*30)
+}
+
+func ruleAction(r *clusterpb.RelabelRule) string {
+	return cmp.Or(strings.ToLower(r.GetAction()), "replace")
+}
+
+// unusedRuleFields returns the fields of a relabel rule that differ from Prometheus' defaults but
+// that the rule's action does not read.
+func unusedRuleFields(r *clusterpb.RelabelRule) (unused []string) {
+	if r == nil {
+		return nil
+	}
+	check := func(field string, isSet bool, ignoredBy ...string) {
+		if isSet && slices.Contains(ignoredBy, ruleAction(r)) {
+			unused = append(unused, field)
+		}
+	}
+	// Prometheus refuses the unused fields of the other actions.
+	check("source_labels", len(r.GetSourceLabels()) > 0, "labelmap")
+	check("separator", r.Separator != nil && r.GetSeparator() != ";", "labelmap")
+	check("regex", r.Regex != nil && r.GetRegex() != "(.*)", "hashmod", "lowercase", "uppercase")
+	check("modulus", r.GetModulus() != 0, "replace", "keep", "drop", "labelmap", "lowercase", "uppercase")
+	check("target_label", r.GetTargetLabel() != "", "keep", "drop", "labelmap")
+	check("replacement", r.Replacement != nil && r.GetReplacement() != "$1", "keep", "drop", "hashmod")
+	return unused
+}
+
+// lacksBucket reports whether members have reported their health, and none of them has a bucket.
+func lacksBucket(healths []*clusterpb.Health) bool {
+	return slices.ContainsFunc(healths, alive) && !slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return h.GetReport().GetHasBucket() })
+}
+
+// addUnusedBucketRetention warns if a bucket retention is set although no node has a bucket. The
+// value may come from a snapshot, or from a time when the nodes had one.
+func (o *Status) addUnusedBucketRetention(st *state.State, healths []*clusterpb.Health) {
+	if !lacksBucket(healths) || slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return !alive(h) }) {
+		return
+	}
+	var names []string
+	if st.Settings().GetTenantDefaults().GetBucketRetentionMs() > 0 {
+		names = append(names, "tenant_defaults")
+	}
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if t.GetSpec().GetBucketRetentionMs() > 0 {
+			names = append(names, t.GetId())
+		}
+		return true
+	})
+	if len(names) > 0 {
+		o.warn([]Step{{When: "on each node", Command: "grep OBJSTORE /etc/muster/muster.env"}},
+			"bucket_retention has no effect for %s: no node has a bucket, so samples are deleted after their retention", state.ShortList(names))
+	}
+}
