@@ -139,6 +139,7 @@ export function Change({ title, change, command, verb, danger, explain, onClose,
     <${Dialog} title=${title} onClose=${() => onClose(false)}>
       ${children}
       ${!trial ? html`<div class="wait" role="status" aria-label="previewing" />` : trial.error ? html`<${Failure} of=${trial.error} />` : explain?.(trial.answer)}
+      ${trial?.answer?.warnings?.map((w) => html`<${Notice} kind="warn"><${Advice} text=${w} /><//>`)}
       ${state.error && html`<${Failure} of=${state.error} />`}
       ${command && html`<div class="stack"><span class="small soft">Equivalent command:</span><${Command} text=${command} /></div>`}
       <footer>

@@ -70,7 +70,7 @@ const quoted = (text) => JSON.stringify(text)
 const snippets = {
   prometheus: (url, tenant, byToken) => `remote_write:
   - url: ${url}/api/v1/receive
-    protobuf_message: io.prometheus.write.v2.Request
+    # protobuf_message: io.prometheus.write.v2.Request  # remote write 2.0, for Prometheus 3
     ${byToken ? `authorization: {credentials_file: ${quoted(tenant + '.token')}}` : `headers: {THANOS-TENANT: ${quoted(tenant)}}`}
     send_exemplars: true
     send_native_histograms: true

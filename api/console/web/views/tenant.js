@@ -11,7 +11,7 @@ import { inBucket, words } from './tenants.js'
 
 export function Tenant({ id, me }) {
   const path = '/tenants/' + encodeURIComponent(id)
-  const usage = useLive(path + '/usage', 10000), settings = useLive(path + '?consistency=local', 30000)
+  const usage = useLive(path + '/usage', 10000), settings = useLive(path + '?consistency=local&effective_defaults=true', 30000)
   return html`
     <${Head} title=${id} about=${html`<a class="link" href=${to('tenants')}>all tenants</a>`}>
       <a class="button" href=${to('cardinality', { tenant: id })}><${Icon} name="cardinality" size=${14} />Metrics</a>
@@ -71,8 +71,8 @@ function ChangeLimits({ tenant, defaults, onClose }) {
   const [limits, setLimits] = useState(tenant.limits || {}), [ready, setReady] = useState(false), next = useRef(false)
   const path = '/tenants/' + encodeURIComponent(tenant.id)
   if (ready) {
-    const { ring, version, created, created_by, changed, changed_by, ...spec } = tenant
-    const flags = Object.keys(defaults).filter((name) => limits[name] != null && limits[name] !== tenant.limits?.[name]).map((name) => ` --${name.replaceAll('_', '-')} ${limits[name]}`).join('')
+    const { ring, version, created, created_by, changed, changed_by, effective_defaults, ...spec } = tenant
+    const flags = Object.keys(defaults).filter((name) => limits[name] !== tenant.limits?.[name]).map((name) => ` --${name.replaceAll('_', '-')} ${limits[name] ?? 'default'}`).join('')
     return html`
       <${Change} title=${'Change the limits of ' + tenant.id} verb="Apply" change=${{ method: 'PUT', path, body: { ...spec, limits }, ifVersion: version }}
         command=${flags && `muster tenant set ${shellWord(tenant.id)}${flags}`} onClose=${onClose}><p class="soft">The limits apply cluster-wide, starting with the next request.</p><//>`
@@ -90,19 +90,41 @@ function ChangeLimits({ tenant, defaults, onClose }) {
     <//>`
 }
 
-const Settings = ({ of, id }) => html`
-  <${Card} title="Settings"><${Loaded} of=${of}>${(t) => html`
-    <div class="stack"><dl class="pairs">
-      <dt>ring</dt><dd><a class="link" href=${to('slots', { ring: t.ring })}>${t.ring || 'none'}</a></dd>
-      <dt>shards</dt><dd>${t.shards || 'cluster default'}</dd>
-      <dt>state</dt><dd>${t.state}</dd>
-      <dt>local retention</dt><dd>${t.retention || 'cluster default'}</dd>
-      <dt>bucket retention</dt><dd>${t.bucket_retention === '0s' ? 'forever' : t.bucket_retention || 'cluster default'}</dd>
-      <dt>out-of-order window</dt><dd>${t.out_of_order_window || 'cluster default'}</dd>
-      <dt>identical senders</dt><dd>${t.ha ? (t.ha.enabled ? 'deduplicated' : 'not deduplicated') : 'cluster default'}</dd>
-      <dt>promoted OTLP attributes</dt><dd>${t.otlp ? t.otlp.promote_resource_attributes.join(', ') || 'none' : 'cluster default'}</dd>
-      <dt>relabel rules</dt><dd>${t.relabel ? t.relabel.length || 'none' : 'cluster default'}</dd>
-    </dl><${Command} text=${'muster tenant show ' + shellWord(id)} /></div>`}<//><//>`
+/** Formats a retention. Minutes are spelled out, because 6m is easily read as six months. */
+const retention = (text) => text === '0s' ? 'forever' : /^\d+m$/.test(text) ? plural(parseInt(text), 'minute') : text
+
+function Settings({ of, id }) {
+  return html`
+    <${Card} title="Settings" name="settings"><${Loaded} of=${of}>${(t) => {
+      const row = (label, field, format = (v) => v) => {
+        const value = t[field] ?? t.effective_defaults?.[field]
+        return html`<dt>${label}</dt><dd>${value == null ? 'none' : format(value)}${t[field] == null && html` <small class="faint">default</small>`}</dd>`
+      }
+      return html`
+        <div class="stack"><dl class="pairs">
+          <dt>ring</dt><dd><a class="link" href=${to('slots', { ring: t.ring })}>${t.ring || 'none'}</a></dd>
+          ${row('shards', 'shards')}
+          <dt>state</dt><dd>${t.state}</dd>
+          ${row('local retention', 'retention', retention)}
+          ${row('bucket retention', 'bucket_retention', retention)}
+          ${row('out-of-order window', 'out_of_order_window')}
+          ${row('identical senders', 'ha', (ha) => ha.enabled ? 'deduplicated' : 'not deduplicated')}
+          ${row('promoted OTLP attributes', 'otlp', (otlp) => otlp.promote_resource_attributes?.join(', ') || 'none')}
+          ${row('relabel rules', 'relabel', (rules) => rules.length || 'none')}
+        </dl><${Command} text=${'muster tenant show ' + shellWord(id)} /></div>`
+    }}<//><//>`
+}
+
+/** Parses relabel rules. An error names the usual faults of text copied from a web page. */
+function parseRules(text) {
+  try {
+    return JSON.parse(text)
+  } catch (error) {
+    if (/^\s*(```|~~~)/m.test(text)) throw new Error('The rules have a Markdown code fence: remove the fences and any text outside them.')
+    if (/[\u00a0\u2007\u202f]/.test(text)) throw new Error('The rules have a non-breaking space: replace it with an ordinary space.')
+    throw error
+  }
+}
 
 /** The number of a tenant's earlier routes that its page lists. */
 const shownRoutes = 5
@@ -140,7 +162,7 @@ function TryRelabel({ path, of, id }) {
   const attempt = async (e) => {
     e.preventDefault()
     try {
-      const [answer] = await request(path + '/relabel', { method: 'POST', body: { ...(rules?.trim() && { rules: JSON.parse(rules) }), series: series.split('\n').filter((s) => s.trim()) } })
+      const [answer] = await request(path + '/relabel', { method: 'POST', body: { ...(rules?.trim() && { rules: parseRules(rules) }), series: series.split('\n').filter((s) => s.trim()) } })
       setState({ results: answer.results })
     } catch (error) { setState({ error }) }
   }
