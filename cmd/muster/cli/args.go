@@ -13,13 +13,15 @@ import (
 
 // sortArgs reorders a command line into the order that urfave/cli expects: global flags, command,
 // command flags, arguments. Users can therefore write them in any order. `muster help ring create`
-// becomes `muster ring create --help`.
+// becomes `muster ring create --help`. It also resolves repeated flags, and records in the app what
+// it has removed.
 func sortArgs(app *cli.App, argv []string) ([]string, error) {
 	var (
-		globals, names, flags, args []string
-		commands                    = app.Commands
-		command                     *cli.Command
-		help                        bool
+		names, args []string
+		given       []givenFlag
+		commands    = app.Commands
+		command     *cli.Command
+		help        bool
 	)
 	for i := 1; i < len(argv); i++ {
 		word := argv[i]
@@ -44,16 +46,12 @@ func sortArgs(app *cli.App, argv []string) ([]string, error) {
 		case (word == "-v" || word == "--version") && command == nil:
 			return []string{argv[0], "version"}, nil
 		default:
-			taken, global, err := takeFlag(app, command, argv[i:])
+			f, err := takeFlag(app, command, argv[i:])
 			if err != nil {
 				return nil, err
 			}
-			if global {
-				globals = append(globals, taken...)
-			} else {
-				flags = append(flags, taken...)
-			}
-			i += len(taken) - 1
+			given = append(given, f)
+			i += len(f.words) - 1
 		}
 	}
 	path := strings.Join(append([]string{"muster"}, names...), " ")
@@ -72,11 +70,48 @@ func sortArgs(app *cli.App, argv []string) ([]string, error) {
 			return nil, err
 		}
 	}
+	globals, flags, typed := resolveFlags(path, given)
+	app.Metadata = map[string]any{typedFlagsKey: typed}
 	out := slices.Concat(argv[:1], globals, names, flags)
 	if len(args) > 0 {
 		out = append(append(out, "--"), args...)
 	}
 	return out, nil
+}
+
+// givenFlag is one occurrence of a flag on the command line.
+type givenFlag struct {
+	flag   cli.Flag
+	words  []string // the flag, followed by its value if that is a separate word
+	value  string
+	global bool
+}
+
+// resolveFlags returns the words of the global flags and of the command's flags. A StringSliceFlag
+// names several things, so it keeps all its occurrences; any other flag keeps only the last. A
+// tenant field's flag with the value "default" is recorded instead of returned, because the flag's
+// type may not accept a word.
+func resolveFlags(path string, given []givenFlag) (globals, flags []string, typed typedFlags) {
+	typed.path = path
+	for i, g := range given {
+		name := g.flag.Names()[0]
+		same := func(other givenFlag) bool { return other.flag == g.flag }
+		_, collects := g.flag.(*cli.StringSliceFlag)
+		hasLater, hasEarlier := slices.ContainsFunc(given[i+1:], same), slices.ContainsFunc(given[:i], same)
+		switch {
+		case hasLater && !collects:
+			if !hasEarlier {
+				typed.repeated = append(typed.repeated, name)
+			}
+		case g.global:
+			globals = append(globals, g.words...)
+		case !hasLater && (!collects || !hasEarlier) && resetsTenantField(path, name, g.value):
+			typed.reset = append(typed.reset, name)
+		default:
+			flags = append(flags, g.words...)
+		}
+	}
+	return globals, flags, typed
 }
 
 // checkArgs checks the number of arguments against the command's usage string. "ID" and "ID
@@ -102,26 +137,28 @@ func checkArgs(path, usage string, args []string) error {
 
 // takeFlag returns the flag at the start of the given command-line words, followed by its value if
 // the value is a separate word.
-func takeFlag(app *cli.App, command *cli.Command, words []string) (taken []string, global bool, err error) {
+func takeFlag(app *cli.App, command *cli.Command, words []string) (givenFlag, error) {
 	flag, value, hasValue := strings.Cut(words[0], "=")
 	name := strings.TrimLeft(flag, "-")
-	f := findFlag(flagsOf(command), name)
+	f, global := findFlag(flagsOf(command), name), false
 	if f == nil {
 		if f = findFlag(app.Flags, name); f == nil {
-			return nil, false, fmt.Errorf("unknown flag %s; put arguments that start with - after --", words[0])
+			return givenFlag{}, fmt.Errorf("unknown flag %s; put arguments that start with - after --", words[0])
 		}
 		global = true
 	}
 	if hasValue {
-		return []string{flag + "=" + normalizeValue(f, value)}, global, nil
+		value = normalizeValue(f, value)
+		return givenFlag{f, []string{flag + "=" + value}, value, global}, nil
 	}
 	if _, isBool := f.(*cli.BoolFlag); isBool {
-		return words[:1], global, nil
+		return givenFlag{f, words[:1], "", global}, nil
 	}
 	if len(words) < 2 || isFlag(app, command, words[1]) {
-		return nil, false, fmt.Errorf("flag %s needs a value", words[0])
+		return givenFlag{}, fmt.Errorf("flag %s needs a value", words[0])
 	}
-	return []string{words[0], normalizeValue(f, words[1])}, global, nil
+	value = normalizeValue(f, words[1])
+	return givenFlag{f, []string{words[0], value}, value, global}, nil
 }
 
 // isFlag reports whether a command-line word is a known flag, and therefore not the value of the

@@ -241,7 +241,10 @@ func (b *bed) try(i int, args ...string) (out, msg string, code int) {
 	var o, e bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 	defer cancel()
-	code = run(ctx, slices.Concat([]string{"muster"}, args, []string{"--data-dir", b.nodes[i].cfg.DataDir}), stdio{&o, &e})
+	if !slices.Contains(args, "--server") {
+		args = slices.Concat(args, []string{"--data-dir", b.nodes[i].cfg.DataDir})
+	}
+	code = run(ctx, slices.Concat([]string{"muster"}, args), stdio{&o, &e})
 	return o.String(), e.String(), code
 }
 

@@ -47,11 +47,19 @@ func withChangeFlags(c *cli.Context, r request) request {
 func queryOf(c *cli.Context, flags ...string) url.Values {
 	q := url.Values{}
 	for _, name := range flags {
-		if text := fmt.Sprint(c.Value(name)); c.IsSet(name) && text != "" {
+		if text := flagText(c, name); c.IsSet(name) && text != "" {
 			q.Set(strings.ReplaceAll(name, "-", "_"), text)
 		}
 	}
 	return q
+}
+
+// flagText returns the value of a flag of any type as it would be typed once.
+func flagText(c *cli.Context, name string) string {
+	if _, isList := findFlag(c.Command.Flags, name).(*cli.StringSliceFlag); isList {
+		return strings.Join(c.StringSlice(name), ",")
+	}
+	return fmt.Sprint(c.Value(name))
 }
 
 func newRequestID() string {
@@ -76,4 +84,23 @@ func (s stdio) changed(done string, a admin.Outcome) {
 // sendChange sends a control state change to the admin API and prints the outcome.
 func sendChange(c *cli.Context, std stdio, done string, r request) error {
 	return sendAndPrint(c, std, withChangeFlags(c, r), func(a admin.Outcome) { std.changed(done, a) })
+}
+
+// sendPut is sendAndPrint for a change of a tenant or of the settings. It prints the response's
+// warnings to stderr in every output format, and omits them from stdout.
+func sendPut(c *cli.Context, std stdio, r request, print func(admin.PutOutcome)) error {
+	raw, err := sendRequest(c, r)
+	if err != nil {
+		return err
+	}
+	var a admin.PutOutcome
+	if err := decode(raw, &a); err != nil {
+		return err
+	}
+	defer warn(c, a.Warnings...)
+	if wantsJSON(c) && len(a.Warnings) > 0 {
+		a.Warnings = nil
+		return std.json(a)
+	}
+	return printResponse(c, std, raw, print)
 }

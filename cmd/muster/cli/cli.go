@@ -60,7 +60,7 @@ func run(ctx context.Context, argv []string, std stdio) int {
 	rewriteVariables(app.Flags, app.Commands)
 	args, err := sortArgs(app, argv)
 	if err == nil {
-		err = app.RunContext(ctx, args)
+		err = releaseWarnings(app, app.RunContext(ctx, args))
 	} else {
 		err = usageError(err)
 	}
@@ -117,10 +117,11 @@ GLOBAL OPTIONS:
 `
 
 // prepare overrides two urfave/cli defaults for every command: the "help" subcommand, which would
-// shadow an argument named "help", and printing usage errors to stdout.
+// shadow an argument named "help", and printing usage errors to stdout. It also adds
+// the warnings about ignored flags.
 func prepare(commands []*cli.Command) {
 	for _, c := range commands {
-		c.HideHelpCommand, c.OnUsageError = true, onUsageError
+		c.HideHelpCommand, c.OnUsageError, c.Before = true, onUsageError, warnOfIgnoredFlags
 		c.CustomHelpTemplate = cli.SubcommandHelpTemplate + globalFlagsHint
 		prepare(c.Subcommands)
 	}

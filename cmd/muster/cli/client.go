@@ -70,14 +70,21 @@ func connect(c *cli.Context) (*client, error) {
 	}, nil
 }
 
-// remoteClient returns a client for a node's --http.address that authenticates with the token in
-// --token-file.
+// isTenant reports whether the client has a tenant's token, and therefore calls the tenants' port.
+func (cl *client) isTenant() bool { return pki.IsTenantToken(cl.token) }
+
+// remoteClient returns a client that authenticates with the token in --token-file: at a node's
+// --http.address or, for a query with a tenant's token, at its --remote-write.address.
 func remoteClient(c *cli.Context, server string) (*client, error) {
 	u, err := url.Parse(server)
-	if err != nil || u.Scheme != "https" || u.Host == "" {
-		return nil, usageError(fmt.Errorf("--server %q: want https://host:10902", server))
+	isQuery, file := typedFlagsOf(c).path == "muster query", c.String("token-file")
+	badServer := usageError(fmt.Errorf("--server %q: want https://host:10902", server))
+	if isQuery {
+		badServer = usageError(fmt.Errorf("%w, or http://host:19291 with a tenant's token", badServer))
 	}
-	file := c.String("token-file")
+	if err != nil || u.Host == "" || u.Scheme != "https" && (u.Scheme != "http" || !isQuery || file == "") {
+		return nil, badServer
+	}
 	if file == "" {
 		return nil, usageError(errors.New("--server needs --token-file with an operator token"))
 	}
@@ -87,12 +94,17 @@ func remoteClient(c *cli.Context, server string) (*client, error) {
 	}
 	token := usertext.Token(string(text))
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	if ca := c.String("ca-file"); ca != "" {
+	switch ca, asTenant := c.String("ca-file"), isQuery && pki.IsTenantToken(token); {
+	case u.Scheme == "http" && !asTenant: // an operator's token is never sent unencrypted
+		return nil, badServer
+	case ca != "":
 		if conf.RootCAs, err = usertext.ReadPool(ca); err != nil {
 			return nil, fmt.Errorf("read the CA certificates: %w", err)
 		}
-	} else if err := trustTokenCA(conf, token); err != nil {
-		return nil, err
+	case !asTenant: // a tenant's token pins no CA, so the system's CAs apply
+		if err := trustTokenCA(conf, token); err != nil {
+			return nil, err
+		}
 	}
 	return &client{
 		http:  &http.Client{Transport: &http.Transport{DialContext: network.Dial, TLSClientConfig: conf, MaxIdleConnsPerHost: maxConcurrentChanges}},
@@ -129,6 +141,7 @@ type request struct {
 	stream       io.Reader // snapshot to upload instead of a JSON body
 	ifVersion    *int64    // object version for the If-Match header
 	dryRun       bool
+	tenant       string // value of the tenant header; the node refuses the request if the token is another tenant's
 	id           string // value of the Muster-Request-Id header, which makes retries idempotent; empty if the change cannot be retried safely
 }
 
@@ -174,7 +187,7 @@ func printResponse[T any](c *cli.Context, std stdio, raw []byte, print func(T)) 
 
 func decode(raw []byte, into any) error {
 	if err := json.Unmarshal(raw, into); err != nil {
-		return fmt.Errorf("decode the response: %w", err)
+		return fmt.Errorf("decode the response: %w", usertext.Explain(nil, err))
 	}
 	return nil
 }
@@ -242,7 +255,11 @@ func (cl *client) copy(ctx context.Context, r request, w io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("read the response from %s: %w", cl.where, err)
 		}
-		return refusal(resp.StatusCode, body)
+		f := refusal(resp.StatusCode, body)
+		if cl.isTenant() && f.Code == exitDenied && !bytes.Contains(body, []byte(`"errorType"`)) { // only the query API's errors have this field
+			f.Text, f.Next = cl.where+" does not accept a tenant's token", tenantPortAdvice
+		}
+		return f
 	}
 	if _, err := io.Copy(w, in); err != nil {
 		return fmt.Errorf("read the response from %s: %w", cl.where, err)
@@ -283,6 +300,9 @@ func (cl *client) build(ctx context.Context, r request) (*http.Request, error) {
 	if cl.token != "" {
 		req.Header.Set("Authorization", "Bearer "+cl.token)
 	}
+	if r.tenant != "" {
+		req.Header.Set("THANOS-TENANT", r.tenant)
+	}
 	if r.id != "" {
 		req.Header.Set("Muster-Request-Id", r.id)
 	}
@@ -291,6 +311,8 @@ func (cl *client) build(ctx context.Context, r request) (*http.Request, error) {
 	}
 	return req, nil
 }
+
+const tenantPortAdvice = "a tenant's token works only with `muster query` at a node's --remote-write.address, such as --server http://HOST:19291; for https with a private CA, add --ca-file"
 
 // unreachable returns the error for a request that received no response.
 func (cl *client) unreachable(err error) *failure {
@@ -303,6 +325,8 @@ func (cl *client) unreachable(err error) *failure {
 		f.Next = "see `muster cluster status`"
 	case errors.Is(err, fs.ErrPermission):
 		f.Code, f.Next = exitDenied, "run the command as the server's user, or use --server with a token"
+	case cl.isTenant():
+		f.Next = tenantPortAdvice
 	case cl.token != "":
 		f.Next = "check that the node is running and that this is its --http.address"
 	default:
@@ -327,7 +351,7 @@ func rootCause(err error) error {
 }
 
 // refusal converts a non-2xx response to an error with the matching exit code.
-func refusal(status int, body []byte) error {
+func refusal(status int, body []byte) *failure {
 	f := &failure{Code: exitFailed, status: status}
 	if err := json.Unmarshal(body, f); err != nil || f.Text == "" {
 		f.Text = strings.TrimSpace(string(body))

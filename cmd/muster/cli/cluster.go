@@ -52,15 +52,18 @@ func clusterMembers(std stdio) *cli.Command {
 		Name:  "members",
 		Usage: "list the members",
 		Action: func(c *cli.Context) error {
-			return sendAndPrint(c, std, getRequest(membersPath), std.members)
+			return sendAndPrint(c, std, getRequest(membersPath), func(a struct{ Members []admin.Member }) {
+				st, _ := fetch[admin.Status](c, statusPath) // without the status, the table shows only the membership
+				std.members(a.Members, st)
+			})
 		},
 	}
 }
 
-func (s stdio) members(a struct{ Members []admin.Member }) {
-	rows := make([][]string, 0, len(a.Members))
-	for _, m := range a.Members {
-		rows = append(rows, []string{m.Name, m.Address, dash(m.Zone), m.State, fmt.Sprint(m.Weight), fmt.Sprint(m.Incarnation), m.Store, fmt.Sprint(m.Version)})
+func (s stdio) members(members []admin.Member, st admin.Status) {
+	rows := make([][]string, 0, len(members))
+	for _, m := range members {
+		rows = append(rows, []string{m.Name, m.Address, dash(m.Zone), shownState(st, m.Name, m.State), fmt.Sprint(m.Weight), fmt.Sprint(m.Incarnation), m.Store, fmt.Sprint(m.Version)})
 	}
 	s.table([]string{"NODE", "ADDRESS", "ZONE", "STATE", "WEIGHT", "INCARNATION", "STORE", "VERSION"}, rows)
 }

@@ -51,7 +51,7 @@ func (s stdio) status(st admin.Status) {
 	rows := make([][]string, 0, len(st.Nodes))
 	for _, n := range st.Nodes {
 		rows = append(rows, []string{
-			n.Name, n.Address, dash(n.Zone), n.State, n.Role, contact(n), fmt.Sprint(n.Applied), fmt.Sprint(n.Lag),
+			n.Name, n.Address, dash(n.Zone), shownState(st, n.Name, n.State), n.Role, contact(n), fmt.Sprint(n.Applied), fmt.Sprint(n.Lag),
 			fmt.Sprint(n.Slots), thousands(n.Series), size(n.DiskFreeBytes), dash(n.Version),
 		})
 	}
@@ -79,6 +79,15 @@ func (s stdio) status(st admin.Status) {
 		}
 	}
 	s.senderGroups(st.SenderGroups)
+}
+
+// shownState returns a member's state for a table. In JSON, the state is the membership alone, which
+// stays active while the node is down.
+func shownState(st admin.Status, node, membership string) string {
+	if membership == "active" && st.IsSilent(node) {
+		return "unreachable"
+	}
+	return membership
 }
 
 // senderGroups prints, for each group of HA Prometheus replicas, the sender whose samples are

@@ -42,6 +42,8 @@ type failure struct {
 	Writes      string                   `json:"writes,omitempty"`
 	// RequestID is the ID with which to retry a change whose outcome is unknown.
 	RequestID string `json:"request_id,omitempty"`
+	// Warnings describes input that the command ignored.
+	Warnings []string `json:"warnings,omitempty"`
 
 	cause error
 	// status is the HTTP status code, or 0 if there was no response.
@@ -125,16 +127,17 @@ func commandOf(argv []string) string {
 
 // argsWantJSON searches the raw arguments for -o json, because an invalid command line may prevent
 // the flags from being parsed.
-func argsWantJSON(argv []string) bool {
+func argsWantJSON(argv []string) (wanted bool) {
 	for i, a := range argv {
-		if slices.Contains([]string{"-o=json", "--o=json", "--output=json", "-output=json"}, a) {
-			return true
+		flag, value, hasValue := strings.Cut(a, "=")
+		if !hasValue && i+1 < len(argv) {
+			value = argv[i+1]
 		}
-		if (a == "-o" || a == "--output" || a == "--o") && i+1 < len(argv) && argv[i+1] == "json" {
-			return true
+		if slices.Contains([]string{"-o", "--o", "--output", "-output"}, flag) && (value == "json" || value == "text") {
+			wanted = value == "json"
 		}
 	}
-	return false
+	return wanted
 }
 
 // leaderless returns output lines that list the unreachable voters and what still works without a

@@ -13,7 +13,7 @@ import (
 	"github.com/xrash/smetrics"
 
 	"github.com/muster-metrics/muster/api/usertext"
-	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
 
 // globalFlags returns the flags that may appear anywhere on the command line.
@@ -21,7 +21,7 @@ func globalFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "data-dir", Usage: "data directory of the node", DefaultText: "/var/lib/muster if it exists, else ./data; if only one contains node data, that one", EnvVars: []string{"MUSTER_DATA_DIR"}},
 		&cli.StringFlag{Name: "server", Usage: "operator address of a node, such as https://n1:10902", DefaultText: "the socket in the data directory", EnvVars: []string{"MUSTER_SERVER"}},
-		&cli.StringFlag{Name: "token-file", Usage: "file with an operator token, for --server", EnvVars: []string{"MUSTER_TOKEN_FILE"}},
+		&cli.StringFlag{Name: "token-file", Usage: "file with an operator token, for --server; muster query also accepts a tenant token", EnvVars: []string{"MUSTER_TOKEN_FILE"}},
 		&cli.StringFlag{Name: "ca-file", Usage: "file with CA certificates, for --server", DefaultText: "the CA pinned by the token", EnvVars: []string{"MUSTER_CA_FILE"}},
 		&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "text or json", Value: "text"},
 	}
@@ -32,6 +32,11 @@ func checkOutputFlag(c *cli.Context) error {
 		return usageError(fmt.Errorf("-o %q: want text or json", o))
 	}
 	return nil
+}
+
+// listOf returns the distinct values from all occurrences of a StringSliceFlag, in order.
+func listOf(c *cli.Context, flag string) []string {
+	return fields.Distinct(splitList(flagText(c, flag)))
 }
 
 // setVariable makes a flag such as --a.b-c also settable through the environment variable
@@ -75,12 +80,8 @@ func normalizeValue(f cli.Flag, text string) string {
 		if b, ok := usertext.Bool(text); ok {
 			return strconv.FormatBool(b)
 		}
-	case *cli.StringFlag:
+	case *cli.StringFlag, *cli.StringSliceFlag:
 		return usertext.Word(text)
-	case *cli.StringSliceFlag:
-		if f.Names()[0] == "store-gateway.address" { // the quotes around A|B remain in some environment files
-			return usertext.Word(text)
-		}
 	}
 	return text
 }
@@ -138,7 +139,7 @@ func warnUnknownVariables(args []string, to io.Writer) {
 		if v.similar != "" {
 			v.similar = ": did you mean " + v.similar + "?"
 		}
-		fmt.Fprintf(to, "warning: unknown environment variable %s%s\n", display.Visible(v.name, ""), v.similar)
+		printWarning(to, "unknown environment variable "+v.name+v.similar)
 	}
 }
 
@@ -155,6 +156,8 @@ func ValueOf(f cli.Flag) string {
 		return "a number"
 	case *cli.BoolFlag:
 		return "true or false"
+	case *cli.StringSliceFlag:
+		return "a list"
 	default:
 		return ""
 	}

@@ -148,7 +148,7 @@ func flagTexts(c *cli.Context, names map[string]string) map[string]string {
 	set := maps.Clone(names)
 	maps.DeleteFunc(set, func(name, _ string) bool { return !c.IsSet(name) })
 	for name := range set {
-		set[name] = fmt.Sprint(c.Value(name))
+		set[name] = flagText(c, name)
 	}
 	return set
 }
@@ -193,8 +193,8 @@ func ringTexts(c *cli.Context) func(object []byte) (asked, has map[string]string
 		}
 		asked = flagTexts(c, has)
 		for _, field := range []string{"tenants", "nodes"} {
-			if text, isSet := asked[field]; isSet {
-				asked[field] = sorted(splitList(text))
+			if _, isSet := asked[field]; isSet {
+				asked[field] = sorted(listOf(c, field))
 			}
 		}
 		return asked, has, nil

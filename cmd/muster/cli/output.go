@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -75,10 +74,8 @@ func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys
 // omitted because they apply anyway.
 func onSameNode(c *cli.Context, command string) string {
 	for _, f := range globalFlags() {
-		flag := f.(*cli.StringFlag)
-		value := c.String(flag.Name)
-		if len(flag.EnvVars) > 0 && value != "" && os.Getenv(flag.EnvVars[0]) != value {
-			command += " --" + flag.Name + " " + shellWord(value)
+		if name := f.Names()[0]; name != "output" && isGiven(c, name) {
+			command += " --" + name + " " + shellWord(c.String(name))
 		}
 	}
 	return command

@@ -25,6 +25,8 @@ func queryCommand(std stdio) *cli.Command {
 		Name:      "query",
 		Usage:     "run a PromQL query",
 		ArgsUsage: "'EXPR'",
+		Description: "With a tenant's token, --server is a node's --remote-write.address, and the token selects the tenant:\n" +
+			"   muster query --server http://n1:19291 --token-file team-a.token 'count(up)'",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant to query"},
 			&cli.BoolFlag{Name: "all-tenants", Usage: "query all tenants; series get the tenant label"},
@@ -36,8 +38,8 @@ func queryCommand(std stdio) *cli.Command {
 		},
 		Action: func(c *cli.Context) error {
 			expr := c.Args().First()
-			if (c.String("tenant") == "") == !c.Bool("all-tenants") {
-				return usageError(errors.New("muster query needs -t TENANT or --all-tenants"))
+			if err := checkQueryScope(c); err != nil {
+				return err
 			}
 			r, err := queryRequest(c, expr)
 			if err != nil {
@@ -46,6 +48,9 @@ func queryCommand(std stdio) *cli.Command {
 			cl, err := newClient(c)
 			if err != nil {
 				return err
+			}
+			if cl.isTenant() {
+				r.tenant = c.String("tenant")
 			}
 			raw, err := cl.raw(c.Context, r)
 			if f := (*failure)(nil); errors.As(err, &f) && strings.HasPrefix(f.Text, incompletePrefix) {
@@ -57,7 +62,7 @@ func queryCommand(std stdio) *cli.Command {
 					f.Text, f.Next = state.ErrNoCluster.Error(), "run `muster cluster init` here, or `muster cluster join`"
 				}
 			}
-			if err == nil {
+			if err == nil && !cl.isTenant() {
 				err = checkTenant(c, cl)
 			}
 			if err != nil {
@@ -69,6 +74,28 @@ func queryCommand(std stdio) *cli.Command {
 			return std.samples(raw)
 		},
 	}
+}
+
+// checkQueryScope checks that either a flag or a tenant's token selects the tenants to query.
+func checkQueryScope(c *cli.Context) error {
+	one, all := c.String("tenant") != "", c.Bool("all-tenants")
+	if c.String("server") != "" {
+		cl, err := newClient(c)
+		switch {
+		case err != nil:
+			return err
+		case cl.isTenant() && all:
+			return usageError(errors.New("--all-tenants needs an operator token, but --token-file has a tenant's token"))
+		case cl.isTenant():
+			return nil
+		}
+	} else if !one && !all && c.String("token-file") != "" {
+		return usageError(errors.New("muster query needs -t TENANT or --all-tenants; to use a tenant's token, add --server http://HOST:19291"))
+	}
+	if one == all {
+		return usageError(errors.New("muster query needs -t TENANT or --all-tenants"))
+	}
+	return nil
 }
 
 // checkTenant returns an error if the tenant does not exist, in which case the query result would
@@ -134,6 +161,7 @@ func queryRequest(c *cli.Context, expr string) (request, error) {
 func (s stdio) samples(raw []byte) error {
 	var a struct {
 		Warnings []string `json:"warnings"`
+		Infos    []string `json:"infos"`
 		Data     struct {
 			ResultType string          `json:"resultType"`
 			Result     json.RawMessage `json:"result"`
@@ -146,7 +174,10 @@ func (s stdio) samples(raw []byte) error {
 		if strings.HasPrefix(w, incompletePrefix) {
 			s.notef("the result is incomplete\n")
 		}
-		s.notef("warning: %s\n", display.Visible(w, ""))
+		printWarning(s.err, w)
+	}
+	for _, info := range a.Infos {
+		s.notef("info: %s\n", display.Visible(info, ""))
 	}
 	switch a.Data.ResultType {
 	case "vector":

@@ -11,8 +11,8 @@ import (
 // ringFlags returns the flags shared by `ring create` and `ring set`.
 func ringFlags() []cli.Flag {
 	return changeFlags(
-		&cli.StringFlag{Name: "tenants", Usage: "tenant names and patterns that the ring claims: a,team-*", DefaultText: "all that no other ring claims"},
-		&cli.StringFlag{Name: "nodes", Usage: "nodes that the ring may use: n1,n2", DefaultText: "all active nodes"},
+		&cli.StringSliceFlag{Name: "tenants", Usage: "tenant names and patterns that the ring claims: a,team-*", DefaultText: "all that no other ring claims"},
+		&cli.StringSliceFlag{Name: "nodes", Usage: "nodes that the ring may use: n1,n2", DefaultText: "all active nodes"},
 		&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample"},
 		&cli.StringFlag{Name: "write-quorum", Value: "majority", Usage: "replicas that must store a write before it is acknowledged: one, majority or all"},
 	)
@@ -28,7 +28,7 @@ func ringCreate(std stdio) *cli.Command {
 			}
 			name := c.Args().First()
 			ring := migrate.Ring{
-				Name: name, Tenants: splitList(c.String("tenants")), Nodes: splitList(c.String("nodes")),
+				Name: name, Tenants: listOf(c, "tenants"), Nodes: listOf(c, "nodes"),
 				ReplicationFactor: c.Int("replication-factor"), WriteQuorum: c.String("write-quorum"), Slots: c.Int("slots"),
 			}
 			err := sendChange(c, std, "created ring "+name, request{method: http.MethodPut, path: ringPath(name), body: ring, ifVersion: new(int64)})
@@ -55,10 +55,10 @@ func ringSet(std stdio) *cli.Command {
 				ring.WriteQuorum = c.String("write-quorum")
 			}
 			if c.IsSet("tenants") {
-				ring.Tenants = splitList(c.String("tenants"))
+				ring.Tenants = listOf(c, "tenants")
 			}
 			if c.IsSet("nodes") {
-				ring.Nodes = splitList(c.String("nodes"))
+				ring.Nodes = listOf(c, "nodes")
 			}
 			version := int64(ring.Version)
 			ring.Version, ring.Changed, ring.ChangedBy = 0, "", "" // read-only fields, set by the server

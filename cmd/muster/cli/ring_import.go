@@ -39,6 +39,11 @@ func ringImport(std stdio) *cli.Command {
 			if err != nil {
 				return err
 			}
+			for _, endpoint := range sortedKeys(tr.NodeOf) {
+				if !slices.ContainsFunc(rings, func(h migrate.Hashring) bool { return h.HasEndpoint(endpoint) }) {
+					warn(c, "--node "+endpoint+" is ignored: the file has no such endpoint")
+				}
+			}
 			t, err := tr.Translate(rings)
 			if err != nil {
 				return usageError(err)
@@ -68,6 +73,9 @@ func newTranslator(c *cli.Context) (*migrate.Translator, error) {
 		endpoint, node, ok := strings.Cut(pair, "=")
 		if !ok || endpoint == "" || node == "" {
 			return nil, usageError(fmt.Errorf("--node %q: want ENDPOINT=NODE", pair))
+		}
+		if tr.NodeOf[endpoint] != "" {
+			warnOfRepeatedKey(c, "--node "+endpoint)
 		}
 		tr.NodeOf[endpoint] = node
 	}

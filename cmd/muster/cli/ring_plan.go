@@ -16,10 +16,10 @@ func ringPlan(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "plan", Usage: "preview which slots would move if nodes were added, removed or changed", ArgsUsage: "[RING]",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "add", Usage: "nodes to add; need not be members: n4,n5"},
-			&cli.StringFlag{Name: "remove", Usage: "nodes to remove: n1"},
-			&cli.StringFlag{Name: "weight", Usage: "new weights: n2=200,n3=50; nodes start with 100"},
-			&cli.StringFlag{Name: "zone", Usage: "new zones: n2=b,n4=c; n2= means no zone"},
+			&cli.StringSliceFlag{Name: "add", Usage: "nodes to add; need not be members: n4,n5"},
+			&cli.StringSliceFlag{Name: "remove", Usage: "nodes to remove: n1"},
+			&cli.StringSliceFlag{Name: "weight", Usage: "new weights: n2=200,n3=50; nodes start with 100"},
+			&cli.StringSliceFlag{Name: "zone", Usage: "new zones: n2=b,n4=c; n2= means no zone"},
 			&cli.IntFlag{Name: "replication-factor", Usage: "new number of replicas", DefaultText: "unchanged"},
 		},
 		Action: func(c *cli.Context) error {
@@ -33,7 +33,7 @@ func ringPlan(std stdio) *cli.Command {
 				return usageError(err)
 			}
 			body := map[string]any{
-				"add": splitList(c.String("add")), "remove": splitList(c.String("remove")), "weight": weights, "zone": zones,
+				"add": listOf(c, "add"), "remove": listOf(c, "remove"), "weight": weights, "zone": zones,
 			}
 			if c.IsSet("replication-factor") {
 				body["replication_factor"] = c.Int("replication-factor")
@@ -48,11 +48,14 @@ func (s stdio) plan(p admin.Plan) { ringreport.Plan(s.out, p) }
 // parseNodeValues parses a flag of the form n1=VALUE,n2=VALUE.
 func parseNodeValues[T any](c *cli.Context, flag string, parse func(string) (T, error)) (map[string]T, error) {
 	out := map[string]T{}
-	for _, pair := range splitList(c.String(flag)) {
+	for _, pair := range splitList(flagText(c, flag)) {
 		node, text, found := strings.Cut(pair, "=")
 		value, err := parse(text)
-		if _, twice := out[node]; err != nil || !found || node == "" || twice {
-			return nil, fmt.Errorf("--%s %q: want NODE=%s, at most once per node", flag, pair, strings.ToUpper(flag))
+		if err != nil || !found || node == "" {
+			return nil, fmt.Errorf("--%s %q: want NODE=%s", flag, pair, strings.ToUpper(flag))
+		}
+		if _, twice := out[node]; twice {
+			warnOfRepeatedKey(c, "--"+flag+" "+node)
 		}
 		out[node] = value
 	}

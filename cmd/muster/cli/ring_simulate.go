@@ -22,7 +22,7 @@ func ringSimulate(std stdio) *cli.Command {
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "nodes", Value: 30, Usage: "nodes before the change"},
 			&cli.IntFlag{Name: "zones", Value: 3, Usage: "number of zones; nodes are assigned round-robin"},
-			&cli.StringFlag{Name: "weights", Usage: "node weights, assigned round-robin: 100,100,200", DefaultText: "all equal"},
+			&cli.StringSliceFlag{Name: "weights", Usage: "node weights, assigned round-robin: 100,100,200", DefaultText: "all equal"},
 			&cli.IntFlag{Name: "add", Value: 1, Usage: "nodes to add, one at a time"},
 			&cli.IntFlag{Name: "remove", Usage: "nodes to remove afterwards, oldest first"},
 			&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample"},
@@ -77,7 +77,7 @@ func simulationInput(c *cli.Context) (simulate.Input, error) {
 	if err != nil {
 		return simulate.Input{}, fmt.Errorf("--series: %w", err)
 	}
-	weights, err := parseWeights(c.String("weights"))
+	weights, err := parseWeights(flagText(c, "weights"))
 	if err != nil {
 		return simulate.Input{}, fmt.Errorf("--weights: %w", err)
 	}

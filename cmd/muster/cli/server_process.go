@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime/pprof"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/urfave/cli/v2"
 
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/logging"
 	"github.com/muster-metrics/muster/cmd/muster/server"
@@ -42,6 +44,12 @@ func runServer(c *cli.Context, std stdio) (err error) {
 	cfg, err := serverConfig(c, slog.New(throttle.Handler(handler)))
 	if err != nil {
 		return usageError(err)
+	}
+	for _, line := range slices.Concat(ignoredFlags(c), cfg.Tracing.Warnings()) {
+		cfg.Log.Warn("part of the configuration is ignored", "reason", line)
+	}
+	if err := usertext.CheckPasted(cfg.Bucket); err != nil {
+		cfg.Log.Warn("the bucket configuration may be misread", "source", cfg.BucketSource, "err", err)
 	}
 	cfg.Reload, cfg.Collectors = reload, []prometheus.Collector{droppedLines("stalled", queue.Dropped), droppedLines("repeated", throttle.Suppressed)}
 	slog.SetDefault(cfg.Log) // libraries that use the default logger then write to the node's log

@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"net/http"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -24,8 +23,9 @@ func settingsCommand(std stdio) *cli.Command {
 			},
 			{
 				Name: "set", Usage: "change settings, such as max_tenants=500 or tenant_defaults.retention=30d", ArgsUsage: "FIELD=VALUE ...",
-				Flags:  changeFlags(retentionNowFlag()),
-				Action: func(c *cli.Context) error { return setSettings(c, std) },
+				Description: "The value default resets a setting, unless the setting holds a name, as default_tenant does. The value null resets any setting.",
+				Flags:       changeFlags(retentionNowFlag()),
+				Action:      func(c *cli.Context) error { return setSettings(c, std) },
 			},
 		},
 	}
@@ -41,21 +41,13 @@ func setSettings(c *cli.Context, std stdio) error {
 	version := fields.RemoveReadOnly(settings, admin.SettingsFields())
 	auth, label, before := settings["tenant_auth"], settings["split_tenant_label"], map[string]string{}
 	admin.Flatten("", settings, before)
-	for _, a := range c.Args().Slice() {
-		field, value, ok := strings.Cut(a, "=")
-		if !ok {
-			return usageError(fmt.Errorf("%q: want FIELD=VALUE", a))
-		}
-		v, err := fields.SettingValue(field, value)
-		if err == nil {
-			err = fields.Set(settings, field, v)
-		}
-		if err != nil {
-			return usageError(fmt.Errorf("%q: %w", a, err))
-		}
+	warnings, err := fields.Assign(settings, c.Args().Slice())
+	if err != nil {
+		return usageError(err)
 	}
+	warn(c, warnings...)
 	r := withChangeFlags(c, request{method: http.MethodPut, path: settingsPath, query: queryOf(c, "now"), body: settings, ifVersion: &version})
-	err = sendAndPrint(c, std, r, func(a admin.PutOutcome) {
+	err = sendPut(c, std, r, func(a admin.PutOutcome) {
 		std.changed("changed the settings", a.Outcome)
 		for _, line := range fields.SettingsChanges(before, settings) {
 			std.printf("  %s\n", line)
@@ -63,6 +55,9 @@ func setSettings(c *cli.Context, std stdio) error {
 		std.shorterRetention("", a.ShorterRetention, a.DryRun)
 		std.bucketRetention("", a.BucketOutcome, a.DryRun)
 	})
+	if settings["tenant_auth"] == nil { // the setting was reset
+		settings["tenant_auth"] = "token"
+	}
 	if err == nil && settings["tenant_auth"] != auth {
 		explainTenantAuth(c, std, fmt.Sprint(settings["tenant_auth"]), fmt.Sprint(settings["default_tenant"]))
 	}

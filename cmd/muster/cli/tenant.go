@@ -50,9 +50,14 @@ const tenantsPath = "/api/v1/tenants"
 
 func tenantPath(id string) string { return tenantsPath + "/" + url.PathEscape(id) }
 
-func showTenant(c *cli.Context, std stdio, id string) error {
+func showTenantRequest(id string) request {
 	r := getRequest(tenantPath(id))
 	r.query = url.Values{"effective_defaults": {"true"}, "placement": {"true"}}
+	return r
+}
+
+func showTenant(c *cli.Context, std stdio, id string) error {
+	r := showTenantRequest(id)
 	raw, err := sendRequest(c, r)
 	if f := (*failure)(nil); errors.As(err, &f) && r.query.Has(f.Field) { // older releases reject these parameters
 		return showObject(c, std, r.path)
@@ -123,7 +128,7 @@ func tenantToken(std stdio) *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", Usage: "create a tenant token and show it once", ArgsUsage: "ID",
-				Flags:  changeFlags(ttlFlag("no limit"), &cli.StringFlag{Name: "access", Usage: "read, write or read-write", DefaultText: "read-write"}),
+				Flags:  changeFlags(ttlFlag("no limit"), &cli.StringSliceFlag{Name: "access", Usage: "read, write or read-write", DefaultText: "read-write"}),
 				Action: func(c *cli.Context) error { return createTenantToken(c, std) },
 			},
 			{

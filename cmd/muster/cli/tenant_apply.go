@@ -31,7 +31,8 @@ func tenantApply(std stdio) *cli.Command {
 		Usage: "create and update tenants to match a file; idempotent",
 		Description: "The file contains tenant objects as `tenant show` prints them, in YAML or JSON: a list, a list named\n" +
 			"tenants, or one object per document. Omitted fields inherit from the\n" +
-			"tenant_defaults setting. --prune deletes tenants that are not in the file, with their samples, except\n" +
+			"tenant_defaults setting. Read-only fields, such as ring, get a warning if they differ.\n" +
+			"--prune deletes tenants that are not in the file, with their samples, except\n" +
 			"the default_tenant. With --prune, an empty file is refused.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "tenant file; - reads stdin"},
@@ -49,8 +50,8 @@ func tenantApply(std stdio) *cli.Command {
 				return fmt.Errorf("read the tenants: %w", err)
 			}
 			wanted, err := fields.ParseTenants(bytes.NewReader(raw))
-			if err != nil {
-				return usageError(fmt.Errorf("%s: %w", file, err))
+			if err := checkParsed(c, file, raw, err); err != nil {
+				return err
 			}
 			if len(wanted) == 0 && c.Bool("prune") {
 				return usageError(fmt.Errorf("%s has no tenants: --prune would delete all tenants", file))
@@ -85,6 +86,7 @@ type tenantChange struct {
 	ShorterRetention *admin.ShorterRetention `json:"shorter_retention,omitempty"`
 	admin.BucketOutcome
 
+	warnings []string
 	query    url.Values
 	version  int64
 	body     map[string]any
@@ -123,11 +125,14 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 	check := func(t *tenantChange) error {
 		var a admin.PutOutcome
 		err := cl.do(c.Context, t.request(true), &a)
-		t.ShorterRetention, t.BucketOutcome = a.ShorterRetention, a.BucketOutcome
+		t.ShorterRetention, t.BucketOutcome, t.warnings = a.ShorterRetention, a.BucketOutcome, a.Warnings
 		return err
 	}
 	if t, _, err := forEachTenant(plan.Tenants, check, func(*tenantChange) {}); err != nil {
 		return tenantError(t.ID, "nothing was changed", err)
+	}
+	for _, t := range plan.Tenants {
+		warn(c, t.warnings...)
 	}
 	if !plan.DryRun {
 		if err := plan.execute(c, std, cl); err != nil {
@@ -225,21 +230,25 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 	if err := cl.do(c.Context, getRequest(settingsPath), &settings); err != nil {
 		return nil, err
 	}
-	existing, versions := map[string]map[string]string{}, map[string]int64{}
+	existing, versions := map[string]fields.Tenant{}, map[string]int64{}
 	for _, raw := range objects {
 		var o struct{ Version int64 }
 		specs, err := fields.ParseTenants(bytes.NewReader(raw))
 		if err != nil || len(specs) != 1 || json.Unmarshal(raw, &o) != nil {
 			return nil, fmt.Errorf("parse the tenants from %s (the server may run a different version): %w", cl.where, err)
 		}
-		existing[specs[0].ID], versions[specs[0].ID] = specs[0].Fields, o.Version
+		existing[specs[0].ID], versions[specs[0].ID] = specs[0], o.Version
 	}
 	plan := &tenantPlan{DryRun: c.Bool("dry-run"), Kept: []string{}, Tenants: []tenantChange{}}
 	inFile := map[string]bool{}
 	for _, t := range wanted {
 		inFile[t.ID] = true
 		before, exists := existing[t.ID]
-		change := tenantChange{ID: t.ID, Change: "~", Fields: t.Differences(before), version: versions[t.ID], body: t.Body(), query: queryOf(c, "now")}
+		change := tenantChange{ID: t.ID, Change: "~", Fields: t.Differences(before.Fields), version: versions[t.ID], body: t.Body(), query: queryOf(c, "now")}
+		if exists && len(change.Fields) == 0 { // otherwise the response to the change has this warning
+			warn(c, admin.RingWarning(t.ID, t.Ring(), before.Ring())...)
+		}
+		warnOfReadOnlyFields(c, cl, t, before)
 		switch {
 		case !exists:
 			change.Change = "+"
@@ -263,6 +272,20 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 		}
 	}
 	return plan, nil
+}
+
+// warnOfReadOnlyFields warns of the server-computed fields whose values in the file differ from
+// those of the actual tenant, which is empty if it does not exist.
+func warnOfReadOnlyFields(c *cli.Context, cl *client, wanted, actual fields.Tenant) {
+	if actual.ID != "" && wanted.ReadOnly["placement"]+wanted.ReadOnly["effective_defaults"] != "" { // the list of tenants omits these fields
+		raw, _ := cl.raw(c.Context, showTenantRequest(actual.ID)) // if the values are unknown, they get a warning
+		if shown, _ := fields.ParseTenants(bytes.NewReader(raw)); len(shown) == 1 {
+			actual = shown[0]
+		}
+	}
+	if ignored := wanted.IgnoredFields(actual); len(ignored) > 0 {
+		warn(c, "tenant "+wanted.ID+": read-only fields are ignored: "+strings.Join(ignored, ", "))
+	}
 }
 
 func (s stdio) tenantChange(t tenantChange) {

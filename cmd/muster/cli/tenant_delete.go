@@ -16,7 +16,7 @@ func tenantDelete(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "delete", Usage: "delete a tenant; `muster tenant undelete` can restore it within deletion_delay", ArgsUsage: "ID", Flags: changeFlags(
 			&cli.BoolFlag{Name: "now", Usage: "free the disk space immediately; the tenant cannot be restored"},
-			&cli.StringFlag{Name: "replicas", Usage: "with --now: also mark blocks with these replica labels for deletion, even if another cluster uploaded them: a,b"}),
+			&cli.StringSliceFlag{Name: "replicas", Usage: "with --now: also mark blocks with these replica labels for deletion, even if another cluster uploaded them: a,b"}),
 		Action: func(c *cli.Context) error {
 			id := c.Args().First()
 			if c.IsSet("replicas") && !c.Bool("now") {

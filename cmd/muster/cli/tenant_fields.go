@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"os"
 	"slices"
 	"strings"
 
@@ -38,6 +39,8 @@ func tenantFlags(create bool) []cli.Flag {
 			flags = append(flags, &cli.Int64Flag{Name: name, Usage: f.Description, DefaultText: text})
 		case admin.BoolField:
 			flags = append(flags, &cli.BoolFlag{Name: name, Usage: f.Description, DefaultText: text})
+		case admin.NamesField:
+			flags = append(flags, &cli.StringSliceFlag{Name: name, Usage: f.Description, DefaultText: text})
 		case admin.ListField:
 			flags = append(flags, &cli.StringFlag{Name: name, Usage: "file with " + f.Description + "; - reads stdin, and [] is the empty list", DefaultText: text})
 		default:
@@ -45,6 +48,30 @@ func tenantFlags(create bool) []cli.Flag {
 		}
 	}
 	return flags
+}
+
+// resetsTenantField reports whether a command's flag belongs to a tenant field and has the value
+// that resets the field. A file of relabel rules with that name takes precedence.
+func resetsTenantField(command, flag, value string) bool {
+	if command != "muster tenant set" && command != "muster tenant create" || value != fields.Default {
+		return false
+	}
+	return slices.ContainsFunc(editableTenantFields(), func(f admin.Field) bool {
+		if TenantFlag(f) != flag {
+			return false
+		}
+		file, err := os.Stat(value)
+		return f.Type != admin.ListField || err != nil || file.IsDir()
+	})
+}
+
+// resetTenantFields removes the fields whose flags have the value "default" from a tenant object.
+func resetTenantFields(c *cli.Context, tenant map[string]any) {
+	for _, f := range editableTenantFields() {
+		if slices.Contains(typedFlagsOf(c).reset, TenantFlag(f)) {
+			fields.Reset(tenant, f.Path)
+		}
+	}
 }
 
 // tenantFromFlags returns a tenant object with the fields whose flags are set.
@@ -58,9 +85,9 @@ func tenantFromFlags(c *cli.Context) (map[string]any, error) {
 		value := c.Value(flag)
 		switch f.Type {
 		case admin.NamesField:
-			value = fields.Names(c.String(flag))
+			value = fields.Distinct(fields.Names(flagText(c, flag)))
 		case admin.ListField:
-			rules, err := readRelabelFile(c.String(flag))
+			rules, err := readRelabelFile(c, c.String(flag))
 			if err != nil {
 				return nil, err
 			}

@@ -25,7 +25,7 @@ func tenantRelabel(std stdio) *cli.Command {
 			}
 			body := map[string]any{"series": series}
 			if c.IsSet("relabel") {
-				rules, err := readRelabelFile(c.String("relabel"))
+				rules, err := readRelabelFile(c, c.String("relabel"))
 				if err != nil {
 					return err
 				}
@@ -51,7 +51,7 @@ func (s stdio) relabelled(a admin.RelabelResults) {
 }
 
 // readRelabelFile reads the relabelling rules that --relabel refers to.
-func readRelabelFile(name string) (json.RawMessage, error) {
+func readRelabelFile(c *cli.Context, name string) (json.RawMessage, error) {
 	raw := []byte(name) // the value may be an inline list, such as [], instead of a file name
 	if !strings.HasPrefix(name, "[") {
 		var err error
@@ -60,15 +60,12 @@ func readRelabelFile(name string) (json.RawMessage, error) {
 		}
 	}
 	list, err := usertext.Document(raw)
-	if err != nil {
-		return nil, usageError(fmt.Errorf("%s: %w", name, err))
-	}
-	if list == nil {
+	if err == nil && list == nil {
 		return nil, usageError(errors.New(name + " contains no list of rules; write [] for an empty list"))
 	}
-	text, err := fields.NormalizeRelabel(list)
-	if err != nil {
-		return nil, usageError(fmt.Errorf("%s: %w", name, err))
+	var text string
+	if err == nil {
+		text, err = fields.NormalizeRelabel(list)
 	}
-	return json.RawMessage(text), nil
+	return json.RawMessage(text), checkParsed(c, name, raw, err)
 }

@@ -14,6 +14,8 @@ import (
 func tenantSet(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "set", Usage: "change a tenant, or move it to another ring", ArgsUsage: "ID",
+		Description: "The value default resets a field, so that it follows the tenant_defaults setting again:\n" +
+			"--retention default. --ha=default resets all ha fields.",
 		Flags: changeFlags(append(tenantFlags(false), retentionNowFlag(),
 			&cli.StringFlag{Name: "ring", Usage: "ring to move the tenant to; cannot be combined with other fields"},
 			&cli.BoolFlag{Name: "delete-emptied", Usage: "with --ring: delete the old ring if it claims no other tenant"},
@@ -24,13 +26,14 @@ func tenantSet(std stdio) *cli.Command {
 			if err != nil {
 				return err
 			}
+			hasFields := len(changes) > 0 || len(typedFlagsOf(c).reset) > 0 || c.Bool("now")
 			if c.IsSet("ring") || c.IsSet("delete-emptied") {
-				if len(changes) > 0 || c.Bool("now") {
+				if hasFields {
 					return usageError(errors.New("--ring cannot be combined with other fields: set them in a separate command"))
 				}
 				return moveTenant(c, std, id)
 			}
-			if len(changes) == 0 && !c.Bool("now") {
+			if !hasFields {
 				std.notef("Tenant %s is unchanged: no field was given, such as --retention 30d.\n", id)
 				return nil
 			}
@@ -39,6 +42,7 @@ func tenantSet(std stdio) *cli.Command {
 				return err
 			}
 			version := fields.RemoveReadOnly(tenant, admin.TenantFields())
+			resetTenantFields(c, tenant)
 			for name, change := range changes {
 				changed, _ := change.(map[string]any)
 				if object, exists := tenant[name].(map[string]any); exists {

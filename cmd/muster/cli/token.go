@@ -64,9 +64,14 @@ func ttlFlag(byDefault string) cli.Flag {
 
 func createTenantToken(c *cli.Context, std stdio) error {
 	body := map[string]any{}
-	restricted := c.IsSet("access") && c.String("access") != "read-write"
+	kinds := listOf(c, "access")
+	access := strings.Join(kinds, ",")
+	if len(kinds) > 1 && !slices.ContainsFunc(kinds, func(k string) bool { return k != "read" && k != "write" && k != "read-write" }) {
+		access = "read-write"
+	}
+	restricted := c.IsSet("access") && access != "read-write"
 	if restricted { // older releases refuse the field
-		body["access"] = c.String("access")
+		body["access"] = access
 	}
 	if err := createToken(c, std, tenantPath(c.Args().First())+"/tokens", body); err != nil || !restricted {
 		return err

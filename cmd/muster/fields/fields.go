@@ -37,6 +37,32 @@ func Set(object map[string]any, path string, value any) error {
 	return Set(inner, rest, value)
 }
 
+// Default is the value that resets a field.
+const Default = "default"
+
+// Reset removes a field by its path, so that its default applies, along with the objects that
+// become empty. Resetting ha.enabled removes the whole ha object, because the presence of that
+// object enables deduplication.
+func Reset(object map[string]any, path string) {
+	outer, rest, isInner := strings.Cut(path, ".")
+	if inner, _ := object[outer].(map[string]any); isInner && path != "ha.enabled" {
+		if Reset(inner, rest); len(inner) > 0 || outer == "tenant_defaults" { // the server fills an omitted tenant_defaults with values
+			return
+		}
+	}
+	delete(object, outer)
+}
+
+// Distinct returns the first occurrence of each value, in order.
+func Distinct[T comparable](values []T) []T {
+	seen := map[T]bool{}
+	return slices.DeleteFunc(values, func(v T) bool {
+		was := seen[v]
+		seen[v] = true
+		return was
+	})
+}
+
 // Names splits a list of names separated by commas or spaces.
 func Names(text string) []string {
 	return append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...)

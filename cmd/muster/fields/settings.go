@@ -4,15 +4,64 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// SettingValue parses the value of a FIELD=VALUE argument according to the field's type. The value
-// null selects the default.
+// Assign applies FIELD=VALUE arguments to the settings, in order. A list of names collects its
+// repetitions. Assign returns a warning for each argument that is not used.
+func Assign(settings map[string]any, args []string) (warnings []string, err error) {
+	assigned := map[string]any{}
+	for _, arg := range args {
+		path, text, ok := strings.Cut(arg, "=")
+		if !ok {
+			return nil, fmt.Errorf("%q: want FIELD=VALUE", arg)
+		}
+		v, err := SettingValue(path, text)
+		if err != nil {
+			return nil, fmt.Errorf("%q: %w", arg, err)
+		}
+		f, known := fieldAt(admin.SettingsFields(), path)
+		if f.ReadOnly {
+			warnings = append(warnings, path+" is read-only and is ignored")
+		}
+		earlier, hadList := assigned[path].([]any)
+		if list, isList := v.([]any); isList && hadList && f.Type == admin.NamesField {
+			v = append(earlier, slices.DeleteFunc(list, func(name any) bool {
+				text, isText := name.(string)
+				return isText && slices.Contains(earlier, any(text))
+			})...)
+			delete(assigned, path)
+		}
+		for _, other := range slices.Sorted(maps.Keys(assigned)) {
+			if other == path || strings.HasPrefix(other, path+".") {
+				warnings = append(warnings, other+" was given more than once: only the last value is used")
+				delete(assigned, other)
+			}
+		}
+		assigned[path] = v
+		if v == nil && known {
+			Reset(settings, path)
+		} else if err := Set(settings, path, v); err != nil {
+			return nil, fmt.Errorf("%q: %w", arg, err)
+		}
+	}
+	return warnings, nil
+}
+
+// SettingValue parses the value of a FIELD=VALUE argument according to the field's type. It returns
+// nil for null and for the word default, which select the default. For a setting that holds a name,
+// such as default_tenant, that word is the name.
 func SettingValue(path, text string) (any, error) {
+	f, known := fieldAt(admin.SettingsFields(), path)
+	isName := f.Type == admin.TextField && f.Values == nil && !strings.HasPrefix(path, "tenant_defaults.")
+	if text == Default && !isName {
+		return nil, nil //nolint:nilnil // nil is the JSON value that selects the default
+	}
 	var v any = text
 	if json.Valid([]byte(text)) {
 		dec := json.NewDecoder(strings.NewReader(text))
@@ -23,7 +72,9 @@ func SettingValue(path, text string) (any, error) {
 		}
 		v = wholeNumbers(v)
 	}
-	f, known := fieldAt(admin.SettingsFields(), path)
+	if err := usertext.CheckPasted([]byte(text)); err != nil && v == any(text) && strings.ContainsAny(text, "{[") {
+		return nil, err // invalid JSON, which would otherwise be taken as a string
+	}
 	if v == nil || !known {
 		return v, nil
 	}

@@ -1,10 +1,14 @@
 package fields
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -22,6 +26,10 @@ type Tenant struct {
 	ID     string
 	line   int
 	Fields map[string]string
+	// ReadOnly holds the server-computed fields that the definition contains, as JSON.
+	ReadOnly map[string]string
+	// written holds the durations before normalization, so that the server can warn of them.
+	written map[string]string
 }
 
 // ParseTenants parses tenant objects from YAML or JSON: one per document, in a list, or in a list
@@ -75,10 +83,10 @@ func tenantNodes(n *yaml.Node) ([]*yaml.Node, error) {
 }
 
 func parseTenant(n *yaml.Node) (Tenant, error) {
-	t := Tenant{line: n.Line, Fields: map[string]string{"state": "active"}}
+	t := Tenant{line: n.Line, Fields: map[string]string{"state": "active"}, ReadOnly: map[string]string{}, written: map[string]string{}}
 	err := eachField(n, "a tenant", func(key string, line int, value *yaml.Node) error {
 		if key == "limits" || key == "query" || key == "ha" || key == "otlp" {
-			if isNull(value) {
+			if isNull(value) || value.Value == Default {
 				return nil
 			}
 			if key == "ha" {
@@ -96,14 +104,22 @@ func parseTenant(n *yaml.Node) (Tenant, error) {
 	return t, err
 }
 
-// set parses and stores one tenant field. It ignores server-computed fields, so that the output of
+// set parses and stores one tenant field. It accepts server-computed fields, so that the output of
 // `tenant list -o json` is valid input for `tenant apply`.
 func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	f, known := fieldAt(admin.TenantFields(), path)
 	switch {
 	case !known:
 		return fmt.Errorf("line %d: unknown field %q", line, path)
-	case f.ReadOnly || isNull(value):
+	case isNull(value):
+		return nil
+	case f.ReadOnly:
+		var v any
+		_ = value.Decode(&v) // an invalid value differs from the server's, which is all that matters
+		text, _ := json.Marshal(v)
+		t.ReadOnly[path] = string(text)
+		return nil
+	case isDefault(f, value):
 		return nil
 	case f.Type == admin.ListField:
 		t.Fields[path], err = NormalizeRelabel(value)
@@ -141,6 +157,7 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 		if err != nil || d < 0 {
 			return fmt.Errorf("line %d: %s %q: want a duration such as 15d, 2h or 30m", line, path, text)
 		}
+		t.written[path] = text
 		if path == "out_of_order_window" { // apply the same minimum as the server, so that the values compare equal
 			d = max(d, admin.MinOutOfOrderWindow*time.Millisecond)
 		}
@@ -159,6 +176,13 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 
 // isNull reports whether a YAML field has no value, which selects its default.
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
+
+// isDefault reports whether a field has the value that resets it. In a field that holds names, the
+// word is a name if it is quoted, as it is in JSON.
+func isDefault(f admin.Field, n *yaml.Node) bool {
+	holdsNames := f.Type == admin.NamesField || f.Path == "ha.replica_label"
+	return n.Kind == yaml.ScalarNode && n.Value == Default && f.Path != "id" && (!holdsNames || n.Style == 0)
+}
 
 // eachField calls f for each field of a YAML mapping, including fields without a value. That
 // catches mistakes such as {exemplars: 1,5}, which YAML parses as the two fields "exemplars" and
@@ -211,13 +235,27 @@ func eachField(n *yaml.Node, what string, f func(key string, line int, value *ya
 func (t Tenant) Body() map[string]any {
 	out := map[string]any{}
 	for path, text := range t.Fields {
-		var value any = text
+		var value any = cmp.Or(t.written[path], text)
 		if f, _ := fieldAt(admin.TenantFields(), path); f.Type != admin.TextField && f.Type != admin.DurationField {
 			value = json.RawMessage(text) // a number, boolean or list, already in JSON form
 		}
 		_ = Set(out, path, value) // cannot fail: Tenant.set has validated the path
 	}
+	if ring := t.Ring(); ring != "" {
+		out["ring"] = ring // the server warns if the tenant gets another ring
+	}
 	return out
+}
+
+// Ring returns the ring that the definition names, or "".
+func (t Tenant) Ring() string { return strings.Trim(t.ReadOnly["ring"], `"`) }
+
+// IgnoredFields returns the sorted server-computed fields, other than the ring, that the definition
+// contains with a value that differs from the actual tenant's.
+func (t Tenant) IgnoredFields(actual Tenant) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.ReadOnly)), func(path string) bool {
+		return path == "ring" || t.ReadOnly[path] == actual.ReadOnly[path]
+	})
 }
 
 // Differences describes each tenant field that differs from the given previous values, which are

@@ -25,6 +25,11 @@ type Hashring struct {
 	Shuffle        *shuffleSharding  `yaml:"shuffle_sharding_config"`
 }
 
+// HasEndpoint reports whether the hashring lists an endpoint with this address.
+func (h Hashring) HasEndpoint(address string) bool {
+	return slices.ContainsFunc(h.Endpoints, func(e hashEndpoint) bool { return e.Address == address })
+}
+
 type shuffleSharding struct {
 	ShardSize    int               `yaml:"shard_size"`
 	CacheSize    int               `yaml:"cache_size"`
