@@ -20,6 +20,14 @@ const (
 	cortexHeader = "X-Scope-Orgid"
 )
 
+// A Thanos Query Frontend sends these values in thanosHeader and cortexHeader if its client names no
+// tenant. They are not ignored, because the frontend's cache would then be shared by all tenants.
+const (
+	thanosDefaultTenant  = "default-tenant"
+	cortexDefaultTenant  = "anonymous"
+	nameTenantToFrontend = "a client of a Thanos Query Frontend must name its tenant in the header THANOS-TENANT"
+)
+
 const howToAuthenticate = "send it as Authorization: Bearer TOKEN, or as the basic auth password"
 
 // byToken returns the tenant that owns the request's token, if the token allows the write or read.
@@ -125,7 +133,11 @@ func (t *Authenticator) namesTenant(r *http.Request) bool {
 // checkHeaders refuses a request whose tenant header names a different tenant than its credential.
 func (t *Authenticator) checkHeaders(r *http.Request, tenant string) *refusal {
 	if v := t.tenantHeader(r); v != "" && v != tenant {
-		return refuse(http.StatusForbidden, "the tenant header names %s, but the credential belongs to tenant %s", state.Quote(v), state.Quote(tenant))
+		hint := ""
+		if v == thanosDefaultTenant {
+			hint = "; " + nameTenantToFrontend
+		}
+		return refuse(http.StatusForbidden, "the tenant header names %s, but the credential belongs to tenant %s%s", state.Quote(v), state.Quote(tenant), hint)
 	}
 	return nil
 }
@@ -152,8 +164,12 @@ func checkAgreement(r *http.Request, names ...string) *refusal {
 			if first == "" {
 				firstName, first = name, v
 			} else if v != "" && v != first {
-				return refuse(http.StatusForbidden, "the tenant headers contradict each other: %s is %s, %s is %s: send only one",
-					firstName, state.Quote(first), name, state.Quote(v)).asFinal()
+				next := "send only one"
+				if first == thanosDefaultTenant && v == cortexDefaultTenant {
+					next = nameTenantToFrontend
+				}
+				return refuse(http.StatusForbidden, "the tenant headers contradict each other: %s is %s, %s is %s: %s",
+					firstName, state.Quote(first), name, state.Quote(v), next).asFinal()
 			}
 		}
 	}

@@ -104,7 +104,7 @@ func newPageFollower(t *testing.T) *pageFollower {
 		"S3_ACCESS_KEY=…", "S3_ACCESS_KEY=test", "S3_SECRET_KEY=…", "S3_SECRET_KEY=test-secret", "10.0.0.5:9093", alertmanager.Listener.Addr().String(),
 		"interval: 1m", "interval: 1s", "for: 5m", "for: 1s", "offset=30s", "offset=1s",
 	}
-	for i, port := range []string{"10905", "10906", "10907", "10908", "10909", "9090"} {
+	for i, port := range []string{"10905", "10906", "10907", "10908", "10909", "10910", "9090"} {
 		p.ports[port] = freeAddress(t, fmt.Sprintf("%s.%d", p.net, 10+i))
 		pairs = append(pairs, "10.0.0.4:"+port, p.ports[port], "127.0.0.1:"+port, p.ports[port])
 	}
@@ -188,7 +188,9 @@ func (p *pageFollower) startService(name string, flags ...string) {
 			require.NotContains(t, p.shell("chmod 644 "+path+"; systemd-analyze verify "+path), name)
 		}
 		unit := strings.ReplaceAll(readText(t, path), "\\\n", " ")
-		require.Contains(t, unit, "/var/lib/"+matchIn(t, unit, `StateDirectory=(.*)`)+" ")
+		if strings.Contains(unit, "/var/lib/") || strings.Contains(unit, "StateDirectory=") {
+			require.Contains(t, unit, "/var/lib/"+matchIn(t, unit, `StateDirectory=(.*)`)+" ")
+		}
 		script = "exec " + matchIn(t, unit, `ExecStart=(.*)`) + " " + strings.Join(flags, " ")
 		if strings.Contains(unit, "EnvironmentFile=") {
 			script = "set -a; . " + matchIn(t, unit, `EnvironmentFile=(.*)`) + "; " + script

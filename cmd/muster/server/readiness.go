@@ -134,7 +134,21 @@ func (r *readiness) closeIfReadsRefused(next http.Handler) http.Handler {
 	})
 }
 
-// ServeHTTP handles /-/ready.
+// serveHealthy handles /-/healthy.
+func serveHealthy(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "healthy") }
+
+// serveTenants handles /-/ready on the write port. It has the status of ServeHTTP but not the
+// reasons, which name nodes, directories and other tenants.
+func (r *readiness) serveTenants(w http.ResponseWriter, req *http.Request) {
+	operator := statusRecorder{header: http.Header{}, status: http.StatusOK}
+	if r.ServeHTTP(&operator, req); operator.status != http.StatusOK {
+		http.Error(w, "not ready: /-/ready on the operator port lists the reasons", operator.status)
+		return
+	}
+	fmt.Fprintln(w, "ready")
+}
+
+// ServeHTTP handles /-/ready on the operator port.
 func (r *readiness) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	lines := r.Failed()
 	trouble, all := r.storageRefusal()

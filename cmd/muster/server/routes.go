@@ -42,6 +42,11 @@ func (n *Node) writeRoutes() http.Handler {
 	for _, path := range prom.TenantQueryPaths() {
 		mux.Handle(path, own)
 	}
+	// HAProxy checks with OPTIONS. POST is left out, so that a misdirected sender gets no 2xx.
+	for _, method := range []string{http.MethodGet, http.MethodOptions} {
+		mux.HandleFunc(method+" /-/healthy", serveHealthy)
+		mux.HandleFunc(method+" /-/ready", n.Ready.serveTenants)
+	}
 	return toleratePathSlashes(mux, ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf))
 }
 
@@ -80,7 +85,7 @@ func (s *statusRecorder) Write(b []byte) (int, error) { return len(b), nil }
 func (n *Node) operatorRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.Reg, promhttp.HandlerOpts{Registry: n.Reg, EnableOpenMetrics: true}))
-	mux.HandleFunc("/-/healthy", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("healthy\n")) })
+	mux.HandleFunc("/-/healthy", serveHealthy)
 	mux.Handle("/-/ready", n.Ready)
 	t := n.cfg.Timing.WithDefaults()
 	mux.Handle("/api/v1/", compressed(admin.New(n.Cluster, admin.Config{
