@@ -161,8 +161,7 @@ type PutOutcome struct {
 	EndedDeletion    string            `json:"ended_deletion,omitempty"`
 	ShorterRetention *ShorterRetention `json:"shorter_retention,omitempty"`
 	BucketOutcome
-	// Warnings describes the fields that have no effect, or probably not the intended effect.
-	Warnings []string `json:"warnings,omitempty"`
+	FieldWarnings
 }
 
 // BucketOutcome describes how a change affects the blocks in the bucket.

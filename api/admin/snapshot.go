@@ -61,6 +61,7 @@ type Restored struct {
 	Changes  []state.ObjectDifference `json:"changes"`
 	Notes    []string                 `json:"notes"`
 	Outcome
+	FieldWarnings
 }
 
 // postSnapshot restores tenants, ring definitions, settings and operator tokens from the archive in
@@ -90,6 +91,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 		Notes:    append([]string{}, res.Difference.Notes...),
 		Outcome:  outcomeOf(res.Answer),
 	}
+	out.Warnings = a.restoreWarnings(archive.State, res.Difference.Objects)
 	if out.DryRun = dry; res.Answer == nil {
 		out.Revision = a.node.State().Revision()
 	}

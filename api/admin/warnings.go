@@ -14,6 +14,18 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
+// FieldWarnings is the part of a response that describes the fields that have no effect, or probably
+// not the intended effect.
+type FieldWarnings struct {
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// TakeWarnings removes the warnings from the response and returns them.
+func (f *FieldWarnings) TakeWarnings() (taken []string) {
+	taken, f.Warnings = f.Warnings, nil
+	return taken
+}
+
 // warnings collects the fields of a valid request that have no effect, or probably not the intended
 // effect. Every client sets tenants and settings through the admin API, so the rules are only here.
 type warnings struct {
@@ -70,6 +82,22 @@ func (a *api) settingsWarnings(st, next *state.State, o settingsObject) []string
 	if o.TenantDefaults != nil {
 		w.subject = "tenant_defaults."
 		a.checkSpec(&w, *o.TenantDefaults, next.TenantConfig(nil))
+	}
+	return w.lines
+}
+
+// restoreWarnings returns the warnings for the objects that a restore takes from a snapshot.
+func (a *api) restoreWarnings(snapshot *state.State, changes []state.ObjectDifference) []string {
+	var w warnings
+	for _, c := range changes {
+		switch t := snapshot.Tenant(c.Name); {
+		case c.Kind == "settings":
+			w.subject = "tenant_defaults."
+			a.checkSpec(&w, specOf(snapshot.Settings().GetTenantDefaults()), snapshot.TenantConfig(nil))
+		case c.Kind == "tenant" && t != nil:
+			w.subject = "tenant " + c.Name + ": "
+			a.checkSpec(&w, specOf(t.GetSpec()), snapshot.TenantConfig(t))
+		}
 	}
 	return w.lines
 }

@@ -24,6 +24,7 @@ type Web struct {
 	tls     *tls.Config // TLS configuration of the write port
 	headers map[string]string
 	limiter *rate.Limiter // nil without a rate limit
+	ignored []string      // descriptions of the input that has no effect
 }
 
 // ReadWeb reads the file of --web.config.file.
@@ -86,7 +87,25 @@ func parseWeb(file string, text []byte) (*Web, error) {
 	if l := conf.RateLimiterConfig; l.Interval > 0 {
 		out.limiter = rate.NewLimiter(rate.Every(l.Interval), l.Burst)
 	}
+	out.ignored = ignoredWebFields(&conf, text)
 	return out, nil
+}
+
+// ignoredWebFields describes the parts of a valid web configuration that have no effect.
+func ignoredWebFields(conf *web.Config, text []byte) (lines []string) {
+	if l := conf.RateLimiterConfig; l.Interval <= 0 && l.Burst != 0 {
+		lines = append(lines, "rate_limit.burst has no effect without rate_limit.interval")
+	}
+	if conf.TLSConfig.PreferServerCipherSuites {
+		lines = append(lines, "prefer_server_cipher_suites has no effect: the server always chooses the cipher suite")
+	}
+	if len(conf.TLSConfig.CipherSuites) > 0 && conf.TLSConfig.MinVersion >= tls.VersionTLS13 {
+		lines = append(lines, "cipher_suites has no effect with min_version TLS13")
+	}
+	if err := usertext.CheckPasted(text); err != nil {
+		lines = append(lines, err.Error())
+	}
+	return lines
 }
 
 // checkHeaders accepts the same response headers and values as the exporter-toolkit.
@@ -126,6 +145,9 @@ func OpenWeb(path string, log *slog.Logger) (*WebFile, error) {
 	first, err := ReadWeb(path)
 	if err != nil {
 		return nil, err
+	}
+	for _, line := range first.ignored {
+		log.Warn("part of the configuration is ignored", "file", path, "reason", line)
 	}
 	f := &WebFile{path: path, log: log, headers: first.headers, read: time.Now()}
 	f.limiter.Store(first.limiter)

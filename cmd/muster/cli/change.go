@@ -86,20 +86,26 @@ func sendChange(c *cli.Context, std stdio, done string, r request) error {
 	return sendAndPrint(c, std, withChangeFlags(c, r), func(a admin.Outcome) { std.changed(done, a) })
 }
 
-// sendPut is sendAndPrint for a change of a tenant or of the settings. It prints the response's
-// warnings to stderr in every output format, and omits them from stdout.
-func sendPut(c *cli.Context, std stdio, r request, print func(admin.PutOutcome)) error {
+// withWarnings is a pointer to a response that embeds admin.FieldWarnings.
+type withWarnings[T any] interface {
+	*T
+	TakeWarnings() []string
+}
+
+// sendAndWarn is like sendAndPrint for a response with warnings. It prints them to stderr in every
+// output format, and omits them from stdout.
+func sendAndWarn[T any, P withWarnings[T]](c *cli.Context, std stdio, r request, print func(T)) error {
 	raw, err := sendRequest(c, r)
 	if err != nil {
 		return err
 	}
-	var a admin.PutOutcome
+	var a T
 	if err := decode(raw, &a); err != nil {
 		return err
 	}
-	defer warn(c, a.Warnings...)
-	if wantsJSON(c) && len(a.Warnings) > 0 {
-		a.Warnings = nil
+	warnings := P(&a).TakeWarnings()
+	defer warn(c, warnings...)
+	if wantsJSON(c) && len(warnings) > 0 {
 		return std.json(a)
 	}
 	return printResponse(c, std, raw, print)

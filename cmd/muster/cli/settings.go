@@ -47,7 +47,7 @@ func setSettings(c *cli.Context, std stdio) error {
 	}
 	warn(c, warnings...)
 	r := withChangeFlags(c, request{method: http.MethodPut, path: settingsPath, query: queryOf(c, "now"), body: settings, ifVersion: &version})
-	err = sendPut(c, std, r, func(a admin.PutOutcome) {
+	err = sendAndWarn(c, std, r, func(a admin.PutOutcome) {
 		std.changed("changed the settings", a.Outcome)
 		for _, line := range fields.SettingsChanges(before, settings) {
 			std.printf("  %s\n", line)

@@ -171,7 +171,7 @@ func snapshotRestore(std stdio) *cli.Command {
 			}
 			defer f.Close()
 			r := withChangeFlags(c, request{method: http.MethodPost, path: snapshotPath, query: queryOf(c, "prune", "confirm"), stream: f})
-			return sendAndPrint(c, std, r, func(answer admin.Restored) { std.restored(a.Header, answer) })
+			return sendAndWarn(c, std, r, func(answer admin.Restored) { std.restored(a.Header, answer) })
 		},
 	}
 }

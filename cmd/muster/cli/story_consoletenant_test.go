@@ -3,10 +3,11 @@
 package cli
 
 import (
+	"log/slog"
 	"os/exec"
-	"regexp"
 	"testing"
 
+	"github.com/prometheus/prometheus/config"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -36,7 +37,9 @@ func TestPrometheusAcceptsTheConsolesConfiguration(t *testing.T) {
 	w.sees("cluster", "test")
 	w.goTo("senders")
 	text := w.sees("snippet", "THANOS-TENANT")
-	require.NotRegexp(t, regexp.MustCompile(`(?m)^\s*protobuf_message`), text)
+	require.NotRegexp(t, `(?m)^\s*protobuf_message`, text)
+	_, err := config.Load(text, slog.New(slog.DiscardHandler)) // the configuration package of Prometheus 3
+	require.NoError(t, err)
 	out, err := exec.Command(testkit.Program(t, "promtool"), "check", "config", yamlFile(t, text)).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 }

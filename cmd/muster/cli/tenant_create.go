@@ -33,7 +33,7 @@ func tenantCreate(std stdio) *cli.Command {
 // with the same ID could be restored.
 func putTenant(c *cli.Context, std stdio, done string, r request) error {
 	r.method = http.MethodPut
-	return sendPut(c, std, withChangeFlags(c, r), func(a admin.PutOutcome) {
+	return sendAndWarn(c, std, withChangeFlags(c, r), func(a admin.PutOutcome) {
 		std.changed(done, a.Outcome)
 		std.shorterRetention(c.Args().First(), a.ShorterRetention, a.DryRun)
 		std.bucketRetention(c.Args().First(), a.BucketOutcome, a.DryRun)

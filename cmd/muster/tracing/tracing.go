@@ -32,6 +32,8 @@ import (
 type Config struct {
 	Type   string     `yaml:"type"`
 	Config otlpConfig `yaml:"config"`
+
+	pasted error // a non-breaking space that has become part of a value
 }
 
 type otlpConfig struct {
@@ -68,6 +70,9 @@ type Exporter struct{ Provider *sdktrace.TracerProvider }
 // Parse parses a tracing configuration. It returns nil if conf is blank.
 func Parse(conf []byte) (*Config, error) {
 	c, err := parse(conf)
+	if c != nil {
+		c.pasted = usertext.CheckPasted(conf)
+	}
 	return c, usertext.Explain(conf, err)
 }
 
@@ -115,6 +120,9 @@ func (c *Config) Warnings() (lines []string) {
 		if ignored {
 			lines = append(lines, line)
 		}
+	}
+	if c.pasted != nil {
+		lines = append(lines, "--tracing.config: "+c.pasted.Error())
 	}
 	o := c.Config
 	check(o.URLPath != "" && o.ClientType == "grpc", "url_path has no effect with client_type grpc")

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,4 +29,24 @@ func TestTheCAFileIsReadCompletelyOrRefused(t *testing.T) {
 	require.True(t, want.Equal(c.Config.tls.RootCAs))
 	_, err = parse(roots, roots[:200])
 	require.ErrorContains(t, err, "ca.pem")
+}
+
+func TestFieldsWithoutEffectGetAWarning(t *testing.T) {
+	for fields, want := range map[string]string{
+		"client_type: grpc, url_path: /a":                                                    "url_path",
+		"client_type: http, reconnection_period: 1s":                                         "reconnection_period",
+		"client_type: http, insecure: true, tls_config: {server_name: a}":                    "tls_config",
+		"client_type: http, retry_config: {retry_max_interval: 1s}":                          "retry_config",
+		"client_type: http, sampler_param: 1":                                                "sampler_param",
+		"client_type: http, service_name: a\u00a0":                                           "non-breaking space",
+		"client_type: http, url_path: /a, sampler_type: traceidratiobased, sampler_param: 1": "",
+	} {
+		c, err := Parse([]byte("{type: OTLP, config: {endpoint: 'h:1', " + fields + "}}"))
+		if err != nil {
+			t.Fatal(fields, err)
+		}
+		if got := strings.Join(c.Warnings(), "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: warnings %q, want %q", fields, got, want)
+		}
+	}
 }
