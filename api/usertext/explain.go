@@ -1,6 +1,7 @@
 package usertext
 
 import (
+	"bytes"
 	"fmt"
 	"regexp"
 	"strings"
@@ -18,6 +19,9 @@ func Explain(text []byte, err error) error {
 		return &explainedError{cause.Error(), err}
 	}
 	message := decoderPrefix.ReplaceAllString(err.Error(), "")
+	if at := tabIndent.FindIndex(text); at != nil && tabError.MatchString(message) {
+		message = fmt.Sprintf("line %d is indented with a tab: YAML needs spaces", 1+bytes.Count(text[:at[0]], []byte("\n")))
+	}
 	message = unknownField.ReplaceAllString(message, `unknown field "$1"`)
 	message = repeatedField.ReplaceAllString(message, `duplicate field "$1"`)
 	message = complexKey.ReplaceAllString(message, "a key is an object or a list: quote text that starts with { or [, and fill in any {{ template }}")
@@ -42,6 +46,7 @@ func (e *explainedError) Unwrap() error { return e.cause }
 // decoders themselves.
 var (
 	decoderPrefix = regexp.MustCompile(`\byaml: (unmarshal errors:\s+)?`)
+	tabError      = regexp.MustCompile(`cannot start any token|found a tab character`)
 	nextError     = regexp.MustCompile(`\n +line `)
 	unknownField  = regexp.MustCompile(`field (.*?) not found in type ` + goType)
 	repeatedField = regexp.MustCompile(`field (.*?) already set in type ` + goType)
@@ -82,7 +87,8 @@ func describeMismatch(tag, value, typeName string) string {
 }
 
 var (
-	fence = regexp.MustCompile("^\\s*(```|~~~)")
+	fence     = regexp.MustCompile("^\\s*(```|~~~)")
+	tabIndent = regexp.MustCompile(`(?m)^ *\t[ \t]*[^\s#]`)
 	// quotedOrComment matches the parts of a line in which any character may be intended.
 	quotedOrComment = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|'[^']*'|(?:^|[ \t])#.*`)
 )

@@ -35,6 +35,7 @@ func TestErrorsNameTheCauseAndNoGoType(t *testing.T) {
 		"size: -1\nenabled: 2": `line 1: got "-1", want a non-negative whole number; line 2: got "2", want true or false`,
 		"inner: [a]":           "line 1: got a list, want an object",
 		"inner: {name: {a: }}": "line 1: got an object, want a single value",
+		"inner:\n\tname: a":    "line 2 is indented with a tab: YAML needs spaces",
 		"list: a":              `line 1: got "a", want a list`,
 		"timeout: soon":        `line 1: got "soon", want a duration such as 30s`,
 		"headers: [a]":         "line 1: got a list, want an object",
