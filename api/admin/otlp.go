@@ -61,6 +61,7 @@ func (o *Status) addUnpromoted(st *state.State, healths []*clusterpb.Health) {
 			who, command = "requests that are split by tenant", "muster settings set tenant_defaults.otlp.promote_resource_attributes="+all
 		}
 		o.warn([]Step{{When: "promotes the attributes to labels", Command: command}},
-			"%s: OTLP resources that differ only in %s are merged into the same series, because they have no service.instance.id", who, strings.Join(missing[id], " or "))
+			"%s: OTLP resources that differ only in %s are merged into the same series, because they have no service.instance.id; add %s to otlp.promote_resource_attributes",
+			who, strings.Join(missing[id], " or "), strings.Join(missing[id], ", "))
 	}
 }
