@@ -62,6 +62,14 @@ type Config struct {
 	// cannot write a full chunk, so space is reserved for chunks, blocks and checkpoints. Default
 	// 256 MiB; a negative value reserves nothing.
 	MinFree int64
+	// MaxBytes limits the total size of the tenants' directories; see Space. 0 means no limit.
+	MaxBytes int64
+	// Doubted reports whether the blocks for which Uploaded returns true may be missing from the
+	// bucket. It may be nil.
+	Doubted func() bool
+	// Unannounced reports whether a tenant may lack samples that were dropped for disk space, although
+	// readers do not know of that drop. Its Status is then not Replayed. It may be nil.
+	Unannounced func(Key) bool
 	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 	// DeletionTime returns the current time for retention purposes. Nothing expires while it

@@ -50,6 +50,8 @@
 // in that range go to the out-of-order head. While the out-of-order head is being written,
 // out-of-order samples wait and in-order samples do not.
 //
+// Old blocks are deleted by retention (retention.go), or dropped earlier for disk space (space.go).
+//
 // Series whose slots have moved to another node are written to separate blocks and dropped from the
 // head early (evictmoved.go). A block with corrupt files is quarantined, and its time range becomes
 // a gap (quarantine.go). Blocks from other nodes go to the archive and never directly into a

@@ -371,6 +371,7 @@ func (v *inventory) removeBlocks(expired []blockSpan, remove func() error) error
 func (v *inventory) expireArchived(expired func(blockSpan) bool) error {
 	old := v.t.archive.filter(expired)
 	return v.removeBlocks(old, func() error {
+		defer v.t.disk.archiveShrank()
 		return v.t.archive.remove(func(b blockSpan) bool { return slices.Contains(old, b) })
 	})
 }

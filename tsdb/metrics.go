@@ -17,6 +17,8 @@ type metrics struct {
 	retainFailures prometheus.Counter
 	syncFailures   prometheus.Counter
 	openFailures   prometheus.Counter
+	droppedBlocks  prometheus.Counter
+	droppedBytes   prometheus.Counter
 
 	evictedSeries, evictions, evictionFailures, evictionSeconds prometheus.Counter
 }
@@ -43,6 +45,8 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 	m.cuts = counter("muster_tsdb_cuts_total", "Block time ranges compacted from a head, including ranges without samples.")
 	m.cutFailures = counter("muster_tsdb_cut_failures_total", "Head compactions that failed.")
 	m.retainFailures = counter("muster_tsdb_retention_failures_total", "Failures to check or delete a tenant's old blocks.")
+	m.droppedBlocks = counter("muster_tsdb_dropped_blocks_total", "Blocks deleted early because the disk was nearly full or the size limit was exceeded.")
+	m.droppedBytes = counter("muster_tsdb_dropped_bytes_total", "Size of the blocks that were deleted early for disk space.")
 	m.syncFailures = counter("muster_tsdb_sync_failures_total", "Periodic fsync rounds that failed for at least one WAL or write-behind log.")
 	m.openFailures = counter("muster_tsdb_open_failures_total", "Failed attempts to open a tenant's TSDB.")
 	m.evictedSeries = counter("muster_tsdb_letgo_series_total", "Series compacted out of a head early because their slots moved to another node.")
@@ -52,6 +56,8 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 	f.NewCounterFunc(prometheus.CounterOpts{
 		Name: "muster_tsdb_late_samples_total", Help: "Out-of-order samples accepted; every replica counts the samples that it stores.",
 	}, func() float64 { return float64(d.LateSamples()) })
+	gauge("muster_tsdb_size_bytes", "Size of all tenants' blocks and WALs when they were last measured.", func() float64 { size, _ := d.Space().measured(); return float64(size) })
+	gauge("muster_tsdb_size_limit_bytes", "Value of --tsdb.retention.size; 0 if there is no limit.", func() float64 { return float64(d.cfg.MaxBytes) })
 	gauge("muster_tsdb_tenants", "Tenants served by this node.", func() float64 { return float64(len(d.all())) })
 	gauge("muster_tsdb_open_tenants", "Tenants whose TSDB is open.", func() float64 { return float64(d.Usage().openTenants()) })
 	gauge("muster_tsdb_damaged_blocks", "Damaged blocks that are quarantined on this node's disk.", func() float64 { return float64(len(d.DamagedBlocks())) })

@@ -38,7 +38,7 @@ func (s Status) WithGapsOf(earlier Status) Status {
 // Status returns the status of a tenant. For a tenant that is not served, Replayed is false.
 func (d *DB) Status(key Key) Status {
 	t, err := d.findAny(key)
-	if err != nil {
+	if err != nil || d.cfg.Unannounced != nil && d.cfg.Unannounced(key) {
 		return Status{MinTime: math.MinInt64}
 	}
 	s := Status{Gaps: d.state.gapsOf(key), MinTime: math.MinInt64}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/census"
+	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
@@ -177,6 +179,8 @@ type diskUse struct {
 // directoryUse is the size of a directory.
 type directoryUse struct {
 	bytes int64 // total size of all files
+	// The temporary field is the part of the size in blocks that are being written or removed.
+	temporary int64
 	BlockUse
 }
 
@@ -235,8 +239,17 @@ func (t *tenant) measureDisk() {
 		u.archived = t.measureBlocks(t.archive.dir, archivedID)
 	}
 	now.bytes += u.archived.bytes
+	now.temporary += u.archived.temporary
 	now.add(u.archived.BlockUse)
 	u.last.Store(&now)
+}
+
+// archiveShrank makes the next measurement include the archive, whose modification time may be too
+// coarse to show that blocks were removed.
+func (u *diskUse) archiveShrank() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.archiveChanged = time.Time{}
 }
 
 // measureBlocks returns the total size of the files under dir, excluding the archive, and the
@@ -249,6 +262,9 @@ func (t *tenant) measureBlocks(dir string, parse func(name string) (ulid.ULID, e
 		}
 		n := bytesBelow(filepath.Join(dir, entry.Name()))
 		u.bytes += n
+		if strings.Contains(entry.Name(), ".tmp") || strings.HasSuffix(entry.Name(), durable.RemovedSuffix) {
+			u.temporary += n
+		}
 		id, err := parse(entry.Name())
 		if err != nil {
 			continue

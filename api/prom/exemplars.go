@@ -101,7 +101,7 @@ func (q *query) fetchExemplars(ctx context.Context, t *clusterpb.Tenant, req *pe
 			return into.add(resp.GetSeries(), label, t.GetId())
 		})
 		return from, err
-	})
+	}).markNoBlocks()
 }
 
 // exemplarMerger merges the exemplars of all members.

@@ -19,8 +19,8 @@ import (
 )
 
 // border returns the time from which on the members have all of a tenant's samples in a period.
-// They may lack samples that are past the retention, that only a removed node had, or that are
-// older than the tenant or than their own oldest sample.
+// They may lack samples that are past the retention, that were dropped for disk space, that only a
+// removed node had, or that are older than the tenant or than their own oldest sample.
 func (q *query) border(ctx context.Context, t *clusterpb.Tenant, tenant gateway.Tenant, p ring.Period) int64 {
 	now := q.api.cfg.Now().UnixMilli()
 	recent := now - recentMs

@@ -124,7 +124,7 @@ func (q *query) memberResponded(read *tenantRead, node string, p *peerpb.Provena
 func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, []string) {
 	read := &tenantRead{
 		tenant: t.GetId(), incarnation: t.GetIncarnation(), period: coverage.PeriodOf(mint, maxt),
-		asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{},
+		asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{}, droppedBefore: t.GetDrops().GetBeforeMs(),
 	}
 	nodes := nodesOf(q.state, coverage.Stores(q.state, t, read.period))
 	for _, n := range nodes {
@@ -174,6 +174,7 @@ type completeness struct {
 	powerCuts    map[powerCut]bool   // power failures that lost samples on every replica
 	damaged      map[ring.Store]bool // stores that responded but have lost samples in the queried range
 	accepted     acceptedLoss
+	dropped      droppedSamples
 	lost         bool     // whether some samples would be unreadable even if every member responded
 	silent       []string // nodes that did not respond
 	outdated     bool     // whether the cluster changed during the query, so that a retry may help

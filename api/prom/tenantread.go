@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -17,11 +18,14 @@ type tenantRead struct {
 	incarnation uint64
 	period      ring.Period
 	asked       map[string]bool // members that were contacted, by node name
+	// droppedBefore is the tenant's Drops.BeforeMs when the read started.
+	droppedBefore int64
 
-	mu      sync.Mutex
-	used    bool // whether the read contributed to the query result
-	answers map[ring.Store][]storeAnswer
-	bucket  *bucketRead // nil if the read did not go to the bucket
+	mu       sync.Mutex
+	used     bool // whether the read contributed to the query result
+	noBlocks bool // whether the result cannot come from blocks, as for exemplars
+	answers  map[ring.Store][]storeAnswer
+	bucket   *bucketRead // nil if the read did not go to the bucket
 }
 
 // storeAnswer is the status that a node reported for one store, either its own or a departed
@@ -50,6 +54,13 @@ func (i *tenantRead) markUsed() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.used = true
+}
+
+// markNoBlocks records that the result of the read is not affected by dropped blocks.
+func (i *tenantRead) markNoBlocks() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.noBlocks = true
 }
 
 // The copies method describes how complete each copy of store s is, based on the responses. A response
@@ -105,11 +116,41 @@ func (i *tenantRead) check(v *completeness, now int64) {
 		return known[s]
 	}}
 	i.checkBucket(v, view, t)
+	i.checkDrops(v, t, now)
 	for _, source := range coverage.Sources(st, t, i.period, now) {
 		i.addFaults(v, source, view.Faults(source))
 		if v.disputed {
 			v.lostVotes = max(v.lostVotes, lostVotes(view.Judge(source)))
 		}
+	}
+}
+
+// checkDrops records in v whether the result may lack samples that a node has dropped for disk space.
+// A node deletes blocks only after it has applied the drop, and v.state is at least as new as the
+// state of every member that responded.
+func (i *tenantRead) checkDrops(v *completeness, t *clusterpb.Tenant, now int64) {
+	drops := t.GetDrops()
+	if drops == nil || i.noBlocks || i.period.Begin >= drops.GetBeforeMs() {
+		return
+	}
+	retained := i.period // samples past the retention may be missing from a complete result
+	if retention := v.state.TenantConfig(t).Retention; retention > 0 {
+		retained.Begin = max(retained.Begin, now-retention)
+	}
+	retains := func(before int64) bool {
+		return before > 0 && retained.Begin < before && retained.Begin <= retained.End
+	}
+	switch b := i.bucket; {
+	case retains(drops.GetDiscardedBeforeMs()):
+		v.dropped.add(discarded, i.tenant, drops.GetDiscardedBeforeMs())
+	case b == nil && !retains(drops.GetBeforeMs()):
+	case b == nil || b.until < min(i.period.End, drops.GetBeforeMs()-1):
+		v.dropped.add(notRead, i.tenant, drops.GetBeforeMs())
+		v.outdated = v.outdated || drops.GetBeforeMs() != i.droppedBefore // a rerun may read the dropped times from the bucket
+	case now < drops.GetEarlyMs()+gatewaySyncMs:
+		v.dropped.add(notLoaded, i.tenant, drops.GetBeforeMs())
+	case v.state.IsNameReused(t) && retains(t.GetCreatedMs()): // the bucket is not read before the tenant's creation
+		v.dropped.add(notRead, i.tenant, min(drops.GetBeforeMs(), t.GetCreatedMs()))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -40,6 +41,52 @@ func (l *acceptedLoss) add(p coverage.Part) {
 	l.stores = slices.Compact(l.stores)
 }
 
+// gatewaySyncMs is how long a Store Gateway may take to load a block after its upload.
+const gatewaySyncMs = int64(time.Hour / time.Millisecond)
+
+// dropCause is the reason why a result may lack samples that a node has dropped for disk space.
+type dropCause int
+
+const (
+	notRead   dropCause = iota // the samples are in the bucket, which was not read
+	notLoaded                  // the bucket was read, but the samples were uploaded only recently
+	discarded                  // the cluster had no bucket
+)
+
+var dropTexts = [...]string{
+	notRead:   "a node has dropped their blocks for disk space, and they were not read from the bucket; see --store-gateway.address",
+	notLoaded: "a node has dropped their blocks for disk space within the last hour, and the Store Gateway may not have loaded them yet",
+	discarded: "a node without a bucket has deleted their blocks to stay below --tsdb.retention.size",
+}
+
+// droppedSamples holds, for each cause, the affected tenants and the end of the dropped times.
+type droppedSamples [len(dropTexts)]struct {
+	tenants map[string]bool
+	before  int64
+}
+
+func (d *droppedSamples) add(cause dropCause, tenant string, before int64) {
+	if d[cause].tenants == nil {
+		d[cause].tenants = map[string]bool{}
+	}
+	d[cause].tenants[tenant], d[cause].before = true, max(d[cause].before, before)
+}
+
+func (d *droppedSamples) warnings() (texts []string) {
+	for cause, one := range d {
+		if len(one.tenants) == 0 {
+			continue
+		}
+		noun := "tenant"
+		if len(one.tenants) > 1 {
+			noun = "tenants"
+		}
+		texts = append(texts, fmt.Sprintf("samples of %s %s before %s may be missing: %s",
+			noun, state.ShortList(slices.Sorted(maps.Keys(one.tenants))), timeText(one.before), dropTexts[cause]))
+	}
+	return texts
+}
+
 // warnings returns the warnings about samples that no node has or whose value is uncertain. A
 // response with such a warning is not marked as complete.
 func (v completeness) warnings() (texts []string) {
@@ -53,7 +100,7 @@ func (v completeness) warnings() (texts []string) {
 	if v.undecided {
 		texts = append(texts, undecidedText)
 	}
-	return append(texts, v.bucketNotes...)
+	return slices.Concat(texts, v.dropped.warnings(), v.bucketNotes)
 }
 
 // powerCutText returns the warning about samples lost in power failures. Machines that lost power

@@ -161,7 +161,12 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 	for _, r := range all.list {
 		c := comparison{timeoutConn{conn, cmp.Or(h.recvTimeout, defaultRecvTimeout)}, r.minutes, r.slots, kept, sc.chunksFirst, isolateUnreadable, nil}
 		for part := range slices.Chunk(r.keys, tenantsPerRequest) {
-			errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error { return onDifference(c, d) }))
+			errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error {
+				if sc.stableSlotsOnly && isDropped(h.cfg.State(), d.key, in) { // dropped since st was read
+					return nil
+				}
+				return onDifference(c, d)
+			}))
 		}
 	}
 	return gaps, errors.Join(errs...)

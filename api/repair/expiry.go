@@ -36,13 +36,21 @@ func (c *Config) holdExpiry() {
 	c.EarliestTime = func() time.Time { return time.UnixMilli(min(clock().UnixMilli(), held.Load())) }
 }
 
+// isDropped reports whether a node may have dropped a tenant's samples in some of the given minutes
+// for disk space, so that the replicas differ.
+func isDropped(st *state.State, key tsdb.Key, in diff.Minutes) bool {
+	mint, _ := in.Range()
+	drops := st.Tenant(key.Tenant).GetDrops()
+	return drops != nil && mint < drops.GetBeforeMs()
+}
+
 // withoutExpired removes the tenants for which all of the given minutes are past the retention,
-// whether or not the samples have been uploaded.
+// whether or not the samples have been uploaded, or for which some of the minutes were dropped.
 func (h *Healer) withoutExpired(st *state.State, keys []tsdb.Key, in diff.Minutes) []tsdb.Key {
 	_, maxt := in.Range()
 	now := h.cfg.clock().UnixMilli()
 	return slices.DeleteFunc(keys, func(k tsdb.Key) bool {
 		retention := st.TenantConfig(st.Tenant(k.Tenant)).Retention
-		return retention > 0 && maxt < now-retention
+		return retention > 0 && maxt < now-retention || isDropped(st, k, in)
 	})
 }

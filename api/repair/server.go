@@ -67,6 +67,8 @@ type Server struct {
 	marks  *Watermarks
 	misses Misses
 	kept   *adopted.Stores // stores kept for departed nodes; may be nil
+	// The shippedTo field reports which samples of this node are in the bucket. It may be nil.
+	shippedTo prom.ShippedTo
 	// digestSem allows one digest computation at a time, so that other members cannot saturate this
 	// node's CPUs.
 	digestSem chan struct{}
@@ -76,6 +78,26 @@ type Server struct {
 // kept holds this node's copies of the stores of departed nodes.
 func NewServer(state func() *state.State, data Data, marks *Watermarks, misses Misses, kept *adopted.Stores) *Server {
 	return &Server{state: state, data: data, marks: marks, misses: misses, kept: kept, digestSem: make(chan struct{}, 1)}
+}
+
+// WithBucket makes the server withhold dropped samples that the bucket has (see withholds), and
+// returns s. Call it before the first request.
+func (s *Server) WithBucket(shippedTo prom.ShippedTo) *Server {
+	s.shippedTo = shippedTo
+	return s
+}
+
+// withholds reports whether this node's samples in the given minutes must be left out of its digests,
+// so that no repair or backfill fetches them. That is the case once any node has dropped these
+// minutes for disk space, because copies would fill its disk again. Samples that still await their
+// upload, such as late samples, are repaired as usual.
+func (s *Server) withholds(key tsdb.Key, in diff.Minutes) bool {
+	drops := s.state().TenantWithData(key.Tenant).GetDrops()
+	mint, maxt := in.Range()
+	if drops == nil || maxt >= drops.GetBeforeMs() {
+		return false
+	}
+	return maxt < drops.GetDiscardedBeforeMs() || s.shippedTo != nil && s.shippedTo(key, mint, maxt) != ""
 }
 
 // Register adds the service to the gRPC server of the cluster port.
@@ -115,7 +137,11 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 			return stream.Context().Err()
 		}
 		before, watermarks := data.Status(key), s.marks.Answer(key)
-		all, err := digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
+		var all map[int64]diff.Digest
+		var err error
+		if !s.withholds(key, in) {
+			all, err = digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
+		}
 		<-s.digestSem
 		out.Store = prom.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
 		if len(r.GetStore()) == 0 {

@@ -21,7 +21,7 @@ func refuseDuringStep(st *state.State, cmd *clusterpb.Command, now time.Time, st
 	case step == 0:
 	case cmd.GetRotateCa() != nil && step.Abs() > maxStepForCA:
 		harm = "the new CA could get a wrong date"
-	case step < 0 && st.FreesDisk(cmd) && !cmd.GetPutTenant().GetNow() && !cmd.GetPutSettings().GetNow() && !cmd.GetDeleteTenant().GetNow():
+	case step < 0 && st.FreesDisk(cmd) && cmd.GetDropBlocks() == nil && !cmd.GetPutTenant().GetNow() && !cmd.GetPutSettings().GetNow() && !cmd.GetDeleteTenant().GetNow():
 		harm = "the period for undoing this change could end early"
 	case step > 0 && (cmd.GetIssueCertificate() != nil || cmd.GetRevokeCertificate() != nil):
 		// Issuing or revoking a certificate also drops the records of expired certificates, which a

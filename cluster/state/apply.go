@@ -87,6 +87,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return assignTargets(e, c.AssignTargets)
 	case *clusterpb.Command_FitShards:
 		return fitShards(e, c.FitShards)
+	case *clusterpb.Command_DropBlocks:
+		return dropBlocks(e, c.DropBlocks)
 	case *clusterpb.Command_ChooseSenders:
 		return chooseSenders(e, c.ChooseSenders)
 	case *clusterpb.Command_RaiseVersion:

@@ -8,11 +8,11 @@ import (
 )
 
 // ExpiredBefore returns the time before which nodes may have deleted a tenant's samples, under its
-// current or an earlier retention, or math.MinInt64 if there is none. It ignores the delay of a
-// shortened retention, as a node with a full disk does. Times are Unix milliseconds.
+// current or an earlier retention or for disk space, or math.MinInt64 if there is none. It ignores the
+// delay of a shortened retention, as a node with a full disk does. Times are Unix milliseconds.
 func (s *State) ExpiredBefore(t *clusterpb.Tenant, now int64) int64 {
 	before := int64(math.MinInt64)
-	if recorded := s.recordedExpiry(t); recorded != 0 {
+	if recorded := max(s.recordedExpiry(t), t.GetDrops().GetBeforeMs()); recorded != 0 {
 		before = recorded
 	}
 	if keep := s.TenantConfig(t).ConfiguredRetention; keep > 0 {

@@ -74,6 +74,9 @@ const (
 	// PromotedAttributes enables the setting that promotes OTLP resource attributes to labels. An
 	// older node would write the same data points to other series.
 	PromotedAttributes Feature = 6
+	// DroppedBlocks lets nodes delete blocks for disk space before their retention ends. An older node
+	// would mark query results without these blocks as complete.
+	DroppedBlocks Feature = 6
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -141,6 +144,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(AcceptedLosses, "accept-loss", true)
 	case *clusterpb.Command_AssignTargets:
 		needs(Backfill, "targets", true)
+	case *clusterpb.Command_DropBlocks:
+		needs(DroppedBlocks, "dropping blocks", true)
 	case *clusterpb.Command_FitShards:
 		needs(Shards, "shards", true)
 	case *clusterpb.Command_CreateToken:

@@ -175,7 +175,7 @@ func endRetentionDelays(e *edit) {
 // accepts only such commands.
 func (s *State) FreesDisk(cmd *clusterpb.Command) bool {
 	switch c := cmd.GetChange().(type) {
-	case *clusterpb.Command_DeleteTenant, *clusterpb.Command_EndDeletionDelays:
+	case *clusterpb.Command_DeleteTenant, *clusterpb.Command_EndDeletionDelays, *clusterpb.Command_DropBlocks:
 		return true
 	case *clusterpb.Command_PutTenant:
 		old := s.Tenant(c.PutTenant.GetId())

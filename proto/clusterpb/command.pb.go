@@ -86,6 +86,7 @@ type Command struct {
 	//	*Command_AcceptLoss
 	//	*Command_AssignTargets
 	//	*Command_FitShards
+	//	*Command_DropBlocks
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -575,6 +576,15 @@ func (x *Command) GetFitShards() *FitShards {
 	return nil
 }
 
+func (x *Command) GetDropBlocks() *DropBlocks {
+	if x != nil {
+		if x, ok := x.Change.(*Command_DropBlocks); ok {
+			return x.DropBlocks
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -759,6 +769,10 @@ type Command_FitShards struct {
 	FitShards *FitShards `protobuf:"bytes,76,opt,name=fit_shards,json=fitShards,proto3,oneof"`
 }
 
+type Command_DropBlocks struct {
+	DropBlocks *DropBlocks `protobuf:"bytes,77,opt,name=drop_blocks,json=dropBlocks,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -848,6 +862,8 @@ func (*Command_AcceptLoss) isCommand_Change() {}
 func (*Command_AssignTargets) isCommand_Change() {}
 
 func (*Command_FitShards) isCommand_Change() {}
+
+func (*Command_DropBlocks) isCommand_Change() {}
 
 // InitCluster creates the cluster with one active member and the ring `default`, which accepts
 // every tenant.
@@ -3917,6 +3933,113 @@ func (x *FitShards) GetTenants() []*ShardCount {
 	return nil
 }
 
+// DropBlocks announces that a node is about to delete blocks for disk space. Requires cluster
+// version 6.
+type DropBlocks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenants       []*TenantDrops         `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropBlocks) Reset() {
+	*x = DropBlocks{}
+	mi := &file_clusterpb_command_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropBlocks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropBlocks) ProtoMessage() {}
+
+func (x *DropBlocks) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropBlocks.ProtoReflect.Descriptor instead.
+func (*DropBlocks) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *DropBlocks) GetTenants() []*TenantDrops {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// TenantDrops raises each field of a tenant's Drops to at least the given value.
+type TenantDrops struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Drops         *Drops                 `protobuf:"bytes,3,opt,name=drops,proto3" json:"drops,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantDrops) Reset() {
+	*x = TenantDrops{}
+	mi := &file_clusterpb_command_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantDrops) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantDrops) ProtoMessage() {}
+
+func (x *TenantDrops) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantDrops.ProtoReflect.Descriptor instead.
+func (*TenantDrops) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *TenantDrops) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *TenantDrops) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *TenantDrops) GetDrops() *Drops {
+	if x != nil {
+		return x.Drops
+	}
+	return nil
+}
+
 // ShardCount is the number of shards that a tenant's active series need.
 type ShardCount struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -3930,7 +4053,7 @@ type ShardCount struct {
 
 func (x *ShardCount) Reset() {
 	*x = ShardCount{}
-	mi := &file_clusterpb_command_proto_msgTypes[50]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3942,7 +4065,7 @@ func (x *ShardCount) String() string {
 func (*ShardCount) ProtoMessage() {}
 
 func (x *ShardCount) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[50]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3955,7 +4078,7 @@ func (x *ShardCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardCount.ProtoReflect.Descriptor instead.
 func (*ShardCount) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ShardCount) GetTenant() string {
@@ -3990,7 +4113,7 @@ type AssignTargets struct {
 
 func (x *AssignTargets) Reset() {
 	*x = AssignTargets{}
-	mi := &file_clusterpb_command_proto_msgTypes[51]
+	mi := &file_clusterpb_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4125,7 @@ func (x *AssignTargets) String() string {
 func (*AssignTargets) ProtoMessage() {}
 
 func (x *AssignTargets) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[51]
+	mi := &file_clusterpb_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4138,7 @@ func (x *AssignTargets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignTargets.ProtoReflect.Descriptor instead.
 func (*AssignTargets) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AssignTargets) GetRing() uint64 {
@@ -4044,7 +4167,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_clusterpb_command_proto_msgTypes[52]
+	mi := &file_clusterpb_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4056,7 +4179,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[52]
+	mi := &file_clusterpb_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4069,7 +4192,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Assignment) GetSlot() uint32 {
@@ -4097,7 +4220,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xa6\x1a\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xe8\x1a\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -4163,7 +4286,9 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"acceptLoss\x12I\n" +
 	"\x0eassign_targets\x18K \x01(\v2 .muster.cluster.v1.AssignTargetsH\x00R\rassignTargets\x12=\n" +
 	"\n" +
-	"fit_shards\x18L \x01(\v2\x1c.muster.cluster.v1.FitShardsH\x00R\tfitShardsB\b\n" +
+	"fit_shards\x18L \x01(\v2\x1c.muster.cluster.v1.FitShardsH\x00R\tfitShards\x12@\n" +
+	"\vdrop_blocks\x18M \x01(\v2\x1d.muster.cluster.v1.DropBlocksH\x00R\n" +
+	"dropBlocksB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\xa2\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -4383,7 +4508,14 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"AcceptLoss\x127\n" +
 	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06losses\"D\n" +
 	"\tFitShards\x127\n" +
-	"\atenants\x18\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\atenants\"R\n" +
+	"\atenants\x18\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\atenants\"F\n" +
+	"\n" +
+	"DropBlocks\x128\n" +
+	"\atenants\x18\x01 \x03(\v2\x1e.muster.cluster.v1.TenantDropsR\atenants\"w\n" +
+	"\vTenantDrops\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12.\n" +
+	"\x05drops\x18\x03 \x01(\v2\x18.muster.cluster.v1.DropsR\x05drops\"R\n" +
 	"\n" +
 	"ShardCount\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
@@ -4410,7 +4542,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_clusterpb_command_proto_goTypes = []any{
 	(*Command)(nil),           // 0: muster.cluster.v1.Command
 	(*InitCluster)(nil),       // 1: muster.cluster.v1.InitCluster
@@ -4462,21 +4594,24 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*AcceptLate)(nil),        // 47: muster.cluster.v1.AcceptLate
 	(*AcceptLoss)(nil),        // 48: muster.cluster.v1.AcceptLoss
 	(*FitShards)(nil),         // 49: muster.cluster.v1.FitShards
-	(*ShardCount)(nil),        // 50: muster.cluster.v1.ShardCount
-	(*AssignTargets)(nil),     // 51: muster.cluster.v1.AssignTargets
-	(*Assignment)(nil),        // 52: muster.cluster.v1.Assignment
-	(*Member)(nil),            // 53: muster.cluster.v1.Member
-	(*Settings)(nil),          // 54: muster.cluster.v1.Settings
-	(*Token)(nil),             // 55: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil), // 56: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),          // 57: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),            // 58: muster.cluster.v1.MoveCause
-	(TenantState)(0),          // 59: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),        // 60: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),       // 61: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),       // 62: muster.cluster.v1.TenantToken
-	(ChoiceReason)(0),         // 63: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),      // 64: muster.cluster.v1.AcceptedLoss
+	(*DropBlocks)(nil),        // 50: muster.cluster.v1.DropBlocks
+	(*TenantDrops)(nil),       // 51: muster.cluster.v1.TenantDrops
+	(*ShardCount)(nil),        // 52: muster.cluster.v1.ShardCount
+	(*AssignTargets)(nil),     // 53: muster.cluster.v1.AssignTargets
+	(*Assignment)(nil),        // 54: muster.cluster.v1.Assignment
+	(*Member)(nil),            // 55: muster.cluster.v1.Member
+	(*Settings)(nil),          // 56: muster.cluster.v1.Settings
+	(*Token)(nil),             // 57: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil), // 58: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),          // 59: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),            // 60: muster.cluster.v1.MoveCause
+	(TenantState)(0),          // 61: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),        // 62: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),       // 63: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),       // 64: muster.cluster.v1.TenantToken
+	(ChoiceReason)(0),         // 65: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),      // 66: muster.cluster.v1.AcceptedLoss
+	(*Drops)(nil),             // 67: muster.cluster.v1.Drops
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -4522,45 +4657,48 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	32, // 40: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
 	45, // 41: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
 	48, // 42: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
-	51, // 43: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
+	53, // 43: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
 	49, // 44: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
-	53, // 45: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	54, // 46: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	55, // 47: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	53, // 48: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	55, // 49: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	56, // 50: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	57, // 51: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 52: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 53: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 54: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	58, // 55: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 56: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	59, // 57: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	60, // 58: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	61, // 59: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	62, // 60: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	54, // 61: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	54, // 62: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 63: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 64: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	55, // 65: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 66: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	59, // 67: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	60, // 68: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	62, // 69: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	53, // 70: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	55, // 71: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	46, // 72: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	63, // 73: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	64, // 74: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	50, // 75: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	52, // 76: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	77, // [77:77] is the sub-list for method output_type
-	77, // [77:77] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	50, // 45: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
+	55, // 46: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	56, // 47: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	57, // 48: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	55, // 49: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	57, // 50: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	58, // 51: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	59, // 52: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	23, // 53: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	39, // 54: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	23, // 55: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	60, // 56: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	26, // 57: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	61, // 58: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	62, // 59: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	63, // 60: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	64, // 61: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	56, // 62: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	56, // 63: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	39, // 64: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	40, // 65: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	57, // 66: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	15, // 67: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	61, // 68: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	62, // 69: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	64, // 70: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	55, // 71: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	57, // 72: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	46, // 73: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	65, // 74: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	66, // 75: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	52, // 76: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	51, // 77: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	67, // 78: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	54, // 79: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	80, // [80:80] is the sub-list for method output_type
+	80, // [80:80] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -4615,6 +4753,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_AcceptLoss)(nil),
 		(*Command_AssignTargets)(nil),
 		(*Command_FitShards)(nil),
+		(*Command_DropBlocks)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -4624,7 +4763,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1640,6 +1640,8 @@ type Tenant struct {
 	// The tenant has automatic shards, and their number has been fitted to its series, so it can
 	// only grow. Requires cluster version 5.
 	ShardsFitted bool `protobuf:"varint,92,opt,name=shards_fitted,json=shardsFitted,proto3" json:"shards_fitted,omitempty"`
+	// Omitted unless a node has dropped blocks for disk space. Requires cluster version 6.
+	Drops *Drops `protobuf:"bytes,100,opt,name=drops,proto3" json:"drops,omitempty"`
 	// Groups of identical senders, sorted by name. Requires cluster version 4.
 	SenderGroups          []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
 	FormerRetention       *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
@@ -1790,6 +1792,13 @@ func (x *Tenant) GetShardsFitted() bool {
 	return false
 }
 
+func (x *Tenant) GetDrops() *Drops {
+	if x != nil {
+		return x.Drops
+	}
+	return nil
+}
+
 func (x *Tenant) GetSenderGroups() []*SenderGroup {
 	if x != nil {
 		return x.SenderGroups
@@ -1811,6 +1820,71 @@ func (x *Tenant) GetFormerBucketRetention() *FormerRetention {
 	return nil
 }
 
+// Drops records which of a tenant's samples nodes may have deleted for disk space, before their
+// retention ended. Times are Unix milliseconds and never decrease.
+type Drops struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Any node may lack the samples before this time.
+	BeforeMs int64 `protobuf:"varint,1,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
+	// Samples before this time may have been deleted although no bucket had them; 0 if none were.
+	DiscardedBeforeMs int64 `protobuf:"varint,2,opt,name=discarded_before_ms,json=discardedBeforeMs,proto3" json:"discarded_before_ms,omitempty"`
+	// When a node last dropped a block that had been in the bucket for less than an hour; 0 if never.
+	EarlyMs       int64 `protobuf:"varint,3,opt,name=early_ms,json=earlyMs,proto3" json:"early_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Drops) Reset() {
+	*x = Drops{}
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Drops) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Drops) ProtoMessage() {}
+
+func (x *Drops) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Drops.ProtoReflect.Descriptor instead.
+func (*Drops) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Drops) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+func (x *Drops) GetDiscardedBeforeMs() int64 {
+	if x != nil {
+		return x.DiscardedBeforeMs
+	}
+	return 0
+}
+
+func (x *Drops) GetEarlyMs() int64 {
+	if x != nil {
+		return x.EarlyMs
+	}
+	return 0
+}
+
 // FormerRetention stays in force for a while after a retention is shortened, so that the change can
 // be undone. Requires cluster version 5.
 type FormerRetention struct {
@@ -1825,7 +1899,7 @@ type FormerRetention struct {
 
 func (x *FormerRetention) Reset() {
 	*x = FormerRetention{}
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1837,7 +1911,7 @@ func (x *FormerRetention) String() string {
 func (*FormerRetention) ProtoMessage() {}
 
 func (x *FormerRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1850,7 +1924,7 @@ func (x *FormerRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerRetention.ProtoReflect.Descriptor instead.
 func (*FormerRetention) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FormerRetention) GetRetentionMs() int64 {
@@ -1890,7 +1964,7 @@ type SenderGroup struct {
 
 func (x *SenderGroup) Reset() {
 	*x = SenderGroup{}
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +1976,7 @@ func (x *SenderGroup) String() string {
 func (*SenderGroup) ProtoMessage() {}
 
 func (x *SenderGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +1989,7 @@ func (x *SenderGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SenderGroup.ProtoReflect.Descriptor instead.
 func (*SenderGroup) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SenderGroup) GetName() string {
@@ -1992,7 +2066,7 @@ type TenantSpec struct {
 
 func (x *TenantSpec) Reset() {
 	*x = TenantSpec{}
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2078,7 @@ func (x *TenantSpec) String() string {
 func (*TenantSpec) ProtoMessage() {}
 
 func (x *TenantSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2091,7 @@ func (x *TenantSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSpec.ProtoReflect.Descriptor instead.
 func (*TenantSpec) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TenantSpec) GetRetentionMs() int64 {
@@ -2108,7 +2182,7 @@ type OTLPOptions struct {
 
 func (x *OTLPOptions) Reset() {
 	*x = OTLPOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2194,7 @@ func (x *OTLPOptions) String() string {
 func (*OTLPOptions) ProtoMessage() {}
 
 func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2207,7 @@ func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OTLPOptions.ProtoReflect.Descriptor instead.
 func (*OTLPOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
@@ -2159,7 +2233,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2171,7 +2245,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2184,7 +2258,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -2234,7 +2308,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2320,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2333,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -2280,7 +2354,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2366,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2379,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -2331,7 +2405,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2343,7 +2417,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2356,7 +2430,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -2428,7 +2502,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2440,7 +2514,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2453,7 +2527,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -2554,7 +2628,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2640,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2653,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -2655,7 +2729,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2741,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2754,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TenantToken) GetId() string {
@@ -2744,7 +2818,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2756,7 +2830,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2769,7 +2843,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -2847,7 +2921,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +2933,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +2946,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Purge) GetTenant() string {
@@ -2943,7 +3017,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3029,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3042,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -3019,7 +3093,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3031,7 +3105,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3044,7 +3118,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -3219,7 +3293,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3231,7 +3305,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3244,7 +3318,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Token) GetId() string {
@@ -3335,7 +3409,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3347,7 +3421,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3360,7 +3434,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TokenUse) GetName() string {
@@ -3396,7 +3470,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3482,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3495,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -3492,7 +3566,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3504,7 +3578,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3517,7 +3591,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FieldChange) GetField() string {
@@ -3561,7 +3635,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3573,7 +3647,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3586,7 +3660,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Request) GetId() []byte {
@@ -3687,7 +3761,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3699,7 +3773,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3712,7 +3786,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Cluster) GetName() string {
@@ -3839,7 +3913,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3851,7 +3925,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3864,7 +3938,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -3903,7 +3977,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +3989,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +4002,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -3994,7 +4068,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4006,7 +4080,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4019,7 +4093,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -4058,7 +4132,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4144,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4157,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -4128,7 +4202,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +4214,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +4227,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -4201,7 +4275,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4213,7 +4287,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4226,7 +4300,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -4319,7 +4393,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4331,7 +4405,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4344,7 +4418,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -4579,7 +4653,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +4665,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +4678,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4632,7 +4706,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4644,7 +4718,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4657,7 +4731,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -4793,7 +4867,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	" \x03(\v2\x19.muster.cluster.v1.TargetR\atargets\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xe1\x06\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x91\a\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -4816,10 +4890,15 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x11expired_before_ms\x18Z \x01(\x03R\x0fexpiredBeforeMs\x12\x1f\n" +
 	"\vname_reused\x18[ \x01(\bR\n" +
 	"nameReused\x12#\n" +
-	"\rshards_fitted\x18\\ \x01(\bR\fshardsFitted\x12C\n" +
+	"\rshards_fitted\x18\\ \x01(\bR\fshardsFitted\x12.\n" +
+	"\x05drops\x18d \x01(\v2\x18.muster.cluster.v1.DropsR\x05drops\x12C\n" +
 	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\x12M\n" +
 	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
-	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\"O\n" +
+	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\"o\n" +
+	"\x05Drops\x12\x1b\n" +
+	"\tbefore_ms\x18\x01 \x01(\x03R\bbeforeMs\x12.\n" +
+	"\x13discarded_before_ms\x18\x02 \x01(\x03R\x11discardedBeforeMs\x12\x19\n" +
+	"\bearly_ms\x18\x03 \x01(\x03R\aearlyMs\"O\n" +
 	"\x0fFormerRetention\x12!\n" +
 	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12\x19\n" +
 	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\"\xf0\x01\n" +
@@ -5164,7 +5243,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -5185,36 +5264,37 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*Epoch)(nil),             // 16: muster.cluster.v1.Epoch
 	(*Target)(nil),            // 17: muster.cluster.v1.Target
 	(*Tenant)(nil),            // 18: muster.cluster.v1.Tenant
-	(*FormerRetention)(nil),   // 19: muster.cluster.v1.FormerRetention
-	(*SenderGroup)(nil),       // 20: muster.cluster.v1.SenderGroup
-	(*TenantSpec)(nil),        // 21: muster.cluster.v1.TenantSpec
-	(*OTLPOptions)(nil),       // 22: muster.cluster.v1.OTLPOptions
-	(*HAOptions)(nil),         // 23: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 24: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 25: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 26: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 27: muster.cluster.v1.Limits
-	(*Route)(nil),             // 28: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 29: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 30: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 31: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 32: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 33: muster.cluster.v1.Settings
-	(*Token)(nil),             // 34: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 35: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 36: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 37: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 38: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 39: muster.cluster.v1.Cluster
-	(*RetentionRaise)(nil),    // 40: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 41: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 42: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 43: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 44: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 45: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 46: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 47: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 48: muster.cluster.v1.SnapshotFooter
+	(*Drops)(nil),             // 19: muster.cluster.v1.Drops
+	(*FormerRetention)(nil),   // 20: muster.cluster.v1.FormerRetention
+	(*SenderGroup)(nil),       // 21: muster.cluster.v1.SenderGroup
+	(*TenantSpec)(nil),        // 22: muster.cluster.v1.TenantSpec
+	(*OTLPOptions)(nil),       // 23: muster.cluster.v1.OTLPOptions
+	(*HAOptions)(nil),         // 24: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 25: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 26: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 27: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 28: muster.cluster.v1.Limits
+	(*Route)(nil),             // 29: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 30: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 31: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 32: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 33: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 34: muster.cluster.v1.Settings
+	(*Token)(nil),             // 35: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 36: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 37: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 38: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 39: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 40: muster.cluster.v1.Cluster
+	(*RetentionRaise)(nil),    // 41: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 42: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 43: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 44: muster.cluster.v1.LostHistory
+	(*CARotation)(nil),        // 45: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 46: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 47: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 48: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 49: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -5226,56 +5306,57 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	16, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
 	17, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
-	21, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	28, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	28, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	29, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	20, // 13: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
-	19, // 14: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	19, // 15: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	3,  // 16: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	27, // 17: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	25, // 18: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	5,  // 19: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	24, // 20: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	23, // 21: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	22, // 22: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
-	26, // 23: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	6,  // 24: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	18, // 25: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	32, // 26: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 27: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	21, // 28: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	19, // 29: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	19, // 30: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	8,  // 31: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	35, // 32: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	37, // 33: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	43, // 34: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	44, // 35: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	45, // 36: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	42, // 37: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	41, // 38: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	40, // 39: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	47, // 40: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	39, // 41: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	33, // 42: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	9,  // 43: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	11, // 44: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	12, // 45: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	13, // 46: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	18, // 47: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	30, // 48: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	34, // 49: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	36, // 50: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	38, // 51: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	48, // 52: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	31, // 53: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	22, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	29, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	29, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	30, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	19, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
+	21, // 14: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	20, // 15: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	20, // 16: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	3,  // 17: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	28, // 18: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	26, // 19: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 20: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	25, // 21: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	24, // 22: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	23, // 23: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
+	27, // 24: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 25: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	18, // 26: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	33, // 27: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 28: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	22, // 29: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	20, // 30: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	20, // 31: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	8,  // 32: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	36, // 33: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	38, // 34: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	44, // 35: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	45, // 36: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	46, // 37: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	43, // 38: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	42, // 39: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	41, // 40: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	48, // 41: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	40, // 42: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	34, // 43: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	9,  // 44: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	11, // 45: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	12, // 46: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	13, // 47: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	18, // 48: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	31, // 49: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	35, // 50: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	37, // 51: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	39, // 52: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	49, // 53: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	32, // 54: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -5283,13 +5364,13 @@ func file_clusterpb_state_proto_init() {
 	if File_clusterpb_state_proto != nil {
 		return
 	}
-	file_clusterpb_state_proto_msgTypes[12].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[14].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[13].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[15].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[17].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[16].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[18].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[24].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[37].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[19].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[25].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[38].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -5311,7 +5392,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   40,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"sync"
 	"time"
@@ -24,6 +25,8 @@ var ErrLimits = errors.New("an operating system limit is nearly reached")
 // TSDB panics if it cannot open or map a new chunk file, so the limits are checked in advance.
 type Limits struct {
 	Fake func() Usage // replaces the measured usage in tests
+	// FakeFree replaces the free disk space of a directory in tests, if its second result is true.
+	FakeFree func(dir string) (int64, bool)
 
 	mu          sync.Mutex
 	last        Usage
@@ -94,11 +97,24 @@ func (l *Limits) Add(files int64) {
 // or below the given reserve or the process is near its limits. A value that cannot be determined
 // is assumed to be sufficient.
 func (l *Limits) Check(dir string, reserve int64) error {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err == nil && reserve > 0 && st.Bavail*uint64(st.Bsize) <= uint64(reserve) {
+	if reserve > 0 && l.FreeBytes(dir) <= reserve {
 		return ErrDiskFull
 	}
 	return l.Usage().nearLimit()
+}
+
+// FreeBytes returns the free disk space in dir, or math.MaxInt64 if it cannot be determined.
+func (l *Limits) FreeBytes(dir string) int64 {
+	if l.FakeFree != nil {
+		if free, ok := l.FakeFree(dir); ok {
+			return free
+		}
+	}
+	var st unix.Statfs_t
+	if unix.Statfs(dir, &st) != nil {
+		return math.MaxInt64
+	}
+	return int64(min(st.Bavail*uint64(st.Bsize), math.MaxInt64))
 }
 
 // nearLimit returns an error that names the limit that is nearly reached, or nil.

@@ -51,6 +51,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "store-gateway.tls-key", Usage: "key file for --store-gateway.tls-cert"},
 		&cli.StringFlag{Name: "store-gateway.tls-server-name", Usage: "name in the Store Gateways' certificates", DefaultText: "the host of each address"},
 		&cli.DurationFlag{Name: "tsdb.block-duration", Value: 2 * time.Hour, Usage: "time range of a block; at least 10s, for tests"},
+		&cli.StringFlag{Name: "tsdb.retention.size", Usage: "size of this node's blocks and WALs, such as 500GiB, above which it deletes its oldest blocks; with a bucket, only uploaded blocks", DefaultText: "no limit"},
 		&cli.StringFlag{Name: "tenant-header", Value: "THANOS-TENANT", Usage: "header that identifies the tenant when tenant_auth is header"},
 		&cli.DurationFlag{Name: "write-quorum-timeout", Value: 5 * time.Second, Usage: "how long a write waits for its quorum"},
 		&cli.StringFlag{Name: "max-request-bytes", Value: "32MiB", Usage: "maximum compressed request size"},
@@ -148,6 +149,9 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if cfg.MaxDecodedBytes, err = bytesOf(c, "max-decoded-bytes"); err != nil {
 		return cfg, err
 	}
+	if cfg.RetentionBytes, err = retentionBytes(c); err != nil {
+		return cfg, err
+	}
 	if cfg.MemoryBudget, err = memoryBudget(c); err != nil {
 		return cfg, err
 	}
@@ -241,6 +245,23 @@ func bytesOf(c *cli.Context, flag string) (int64, error) {
 	n, err := usertext.Size(c.String(flag))
 	if err != nil || n <= 0 {
 		return 0, fmt.Errorf("--%s %q: want a size such as 32MiB", flag, c.String(flag))
+	}
+	return n, nil
+}
+
+// minRetentionBytes is the smallest size limit. A smaller number has probably lost its unit, and would
+// delete all old blocks.
+const minRetentionBytes = 64 << 10
+
+// retentionBytes returns the value of --tsdb.retention.size in bytes. As in Prometheus, 0 means no limit.
+func retentionBytes(c *cli.Context) (int64, error) {
+	text := c.String("tsdb.retention.size")
+	if text == "" {
+		return 0, nil
+	}
+	n, err := usertext.Size(text)
+	if err != nil || n != 0 && n < minRetentionBytes {
+		return 0, fmt.Errorf("--tsdb.retention.size %q: want a size with a unit, such as 500GiB, or 0 for no limit", text)
 	}
 	return n, nil
 }

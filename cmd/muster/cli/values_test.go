@@ -20,6 +20,18 @@ func yamlFile(t *testing.T, text string) string {
 	return name
 }
 
+func TestTheSizeLimitNeedsAUnit(t *testing.T) {
+	for text, want := range map[string]int64{"500GiB": 500 << 30, "1 MB": 1_000_000, "0": 0, "0B": 0} {
+		cfg, err := serverStarts(t, "--tsdb.retention.size", text)
+		require.NoError(t, err)
+		require.Equal(t, want, cfg.RetentionBytes, text)
+	}
+	for _, text := range []string{"500", "15d", "-1GiB", "80%"} {
+		_, err := serverStarts(t, "--tsdb.retention.size="+text)
+		require.ErrorContains(t, err, "want a size with a unit", text)
+	}
+}
+
 func TestServerTakesValuesAsPeopleTypeThem(t *testing.T) {
 	secret := yamlFile(t, "0123456789abcdefghijklmnopqrstuv\n")
 	cfg, err := serverStarts(t, "--bootstrap-expect", "010", "--cluster-secret-file", secret, "--tsdb.block-duration=1d", "--write-quorum-timeout", "03s", "--max-request-bytes", "8 mib")

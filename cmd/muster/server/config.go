@@ -43,6 +43,7 @@ type Config struct {
 	Bucket          []byte // Thanos objstore YAML; empty disables uploads
 	BucketSource    string // names the flag and file that supplied the bucket configuration, for error messages
 	BlockDuration   time.Duration
+	RetentionBytes  int64 // size limit of the tenants' directories; 0 means unlimited
 	QuorumTimeout   time.Duration
 	MaxRequestBytes int64
 	MaxDecodedBytes int64

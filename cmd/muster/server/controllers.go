@@ -4,6 +4,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/doubledseries"
 	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
 	"github.com/muster-metrics/muster/cmd/muster/purger"
+	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
 	"github.com/muster-metrics/muster/ship"
 )
 
@@ -15,6 +16,10 @@ func (n *Node) newControllers() {
 	})
 	n.doubled = doubledseries.New(doubledseries.Config{
 		State: n.Cluster.State, Now: n.Cluster.Time, Data: n.TSDB, EndSeries: n.ingest.EndSeries, Timing: n.cfg.Timing, Log: n.log,
+	})
+	n.dropper = tenantdata.NewDropper(tenantdata.DropperConfig{
+		Node: n.cfg.Name, Cluster: n.Cluster, Space: n.TSDB.Space(), Record: n.dropRecord, HasBucket: n.bucket != nil,
+		Now: n.now, DeletionTime: n.deletionTime, MinInterval: n.cfg.Timing.MinInterval, Log: n.component("tsdb"),
 	})
 	purge := purger.Config{
 		Schedule: n.cfg.Purge, Node: n.cfg.Name, Cluster: n.Cluster, Confirmed: n.StateConfirmed.Load,

@@ -1,0 +1,149 @@
+package tsdb
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Space drops old blocks before their retention ends, because the disk is nearly full or the tenants'
+// directories exceed Config.MaxBytes. The caller gets a plan, announces it to all readers, and only
+// then executes it: a dropped block leaves no gap that would show its absence.
+type Space struct{ d *DB }
+
+// Space returns the accessor for dropping blocks.
+func (d *DB) Space() Space { return Space{d} }
+
+// A Drop is a set of one tenant's archived blocks that may be deleted for disk space.
+type Drop struct {
+	Key
+	// Before is the exclusive end of the blocks' samples, in Unix milliseconds.
+	Before int64
+	// Discards is true if the blocks' samples are not in a bucket.
+	Discards bool
+	// Early is true if a block was uploaded so recently that Config.Ledger would still keep it.
+	Early bool
+
+	blocks map[blockSpan]int64 // size of each block
+}
+
+// maxDrops is the maximum number of tenants in one plan, which bounds the size of its announcement.
+const maxDrops = 1000
+
+// Shortage returns how many bytes must be freed to have enough free disk space, and how many to be
+// within the size limit, according to the last measurement. The node keeps twice Config.MinFree free,
+// so that it drops blocks before it refuses samples, plus the space to compact its largest head.
+func (s Space) Shortage() (onDisk, overLimit int64) {
+	c := &s.d.cfg
+	size, largestHead := s.measured()
+	if c.MinFree > 0 { // a block and a WAL checkpoint together are less than half as large as the head's files
+		onDisk = max(2*c.MinFree+largestHead/2-c.Limits.FreeBytes(c.Dir), 0)
+	}
+	if c.MaxBytes > 0 {
+		overLimit = max(size-c.MaxBytes, 0)
+	}
+	return onDisk, overLimit
+}
+
+// measured returns the total size of the tenants' directories, and the largest size of one tenant's
+// files outside of blocks. Both omit blocks that are being written, whose files are preallocated.
+func (s Space) measured() (size, largestHead int64) {
+	s.d.mu.RLock()
+	defer s.d.mu.RUnlock()
+	for _, t := range s.d.tenants {
+		if u := t.disk.last.Load(); u != nil {
+			size += u.bytes - u.temporary
+			largestHead = max(largestHead, u.bytes-u.temporary-u.Bytes)
+		}
+	}
+	return size, largestHead
+}
+
+// Plan returns the oldest blocks of all tenants whose deletion ends the shortage, as far as blocks may
+// be dropped. With a bucket, these are the blocks in the bucket. Without a bucket, blocks are dropped
+// only if mayDiscard is true, and only for the size limit: another program that fills the disk must
+// not cost the only copy of any sample.
+func (s Space) Plan(mayDiscard bool) (plan []Drop) {
+	c := &s.d.cfg
+	if !s.d.isOpen() || !c.Ship && !mayDiscard || s.needed() == 0 {
+		return nil
+	}
+	type candidate struct {
+		t *tenant
+		blockSpan
+	}
+	var all []candidate
+	tenants := s.d.all()
+	for _, t := range tenants {
+		for _, b := range t.archive.filter(t.mayDrop) {
+			all = append(all, candidate{t, b})
+		}
+	}
+	if len(all) > 0 && c.MaxBytes > 0 { // the directories may have shrunk since their last measurement
+		for _, t := range tenants {
+			t.measureDisk()
+		}
+	}
+	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.maxt, b.maxt) })
+	index, needed := map[*tenant]int{}, s.needed()
+	for _, b := range all {
+		i, listed := index[b.t]
+		if needed <= 0 || !listed && len(plan) == maxDrops {
+			break
+		}
+		if !listed {
+			i, index[b.t] = len(plan), len(plan)
+			plan = append(plan, Drop{Key: b.t.key, Discards: !c.Ship, blocks: map[blockSpan]int64{}})
+		}
+		drop, size := &plan[i], bytesBelow(b.t.archive.path(b.blockSpan))
+		drop.Before, drop.Early = max(b.maxt, 1), drop.Early || !c.shipped(b.t.key, b.id)
+		drop.blocks[b.blockSpan] = size
+		needed -= size
+	}
+	return plan
+}
+
+// needed returns how many bytes of blocks to drop.
+func (s Space) needed() int64 {
+	onDisk, overLimit := s.Shortage()
+	if !s.d.cfg.Ship {
+		return overLimit
+	}
+	return max(onDisk, overLimit)
+}
+
+// mayDrop reports whether an archived block may be deleted for disk space. Blocks of times that may
+// still be in a head stay: they end after their newest sample, and dropping them would affect queries
+// of the present.
+func (t *tenant) mayDrop(b blockSpan) bool {
+	c := &t.d.cfg
+	return b.maxt <= c.oldestInHead() && (!c.Ship || c.uploaded(t.key, b.id) && (c.Doubted == nil || !c.Doubted()))
+}
+
+// Execute deletes the blocks of a drop that may still be dropped. After a crash, each block is either
+// complete or removed by the next start, as with retention.
+func (s Space) Execute(drop Drop) (blocks int, bytes int64, err error) {
+	t, err := s.d.findAny(drop.Key)
+	if errors.Is(err, ErrUnknownTenant) {
+		return 0, 0, nil // the tenant was deleted meanwhile
+	} else if err != nil {
+		return 0, 0, err
+	}
+	err = t.files.expireArchived(func(b blockSpan) bool {
+		size, planned := drop.blocks[b]
+		if !planned || !t.mayDrop(b) {
+			return false
+		}
+		blocks, bytes = blocks+1, bytes+size
+		return true
+	})
+	t.measureDisk()
+	if err != nil {
+		s.d.met.retainFailures.Inc()
+		return 0, 0, fmt.Errorf("drop blocks of %s: %w", drop.Key, err)
+	}
+	s.d.met.droppedBlocks.Add(float64(blocks))
+	s.d.met.droppedBytes.Add(float64(bytes))
+	return blocks, bytes, nil
+}
