@@ -127,18 +127,29 @@ func (e *engine) cutDue(ctx context.Context, due int64) (windows int, err error)
 		err = e.cutOutOfOrder(ctx)
 	}
 	if err != nil {
-		e.cutRetry = time.Now().Add(min(max(e.cfg.BlockDuration/10, time.Second), time.Minute))
+		e.backOffCuts()
 		return windows, err
 	}
 	e.boundary = due
 	return windows, nil
 }
 
+// backOffCuts delays the next compaction after a failure. The caller holds the cutting mutex.
+func (e *engine) backOffCuts() {
+	e.cutRetry = time.Now().Add(min(max(e.cfg.BlockDuration/10, time.Second), time.Minute))
+}
+
 func (e *engine) cutAll(ctx context.Context) (windows int, err error) {
 	e.cutting.Lock()
 	defer e.cutting.Unlock()
+	return e.cutUntil(ctx, math.MaxInt64)
+}
+
+// cutUntil compacts the head's samples up to the given time, and then the out-of-order head. The
+// caller holds the cutting mutex.
+func (e *engine) cutUntil(ctx context.Context, limit int64) (windows int, err error) {
 	e.writing <- struct{}{}
-	target := e.db.Head().MaxTime()
+	target := min(e.db.Head().MaxTime(), limit)
 	<-e.writing
 	windows, err = e.cutWindows(ctx, target, true)
 	if err != nil {

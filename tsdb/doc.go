@@ -50,6 +50,7 @@
 // in that range go to the out-of-order head. While the out-of-order head is being written,
 // out-of-order samples wait and in-order samples do not.
 //
+// Heads are also cut early when memory is short (relief.go).
 // Old blocks are deleted by retention (retention.go), or dropped earlier for disk space (space.go).
 //
 // Series whose slots have moved to another node are written to separate blocks and dropped from the

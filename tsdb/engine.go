@@ -62,8 +62,10 @@ type engine struct {
 	// The cutting mutex is held during head compaction, and guards the fields below.
 	cutting  sync.Mutex
 	cutRetry time.Time // earliest time to retry a failed compaction
-	boundary int64     // number of the newest block time range that was due for compaction at the last check
-	endTurn  func()    // releases the node-wide semaphore for writing blocks; nil before the first compaction
+	// The relieved field holds when Relief last compacted each head. Only Relief uses it.
+	relieved struct{ inOrder, outOfOrder time.Time }
+	boundary int64  // number of the newest block time range that was due for compaction at the last check
+	endTurn  func() // releases the node-wide semaphore for writing blocks; nil before the first compaction
 
 	archive   *archive // older blocks, which are hidden from the TSDB
 	archiving bool     // whether the next block reload archives old blocks

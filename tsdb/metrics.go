@@ -17,6 +17,7 @@ type metrics struct {
 	retainFailures prometheus.Counter
 	syncFailures   prometheus.Counter
 	openFailures   prometheus.Counter
+	reliefs        prometheus.Counter
 	droppedBlocks  prometheus.Counter
 	droppedBytes   prometheus.Counter
 
@@ -45,6 +46,7 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 	m.cuts = counter("muster_tsdb_cuts_total", "Block time ranges compacted from a head, including ranges without samples.")
 	m.cutFailures = counter("muster_tsdb_cut_failures_total", "Head compactions that failed.")
 	m.retainFailures = counter("muster_tsdb_retention_failures_total", "Failures to check or delete a tenant's old blocks.")
+	m.reliefs = counter("muster_tsdb_memory_compactions_total", "Early compactions of an in-order or out-of-order head because memory was short.")
 	m.droppedBlocks = counter("muster_tsdb_dropped_blocks_total", "Blocks deleted early because the disk was nearly full or the size limit was exceeded.")
 	m.droppedBytes = counter("muster_tsdb_dropped_bytes_total", "Size of the blocks that were deleted early for disk space.")
 	m.syncFailures = counter("muster_tsdb_sync_failures_total", "Periodic fsync rounds that failed for at least one WAL or write-behind log.")

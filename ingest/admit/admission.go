@@ -34,6 +34,11 @@ type Config struct {
 	// MemoryInUse returns the bytes of memory that this process uses, after a garbage collection if
 	// its argument is true. The default uses the Go runtime's metrics.
 	MemoryInUse func(collect bool) int64
+	// Heads is compacted while memory use is high. It may be nil.
+	Heads Compactor
+	// MinMemoryInterval is a lower bound for the interval of memory checks. Simulations set it to save
+	// CPU time.
+	MinMemoryInterval time.Duration
 }
 
 // WithDefaults returns c with defaults for unset fields, and with its limits capped by the memory

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime"
 	runtimemetrics "runtime/metrics"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,8 +20,8 @@ import (
 // budget it refuses writes before reading them, and at a higher threshold also shares from other
 // members. Refusing a share does less harm than running out of memory.
 //
-//	0 ──────────────────────── 3/4 ───────────── 7/8 ───────── budget
-//	everything is accepted       writes get 503    shares too
+//	0 ─────── 5/8 ──────────────────────── 3/4 ───────────── 7/8 ───────── budget
+//	           late samples are compacted    writes get 503    shares too
 //
 // Memory use is the live heap after the last garbage collection plus the runtime's overhead. The
 // rest of the budget is headroom for garbage. The collector runs more often as that headroom
@@ -29,10 +30,13 @@ import (
 // While it refuses requests, the guard triggers garbage collections, because an idle process would
 // not run any. Each restriction is lifted a sixteenth of the budget below its threshold.
 type memoryGuard struct {
-	budget int64 // memory budget in bytes; 0 means no limit
-	inUse  func(collect bool) int64
-	log    *slog.Logger
+	budget      int64 // memory budget in bytes; 0 means no limit
+	inUse       func(collect bool) int64
+	heads       Compactor // may be nil
+	minInterval time.Duration
+	log         *slog.Logger
 
+	refusingSince    atomic.Pointer[time.Time] // nil while writes are accepted
 	used             atomic.Int64
 	state            atomic.Int32
 	collected        time.Time     // when the garbage collector was last triggered
@@ -50,7 +54,24 @@ const (
 	// collectEvery is the minimum interval between forced garbage collections, which limits their
 	// cost.
 	collectEvery = 2 * time.Second
+	// compactPause is the pause between two rounds of compactions. It is longer than memoryTick, so that
+	// each round knows the effect of the last.
+	compactPause = 500 * time.Millisecond
+	// inOrderAfter is how long writes are refused before in-order heads are compacted. That frees only
+	// the series that have ended, so it is the last resort, and a large query does not cause it.
+	inOrderAfter = time.Minute
 )
+
+// A Compactor frees memory by writing samples to blocks. Each method compacts one head, and returns an
+// estimate of the bytes freed, or 0 if it has compacted nothing. Heads that use fewer than worthwhile
+// bytes are compacted only rarely. It is implemented by tsdb.Relief.
+type Compactor interface {
+	// CompactOutOfOrder compacts the largest out-of-order head. Unless urgent is set, it does nothing
+	// while all of them together use fewer than worthwhile bytes.
+	CompactOutOfOrder(ctx context.Context, worthwhile int64, urgent bool) (freed int64)
+	// CompactInOrder compacts the largest in-order head.
+	CompactInOrder(ctx context.Context, worthwhile int64) (freed int64)
+}
 
 var (
 	errMemoryTight = errors.New("most of its memory budget is in use")
@@ -58,7 +79,7 @@ var (
 )
 
 func newMemoryGuard(cfg Config, log *slog.Logger) *memoryGuard {
-	m := &memoryGuard{budget: cfg.MemoryBudget, inUse: cfg.MemoryInUse, log: log}
+	m := &memoryGuard{budget: cfg.MemoryBudget, inUse: cfg.MemoryInUse, heads: cfg.Heads, minInterval: cfg.MinMemoryInterval, log: log}
 	if m.inUse == nil {
 		m.inUse = runtimeMemory
 	}
@@ -87,12 +108,17 @@ func (m *memoryGuard) why(err error) error {
 	return fmt.Errorf("this node uses %d MiB of %d MiB: %w", m.used.Load()>>20, m.budget>>20, err)
 }
 
-// Run monitors memory use until ctx is done.
+// Run monitors memory use, and compacts heads while it is high, until ctx is done.
 func (m *memoryGuard) Run(ctx context.Context) {
 	if m.budget <= 0 {
 		return
 	}
-	tick := time.NewTicker(memoryTick)
+	var compacting sync.WaitGroup
+	defer compacting.Wait()
+	if m.heads != nil {
+		compacting.Go(func() { m.runCompactions(ctx) })
+	}
+	tick := time.NewTicker(max(memoryTick, m.minInterval))
 	defer tick.Stop()
 	for {
 		m.Check(time.Now())
@@ -103,6 +129,40 @@ func (m *memoryGuard) Run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+func (m *memoryGuard) runCompactions(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(max(compactPause, m.minInterval)):
+		case <-ctx.Done():
+			return
+		}
+		if m.compact(ctx) > 0 && ctx.Err() == nil {
+			m.inUse(true) // the freed memory counts only after a garbage collection
+		}
+	}
+}
+
+// compact runs one round of compactions if memory use is high, and returns an estimate of the bytes
+// freed. A round frees about a thirty-second of the budget from each kind of head, or one larger head.
+func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
+	since := m.refusingSince.Load()
+	if since == nil && m.used.Load() < m.budget/8*5 {
+		return 0
+	}
+	worthwhile := m.budget / 64
+	repeat := func(compact func() int64) (sum int64) {
+		for n := int64(1); n > 0 && sum < 2*worthwhile && ctx.Err() == nil; sum += n {
+			n = compact()
+		}
+		return sum
+	}
+	freed = repeat(func() int64 { return m.heads.CompactOutOfOrder(ctx, worthwhile, since != nil) })
+	if since != nil && time.Since(*since) >= inOrderAfter {
+		freed += repeat(func() int64 { return m.heads.CompactInOrder(ctx, worthwhile) })
+	}
+	return freed
 }
 
 // Check measures memory use and updates the guard's state.
@@ -121,6 +181,9 @@ func (m *memoryGuard) Check(now time.Time) {
 	m.state.Store(is)
 	if was == memoryFree {
 		m.closed.Add(1)
+		m.refusingSince.Store(new(now))
+	} else if is == memoryFree {
+		m.refusingSince.Store(nil)
 	}
 	m.logChange(was, is, used)
 }
@@ -147,7 +210,7 @@ func (m *memoryGuard) logChange(was, is int32, used int64) {
 		return
 	}
 	m.log.Warn("memory budget: "+stateTexts[is], "held", used, "budget", m.budget,
-		"next", "reduce the series or queries on this node, or raise --memory-budget")
+		"next", "the node compacts its heads; if this recurs, reduce the series or queries on this node, or raise --memory-budget")
 }
 
 var stateTexts = [...]string{

@@ -80,4 +80,6 @@ type Config struct {
 	Purge            PurgeConfig
 	ChunkFileBytes   int64           // size of the chunk files of a block; see tsdb.Config
 	ProcessLimits    *oslimit.Limits // OS resource limits shared by all nodes in one process
+	// MemoryInUse replaces the write path's measurement of memory use; see admit.Config.
+	MemoryInUse func(collect bool) int64
 }

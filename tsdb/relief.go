@@ -1,0 +1,126 @@
+package tsdb
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+)
+
+// Relief compacts heads before they are due, to free memory. It uses the same steps as a scheduled
+// compaction, so a crash loses nothing. Its methods must not be called concurrently.
+type Relief struct{ d *DB }
+
+// Relief returns the accessor for early compactions.
+func (d *DB) Relief() Relief { return Relief{d} }
+
+const (
+	// heapPerWBLByte estimates the out-of-order head's memory from its log: a sample takes 40 bytes in
+	// the heap, and about seven in the log.
+	heapPerWBLByte = 6
+	// Each early compaction adds blocks that queries must read, so one head is not compacted again for a
+	// while. An out-of-order head that is worthwhile has no pause, because a backlog refills it within
+	// seconds.
+	smallHeadPause = 10 * time.Minute
+	inOrderPause   = time.Minute
+)
+
+// A headSize is a candidate for an early compaction.
+type headSize struct {
+	t     *tenant
+	bytes int64 // estimated memory use
+}
+
+// CompactOutOfOrder compacts the largest out-of-order head, and returns an estimate of the memory that
+// it used, or 0 if nothing was compacted. Unless urgent is set, it does nothing while all out-of-order
+// heads together use fewer than worthwhile bytes.
+func (r Relief) CompactOutOfOrder(ctx context.Context, worthwhile int64, urgent bool) (freed int64) {
+	heads, total := r.largestFirst(func(e *engine) int64 {
+		if !e.ooo.open.Load() {
+			return 0
+		}
+		size, _ := oooLogSize(e.dir) // the next scheduled compaction reports an error
+		return size * heapPerWBLByte
+	})
+	if total < worthwhile && !urgent {
+		return 0
+	}
+	for _, h := range heads {
+		pause := smallHeadPause
+		if h.bytes >= worthwhile {
+			pause = 0
+		}
+		if r.compact(ctx, h.t, pause, false) {
+			return h.bytes
+		}
+	}
+	return 0
+}
+
+// CompactInOrder compacts all samples up to the present of the tenant with the most head series, and
+// returns an estimate of the memory that its series used, or 0 if nothing was compacted. Series that
+// are still active return with their next sample.
+func (r Relief) CompactInOrder(ctx context.Context, worthwhile int64) (freed int64) {
+	heads, _ := r.largestFirst(func(e *engine) int64 { return seriesBytes * int64(e.db.Head().NumSeries()) })
+	for _, h := range heads {
+		pause := smallHeadPause
+		if h.bytes >= worthwhile {
+			pause = inOrderPause
+		}
+		if r.compact(ctx, h.t, pause, true) {
+			return h.bytes
+		}
+	}
+	return 0
+}
+
+// largestFirst returns the open tenants whose size is not zero, and the sum of their sizes.
+func (r Relief) largestFirst(size func(*engine) int64) (heads []headSize, total int64) {
+	for _, t := range r.d.all() {
+		t.ifOpen(func(e *engine) {
+			if n := size(e); n > 0 {
+				heads, total = append(heads, headSize{t, n}), total+n
+			}
+		})
+	}
+	slices.SortStableFunc(heads, func(a, b headSize) int { return cmp.Compare(b.bytes, a.bytes) })
+	return heads, total
+}
+
+// compact compacts a tenant's out-of-order head, or both heads, and reports whether it succeeded. It
+// skips a tenant that is being compacted, or whose last such compaction failed or ended less than pause
+// ago.
+func (r Relief) compact(ctx context.Context, t *tenant, pause time.Duration, inOrder bool) (done bool) {
+	t.ifOpen(func(e *engine) {
+		last := &e.relieved.outOfOrder
+		if inOrder {
+			last = &e.relieved.inOrder
+		}
+		if time.Since(*last) < pause || !e.cutting.TryLock() {
+			return
+		}
+		defer e.cutting.Unlock()
+		if time.Now().Before(e.cutRetry) {
+			return
+		}
+		var err error
+		if series := e.db.Head().NumSeries(); inOrder {
+			var windows int
+			windows, err = e.cutUntil(ctx, e.cfg.Now().UnixMilli()) // a later end would make all current samples out of order
+			r.d.met.cuts.Add(float64(windows))
+			if err == nil {
+				e.cfg.Log.Info("head compacted early to free memory", "tenant", t.key.Tenant, "series", series, "left", e.db.Head().NumSeries())
+			}
+		} else {
+			err = e.cutOutOfOrder(ctx)
+		}
+		if *last, done = time.Now(), err == nil; done {
+			r.d.met.reliefs.Inc()
+		} else if ctx.Err() == nil {
+			e.backOffCuts()
+			r.d.met.cutFailures.Inc()
+			e.cfg.Log.Error("head compaction failed", "tenant", t.key.Tenant, "err", err)
+		}
+	})
+	return done
+}
