@@ -37,6 +37,8 @@ var actions = map[string]func(*chaos){
 	"shards":    (*chaos).reshard,
 	"delete":    (*chaos).deleteTenant,
 	"retention": (*chaos).shortenRetention,
+	"space":     (*chaos).fillDisks,
+	"memory":    (*chaos).fillMemory,
 }
 
 func pick[T any](x *chaos, from []T) T { return from[x.random.IntN(len(from))] }

@@ -91,8 +91,10 @@ func (c *cluster) checkBacklogs() (err error) {
 
 // verify runs `cluster verify`. It ignores the complaint that a certificate expires soon if the
 // test deliberately uses certificates that last only days.
-func (c *cluster) verify() error {
-	out, err := c.try(c.nodes[0], "cluster", "verify")
+func (c *cluster) verify() error { return c.verifyWith() }
+
+func (c *cluster) verifyWith(flags ...string) error {
+	out, err := c.try(c.nodes[0], append([]string{"cluster", "verify"}, flags...)...)
 	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "its certificate expires in") {
 		return nil
 	}
@@ -100,7 +102,7 @@ func (c *cluster) verify() error {
 }
 
 // checkStores reads every node's store. Each sample acknowledged before the given time must be
-// fully replicated, and expired samples must be gone.
+// fully replicated unless it was dropped for disk space, and expired samples must be gone.
 func (c *cluster) checkStores(before time.Time) error {
 	for _, t := range c.tenants {
 		samples := found{}
@@ -115,7 +117,7 @@ func (c *cluster) checkStores(before time.Time) error {
 				return fmt.Errorf("nodes %b still have an expired sample of tenant %s at %s", h, t.name, age(time.UnixMilli(p.at)))
 			}
 		}
-		if _, err := t.compare(samples, expectation{from: horizon, to: math.MaxInt64, ackedBefore: before.UnixMilli(), replicated: true}); err != nil {
+		if _, err := t.compare(samples, expectation{from: max(horizon, t.droppedBefore()-1), to: math.MaxInt64, ackedBefore: before.UnixMilli(), replicated: true}); err != nil {
 			return fmt.Errorf("in the stores, %w", err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,9 +41,10 @@ const (
 
 // settings holds the nodes' timing parameters and the size of the load.
 type settings struct {
-	timing timing.Timing
-	scrape time.Duration // interval between a series' samples
-	slots  string
+	timing   timing.Timing
+	scrape   time.Duration // interval between a series' samples
+	slots    string
+	noBucket bool
 }
 
 // The production settings use the same timeouts and intervals as a real cluster.
@@ -66,6 +68,10 @@ type cluster struct {
 	t      *testing.T
 	limits *oslimit.Limits
 	added  int // number of nodes ever created
+	disks  disks
+	// The droppable field is the latest time before which a full disk may have caused a drop, in Unix
+	// milliseconds.
+	droppable atomic.Int64
 
 	mu      sync.Mutex
 	nodes   []*node // current members
@@ -79,6 +85,8 @@ type node struct {
 	end  context.CancelFunc
 	done chan error
 	log  *nodeLog
+
+	memory memoryReading
 }
 
 func (n *node) String() string { return n.cfg.Name }
@@ -90,6 +98,7 @@ func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 	defer j.watchClock()()
 	testkit.Bubble(t, func(t *testing.T) {
 		c := &cluster{settings: s, World: testkit.WorldOf(t), journal: j, t: t, limits: oslimit.New()}
+		c.limits.FakeFree = c.disks.freeBytes
 		j.begin(t)
 		t.Cleanup(func() {
 			for _, tn := range c.tenants {
@@ -124,6 +133,10 @@ func (c *cluster) add() *node {
 		ChunkFileBytes: 128 << 10, ProcessLimits: c.limits,
 		Bucket: fmt.Appendf(nil, "type: FILESYSTEM\nconfig:\n  directory: %s\n", c.bucket()),
 	}}
+	n.cfg.MemoryBudget, n.cfg.MemoryInUse = memoryBudget, n.memory.inUse
+	if c.noBucket {
+		n.cfg.Bucket = nil
+	}
 	c.start(n)
 	c.locked(func() { c.nodes = append(c.nodes, n) })
 	return n

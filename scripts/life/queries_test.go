@@ -51,7 +51,7 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 
 // query reads the tenant's raw samples for the given duration up to now through a node. It returns
 // an error if the result is not marked complete, and fails the test if a result marked complete is
-// wrong.
+// wrong. A result that warns only of dropped blocks must be complete from the time that it names.
 func (t *tenant) query(n *node, span time.Duration) error {
 	now := time.Now().Truncate(time.Second)
 	form := url.Values{"query": {fmt.Sprintf("m[%ds]", span/time.Second)}, "time": {strconv.FormatInt(now.Unix(), 10)}}
@@ -59,12 +59,17 @@ func (t *tenant) query(n *node, span time.Duration) error {
 	if err != nil {
 		return err
 	}
+	from := max(now.Add(-span).UnixMilli(), t.horizon())
 	if a.Header.Get("Muster-Complete") != "true" {
-		return fmt.Errorf("%s returned no complete result for tenant %s: %d %.500s", n, t.name, a.Status, a.Body)
+		excused := t.excusedBefore(a.Body)
+		if excused == 0 {
+			return fmt.Errorf("%s returned no complete result for tenant %s: %d %.500s", n, t.name, a.Status, a.Body)
+		}
+		from = max(from, excused-1)
 	}
 	samples, err := t.parse(a.Body)
 	if err == nil {
-		_, err = t.compare(samples, expectation{from: max(now.Add(-span).UnixMilli(), t.horizon()), to: now.UnixMilli(), ackedBefore: now.UnixMilli()})
+		_, err = t.compare(samples, expectation{from: from, to: now.UnixMilli(), ackedBefore: now.UnixMilli()})
 	}
 	if err != nil && t.isLive() {
 		t.cluster.fail("a complete result from %s differs from the ledger: %v", n, err)

@@ -25,6 +25,14 @@ func TestSabotageIsCaught(t *testing.T) {
 			"api/repair/healer.go", "h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)),", "h.fetchAll(ctx, st, nil,",
 			"stop,stop,stop", "FAILED: .* in the stores, .* acknowledged samples",
 		},
+		"queries hide a drop": {
+			"api/prom/tenantread.go", "i.checkDrops(v, t, now)", "",
+			strings.Repeat("space,", 11) + "space", "FAILED: a complete result from n. differs from the ledger: .* acknowledged samples",
+		},
+		"no head is compacted for memory": {
+			"ingest/admit/memoryguard.go", "if m.heads != nil {", "if false {",
+			strings.Repeat("memory,", 7) + "memory", "FAILED: .* until the memory pressure has ended",
+		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
 			"none", "FAILED: in the bucket, .* acknowledged samples",

@@ -63,6 +63,7 @@ type tenant struct {
 	ring    string
 	shards  string
 	salt    int64 // added to each value, so that no two tenants send the same values
+	created time.Time
 	stop    func()
 
 	mu     sync.Mutex
@@ -94,7 +95,7 @@ func (t *tenant) histogram(series int, at int64) *histogram.FloatHistogram {
 // createTenant creates a tenant and starts its sender.
 func (c *cluster) createTenant(name, ring, shards string, retention time.Duration) *tenant {
 	c.operate("tenant", "create", name, "--retention", retention.String(), "--shards", shards)
-	t := &tenant{cluster: c, name: name, ring: ring, shards: shards, copies: replicationFactors[ring], salt: int64(c.notes), retention: retention}
+	t := &tenant{cluster: c, name: name, ring: ring, shards: shards, copies: replicationFactors[ring], salt: int64(c.notes), retention: retention, created: time.Now()}
 	t.start()
 	c.locked(func() { c.tenants = append(c.tenants, t) })
 	return t
