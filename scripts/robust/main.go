@@ -36,6 +36,7 @@ type options struct {
 
 	limit   int
 	series  int
+	memory  int64
 	request int
 	late    int
 	share   float64
@@ -61,6 +62,7 @@ var parts = []struct {
 	{"fencing", fencingTests, false},
 	{"limits", limits, false},
 	{"consistency", consistency, false},
+	{"backlog", backlog, false},
 	{"growth", growth, true},
 	{"storm", storm, true},
 	{"heal", heal, true},
@@ -79,7 +81,8 @@ func main() {
 	flag.StringVar(&o.consistency, "reads", "", "set to local to read with ?consistency=local, which is not linearizable, so the check must fail")
 	flag.StringVar(&o.only, "only", "", "parts to run, separated by commas: "+partNames())
 	flag.IntVar(&o.limit, "limit", 5000, "limits: the active_series limit of every tenant")
-	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for growth and 50,000 for heal")
+	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog and growth, and 50,000 for heal")
+	flag.Int64Var(&o.memory, "memory", 0, "backlog: each node's memory budget in MiB; 0 means 3,500 bytes per series, at least 256 MiB")
 	flag.IntVar(&o.request, "request", 500, "heal: samples per request; larger requests use less CPU, smaller requests yield more latency measurements")
 	flag.IntVar(&o.late, "late", 10, "heal: every Nth request carries late samples, which cost much more; 0 disables late samples")
 	flag.StringVar(&o.scenario, "scenario", "", "heal: scenarios to run, separated by commas: "+healScenarioNames()+"; random runs --seeds times")

@@ -102,6 +102,13 @@ func fencingTests(ctx context.Context, o options) error {
 	return errors.Join(failed...)
 }
 
+// backlog runs the scenario in which late samples, and then new series, exceed the nodes' memory.
+func backlog(ctx context.Context, o options) error {
+	c := scenarios.Backlog{Series: cmp.Or(o.series, 100_000), Scrapes: 32, Replacements: 2}
+	c.Budget = cmp.Or(o.memory<<20, max(3500*int64(c.Series), 256<<20))
+	return o.play(ctx, "backlog", cmp.Or(o.nodes, 3), o.first, func(ctx context.Context, r *testbed.Run) error { return scenarios.RunBacklog(ctx, r, c) })
+}
+
 // growthTime limits the duration of the growth measurement, excluding the final count of samples.
 const growthTime = 17 * time.Minute
 

@@ -43,6 +43,8 @@ type Config struct {
 	// taken in turn.
 	Late      []time.Duration
 	LateEvery int
+	// Back is how long before the start of the load its oldest samples may be, for Load.Check.
+	Back time.Duration
 }
 
 func (c Config) replicaLabel() []prompb.Label {

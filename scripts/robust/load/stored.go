@@ -67,7 +67,7 @@ func (l *Load) Check(ctx context.Context, nodes []*fleet.Node) (findings []strin
 	acked := l.Acknowledged()
 	for _, n := range nodes {
 		for _, tenant := range slices.Sorted(maps.Keys(acked)) {
-			found, err := CountOn(ctx, n, tenant, l.began)
+			found, err := CountOn(ctx, n, tenant, l.began.Add(-l.config.Back))
 			if err != nil {
 				return findings, fmt.Errorf("count stored samples: %w", err)
 			}
