@@ -67,7 +67,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "log.level", Value: "info", Usage: "debug, info, warn or error"},
 		&cli.StringFlag{Name: "log.format", Value: "logfmt", Usage: "logfmt or json"},
 		&cli.BoolFlag{Name: "init", Usage: "create a cluster on first start, unless a --join node belongs to one or is creating one; ignored if this node is already a member"},
-		&cli.StringFlag{Name: "join", Usage: "comma-separated nodes (HOST or HOST:PORT) to join on first start; later used to find the cluster if all addresses have changed"},
+		&cli.StringSliceFlag{Name: "join", Usage: "comma-separated nodes (HOST or HOST:PORT) to join on first start; later used to find the cluster if all addresses have changed"},
 		&cli.StringFlag{Name: "join-token-file", Usage: "file with the join token for --join; the node waits for it to appear"},
 		&cli.StringFlag{Name: "cluster-secret-file", Usage: "file with the shared secret that lets the --join nodes form a cluster or admit this node; see muster secret new"},
 		&cli.IntFlag{Name: "bootstrap-expect", Usage: "number of nodes that together create a cluster if none exists", DefaultText: "never create a cluster"},
@@ -171,7 +171,7 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if cfg.Tracing, err = tracing.Parse(traces); err != nil {
 		return cfg, fmt.Errorf("%s: %w", source, err)
 	}
-	if cfg.Join, err = bootstrap.SplitList(c.String("join")); err != nil {
+	if cfg.Join, err = bootstrap.SplitList(flagText(c, "join")); err != nil {
 		return cfg, fmt.Errorf("--join: %w", err)
 	}
 	return cfg, errors.Join(checkEntry(&cfg), cfg.StoreTLS.Validate())
