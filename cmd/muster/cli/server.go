@@ -19,6 +19,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
@@ -62,6 +63,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "grpc.tls-key", Usage: "key file for --grpc.tls-cert"},
 		&cli.StringFlag{Name: "grpc.tls-client-ca", Usage: "CA file to verify client certificates, for --grpc.tls-cert"},
 		&cli.StringFlag{Name: "web.config.file", Usage: "TLS configuration for --remote-write.address and --http.address, in Prometheus' exporter toolkit format"},
+		&cli.StringFlag{Name: "web.cors.origin", Usage: "regular expression for the whole origin of web pages that may query --remote-write.address; .* allows all", DefaultText: "none"},
 		&cli.StringFlag{Name: "tracing.config", Usage: "configuration for tracing writes, in Thanos' YAML format with type OTLP", DefaultText: "no traces"},
 		&cli.StringFlag{Name: "tracing.config-file", Usage: "file containing --tracing.config"},
 		&cli.StringFlag{Name: "log.level", Value: "info", Usage: "debug, info, warn or error"},
@@ -128,6 +130,9 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	}
 	if cfg.TenantHeader, err = headerName(cfg.TenantHeader); err != nil {
 		return cfg, fmt.Errorf("--tenant-header %w", err)
+	}
+	if cfg.CORSOrigins, err = tenancy.ParseOrigins(c.String("web.cors.origin")); err != nil {
+		return cfg, fmt.Errorf("--web.cors.origin: %w", err)
 	}
 	if err = splitAdvertised(&cfg); err != nil {
 		return cfg, fmt.Errorf("--advertise-address: %w", err)

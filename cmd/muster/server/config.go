@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
@@ -49,7 +50,8 @@ type Config struct {
 	MaxDecodedBytes int64
 	MemoryBudget    int64 // the node's memory budget in bytes; 0 means unlimited
 	TenantHeader    string
-	WebConfig       string // path of the web configuration; "" means plain HTTP on the write port
+	WebConfig       string          // path of the web configuration; "" means plain HTTP on the write port
+	CORSOrigins     tenancy.Origins // web pages that may query the write port
 	StoreTLS        StoreTLS
 	StoreGateway    StoreGatewayConfig // no gateway is used if it has no addresses
 	Tracing         *tracing.Config    // nil disables tracing

@@ -31,13 +31,17 @@ func (n *Node) writeRoutes() http.Handler {
 	for _, path := range []string{"/api/v1/otlp/v1/metrics", "/api/v1/otlp"} {
 		mux.Handle("POST "+path, export)
 	}
-	ask := n.Ready.closeIfReadsRefused(compressed(n.tenancy.Query(n.prom.ServeTenant)))
+	ask := n.tenancy.CORS(n.cfg.CORSOrigins, n.Ready.closeIfReadsRefused(compressed(n.tenancy.Query(n.prom.ServeTenant))))
 	for _, path := range prom.Paths() {
 		mux.Handle(path, ask)
 	}
-	mux.Handle("GET "+usage.StatusPath, compressed(n.tenancy.Query(func(w http.ResponseWriter, r *http.Request, tenant string) {
+	status := n.tenancy.CORS(n.cfg.CORSOrigins, compressed(n.tenancy.Query(func(w http.ResponseWriter, r *http.Request, tenant string) {
 		n.prom.Admit(w, r, tenant, func(w http.ResponseWriter, r *http.Request) { n.usage.ServeTenant(w, r, tenant) })
 	})))
+	mux.Handle("GET "+usage.StatusPath, status)
+	if n.cfg.CORSOrigins.Enabled() {
+		mux.Handle("OPTIONS "+usage.StatusPath, status)
+	}
 	own := n.tenancy.Query(n.queries.ServeTenant)
 	for _, path := range prom.TenantQueryPaths() {
 		mux.Handle(path, own)
