@@ -116,7 +116,7 @@ BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SE
 bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, scaling, reads or dashboard; ONLY=bursts compares with BASELINE; NODES=1,3 SERIES=1000000 TIMES=3 BASELINE=path/to/older/muster
 	CGO_ENABLED=0 $(GO) build -trimpath -o $(BUILD)/bench ./scripts/bench
 ifeq ($(ONLY),bursts)
-	$(BUILD)/bench --bursts $(or $(LOAD),large) --nodes 3 --times 12 --rounds 120 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
+	$(BUILD)/bench --bursts $(or $(LOAD),large) --nodes 3 --times 10 --rounds 100 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
 endif
 ifeq ($(filter-out reads,$(ONLY)),)
 	$(BUILD)/bench --reads --nodes 1,3,5 $(BENCH_FLAGS)
