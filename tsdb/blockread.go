@@ -165,6 +165,10 @@ func (k *knownPostings) read(ctx context.Context, ix promtsdb.IndexReader, name,
 	return raw.Postings, nil
 }
 
+// IsMapped reports whether the data of a chunk that was read with AsStored is in a block's
+// memory-mapped file rather than in the heap. Only such chunks keep their reference.
+func IsMapped(m chunks.Meta) bool { return m.Ref != 0 }
+
 type checkedChunks struct {
 	promtsdb.ChunkReader
 	block checkedBlock

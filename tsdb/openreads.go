@@ -291,7 +291,11 @@ func (s *headChunks) Next() (ok bool) {
 	return ok
 }
 
-func (s *headChunks) At() chunks.Meta { return s.all.At() }
+func (s *headChunks) At() chunks.Meta {
+	m := s.all.At()
+	m.Ref = 0 // see IsMapped
+	return m
+}
 
 func (s *headChunks) Err() error {
 	if s.ended != nil {

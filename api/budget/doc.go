@@ -5,14 +5,17 @@
 // Memory is the part of the node's memory budget that reads may use, and an Account tracks the
 // memory charged by one read. Gate limits the number of concurrent reads. Both are shared fairly
 // between tenants. Patterns and ParseMatchers charge for expressions before they are parsed, and
-// Account.Querier charges for lookups in a TSDB index.
+// Account.Querier charges for lookups in a TSDB index. Only heap memory is charged: bulk data goes
+// to a temporary file (Account.Spill).
 //
-// As the process uses more of the node's budget, requests are refused in this order:
+// As the process uses more of the node's budget, requests are limited in this order:
 //
-//	above 5/8   queries fail
+//	above 5/8   queries wait
 //	above 3/4   writes get 503
 //	above 7/8   replicated writes are refused too
 //
-// A read charges for memory before using it. If a charge does not fit, only that read fails, with
-// an error that suggests how to make the request smaller.
+// A read charges for memory before using it, and a charge never blocks. If the read could not fit
+// even alone, the error suggests how to make the request smaller. Otherwise the error is ErrBusy: a
+// query then releases everything, waits for a reservation (Memory.Wait), and runs again. Reads for
+// other members never wait, and waiting queries hold no memory, so there is no deadlock.
 package budget

@@ -32,7 +32,7 @@ func ParseMatchers[T ~int32, M interface {
 		}
 		if typ == labels.MatchRegexp || typ == labels.MatchNotRegexp {
 			if _, err := patterns.Add(m.GetValue()); err != nil {
-				return nil, status.Error(codes.ResourceExhausted, err.Error())
+				return nil, memoryStatus(err)
 			}
 		}
 		lm, err := labels.NewMatcher(typ, m.GetName(), m.GetValue())

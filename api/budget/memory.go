@@ -3,280 +3,221 @@ package budget
 import (
 	"errors"
 	"fmt"
-	"runtime/metrics"
 	"sync"
 	"time"
 )
 
-// ErrMemory is returned for a read that needs more memory than it is allowed.
-var ErrMemory = errors.New("not enough memory for this query")
-
-const (
-	// Reads may reserve up to readSixteenths/16 of the node's memory budget, and only while the
-	// process uses less than processSixteenths/16 of it. Writes are refused once the process uses
-	// 12/16.
-	readSixteenths    = 8
-	processSixteenths = 10
-	// guaranteedParts is the part of the budget, in 64ths, that is always available to reads, so that a
-	// node that is full of series can still be queried.
-	guaranteedParts = 2
-	// smallRead is the number of bytes that a read may reserve even if its tenant has used up its
-	// share of the memory. A heavy query therefore blocks neither the light queries of the same
-	// dashboard nor reads from other members, which hold three copies of one message at a time.
-	smallRead = 4 << 20
-	// accountStep is the minimum that an account reserves at once, so that small charges avoid the
-	// shared lock.
-	accountStep = 64 << 10
-	// usageInterval is the minimum interval between reads of the Go runtime's memory statistics.
-	usageInterval = 10 * time.Millisecond
+var (
+	// ErrMemory is returned for a read that needs more memory than it is allowed.
+	ErrMemory = errors.New("not enough memory for this query")
+	// ErrBusy wraps ErrMemory for a read that may succeed once other reads have finished.
+	ErrBusy = fmt.Errorf("%w at the moment", ErrMemory)
 )
 
-// Memory is the part of a node's memory budget that reads may use. A tenant may reserve only as
-// much as then remains free for other tenants, so a single tenant can use half. The zero value and
-// a nil Memory impose no limit.
-type Memory struct {
-	budget int64
-	usage  Usage
+const (
+	// smallRead is the size in bytes up to which a read neither queues nor counts against its
+	// tenant's share. A heavy query therefore blocks neither the light queries of the same dashboard
+	// nor reads from other members, which hold three copies of one message at a time.
+	smallRead = 4 << 20
 
-	mu      sync.Mutex
-	charged int64
-	tenants map[string]int64 // bytes charged, by tenant
-	refused uint64
+	// Limits in 64ths of the node's budget. Writes are refused once the process uses 48.
+	perTenantParts  = 16 // the large reads of one tenant, and therefore also a single read
+	parametersParts = 8  // the parameters of all requests
+	smallParts      = 1  // always available to small reads, whatever the large reads hold
+)
 
-	// The process's memory use after the last garbage collection, and the bytes charged at that
-	// time.
-	usageRead   time.Time
-	collections uint64
-	usedAtGC    int64
-	chargedAtGC int64
+// pool holds the limits of a class of reads, in 64ths of the node's budget.
+type pool struct {
+	most    int64 // limit on a node that is otherwise empty
+	process int64 // memory use of the process up to which the reads may grow
+	least   int64 // always available, so that a node that is full of series can still be queried
 }
 
-// Usage returns the number of garbage collections of this process, and how many bytes
-// it used after the last one.
-type Usage func() (collections uint64, bytes int64)
+var (
+	allReads   = pool{most: 32, process: 44, least: 3}
+	largeReads = pool{most: 28, process: 40, least: 2} // leaves room for small reads
+)
+
+// Memory is the part of a node's memory budget that reads may use. The zero value and a nil Memory
+// impose no limit.
+type Memory struct {
+	budget int64
+	spill  SpillConfig
+
+	mu         sync.Mutex
+	charged    int64            // bytes reserved by all reads
+	large      int64            // bytes reserved by the reads that exceed smallRead
+	tenants    map[string]int64 // the large reads' bytes, by tenant
+	parameters int64            // bytes reserved for the parameters of requests
+	refused    uint64
+	base       baseline
+	queue      queue
+}
 
 // NewMemory returns the read budget for a node whose total budget is the given number of bytes; 0
 // means no limit. If usage is nil, the Go runtime's statistics are used.
 func NewMemory(budget int64, usage Usage) *Memory {
-	if usage == nil {
-		usage = processUsage
-	}
-	return &Memory{budget: budget, usage: usage, tenants: map[string]int64{}}
+	return &Memory{budget: budget, tenants: map[string]int64{}, base: newBaseline(usage)}
 }
+
+func (m *Memory) unlimited() bool { return m == nil || m.budget <= 0 }
+
+// parts returns n 64ths of the budget, in bytes.
+func (m *Memory) parts(n int64) int64 { return m.budget / 64 * n }
 
 // MaxPerRead returns the maximum number of bytes that one read can charge; 0 means no limit.
 func (m *Memory) MaxPerRead() int64 {
-	if m == nil || m.budget <= 0 {
+	if m.unlimited() {
 		return 0
 	}
-	return m.forReads() / 2
+	return m.parts(perTenantParts)
 }
 
-// Used returns the bytes currently charged by all reads, and the number of charges refused so far.
+// Used returns the bytes currently charged by all reads, and the number of reads refused so far.
+// Queries that wait for memory do not count as refused.
 func (m *Memory) Used() (bytes int64, refused uint64) {
 	if m == nil {
 		return 0, 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.charged, m.refused
+	return m.charged + m.parameters, m.refused
 }
 
-func (m *Memory) forReads() int64 { return m.budget / 16 * readSixteenths }
-
-// reserve charges n more bytes for a read that has already reserved the given number of bytes.
-func (m *Memory) reserve(tenant string, reserved, n int64) error {
-	if m == nil || m.budget <= 0 {
+// reserve adds n bytes to an account's reservation. The caller holds the account's lock.
+func (m *Memory) reserve(a *Account, n int64) error {
+	if m.unlimited() {
+		a.reserved += n
 		return nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.fits(tenant, n, reserved+n <= smallRead) {
-		m.charged += n
-		m.tenants[tenant] += n
-		return nil
+	err := m.check(a, a.reserved+n)
+	if errors.Is(err, ErrBusy) && a.kind == plainRead && m.measure(largePart(a.reserved)) {
+		err = m.check(a, a.reserved+n)
 	}
-	m.refused++
-	return fmt.Errorf("%w: it needs at least %d MiB; queries use %d MiB of this node's memory budget of %d MiB, %d MiB of it for this tenant: ask for a shorter range, a larger step or fewer series, or give the node a larger --memory-budget",
-		ErrMemory, (reserved+n)>>20+1, m.charged>>20, m.budget>>20, m.tenants[tenant]>>20)
+	if err == nil {
+		m.resize(a, a.reserved+n)
+	} else if a.kind != queryRead || !errors.Is(err, ErrBusy) {
+		m.refused++
+	}
+	return err
 }
 
-func (m *Memory) fits(tenant string, n int64, small bool) bool {
-	processLimit := m.budget / 16 * processSixteenths
-	free := m.forReads() - m.charged
-	if small {
-		processLimit += m.budget / 16
-	} else {
-		free -= m.tenants[tenant] + n // a tenant may reserve only as much memory in total as then remains free
-	}
-	used := m.processUse() + n
-	return n <= free && (m.charged+n <= m.budget/64*guaranteedParts || used <= processLimit)
-}
-
-// processUse estimates the current memory use of the process: its use after the last garbage
-// collection, plus the net charges of reads since then.
-func (m *Memory) processUse() int64 {
-	if now := time.Now(); now.Sub(m.usageRead) >= usageInterval {
-		m.usageRead = now
-		if n, used := m.usage(); n != m.collections {
-			m.collections, m.usedAtGC, m.chargedAtGC = n, used, m.charged
-		}
-	}
-	return m.usedAtGC + m.charged - m.chargedAtGC
-}
-
-func (m *Memory) release(tenant string, n int64) {
-	if m == nil || m.budget <= 0 {
+// release lowers an account's reservation to the given size. The caller holds the account's lock.
+func (m *Memory) release(a *Account, size int64) {
+	if m.unlimited() {
+		a.reserved = size
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.charged -= n
-	if m.tenants[tenant] -= n; m.tenants[tenant] == 0 {
-		delete(m.tenants, tenant)
-	}
+	m.base.update(m.charged)
+	m.resize(a, size)
+	m.admitWaiting()
 }
 
-// Account tracks the memory of one read. It is safe for concurrent use. A nil Account imposes no
-// limit.
-type Account struct {
-	memory *Memory
-	tenant string
+// The methods below require m.mu to be held.
 
-	mu       sync.Mutex
-	charged  int64
-	reserved int64 // bytes reserved from Memory, at least accountStep at a time
-	closed   bool
-}
-
-// Open returns a new account for a read, which the caller must close. An empty tenant means an
-// operator's read across all tenants.
-func (m *Memory) Open(tenant string) *Account { return &Account{memory: m, tenant: tenant} }
-
-// Charge adds n bytes that the read is about to use. Any error wraps ErrMemory.
-func (a *Account) Charge(n int64) error {
-	if a == nil {
-		return nil
+// check returns an error unless the account may grow to the given size now.
+func (m *Memory) check(a *Account, size int64) error {
+	if a.kind == requestParameters {
+		return m.checkParameters(a, size)
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if missing := a.charged + n - a.reserved; missing > 0 && !a.closed {
-		missing = max(missing, accountStep)
-		if err := a.memory.reserve(a.tenant, a.reserved, missing); err != nil {
-			return err
-		}
-		a.reserved += missing
-	}
-	a.charged += n
-	return nil
-}
-
-// Borrow charges n bytes for an optional optimization, such as a read-ahead buffer, and reports
-// whether it succeeded. It succeeds only if all reads together then use at most an eighth of their
-// budget. A failure is not counted as a refused read.
-func (a *Account) Borrow(n int64) bool {
-	if a == nil || a.memory == nil || a.memory.budget <= 0 {
-		return true
-	}
-	a.memory.mu.Lock()
-	free := a.memory.charged+n <= a.memory.forReads()/8 && a.memory.fits(a.tenant, n, false)
-	a.memory.mu.Unlock()
-	return free && a.Charge(n) == nil
-}
-
-// Refund releases n previously charged bytes.
-func (a *Account) Refund(n int64) {
-	if a == nil {
-		return
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.charged -= n
-	if spare := a.reserved - a.charged; spare >= 2*accountStep && !a.closed {
-		a.reserved -= spare
-		a.memory.release(a.tenant, spare)
-	}
-}
-
-// Charged returns the number of bytes currently charged to the account.
-func (a *Account) Charged() int64 {
-	if a == nil {
-		return 0
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.charged
-}
-
-// Adjust charges n bytes, or refunds them if n is negative.
-func (a *Account) Adjust(n int64) error {
-	if n < 0 {
-		a.Refund(-n)
-		return nil
-	}
-	return a.Charge(n)
-}
-
-// Close refunds all remaining charges. It is safe to call more than once.
-func (a *Account) Close() {
-	if a == nil {
-		return
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !a.closed {
-		a.closed = true
-		a.memory.release(a.tenant, a.reserved)
-	}
-}
-
-// Stream tracks the memory of a response that is sent as many messages. The encoding buffers stay
-// as large as the largest message, and one more copy is held until the client reads it.
-type Stream struct {
-	Account *Account
-	largest int // size of the largest message so far, in bytes
-}
-
-// Charge must be called with the size in bytes of each message before it is sent. Any error wraps
-// ErrMemory.
-func (s *Stream) Charge(size int) error {
-	const copies = 3 // a message is in memory three times: in the series buffer, in the message buffer, and queued for the client
-	if size <= s.largest {
-		return nil
-	}
-	if err := s.Account.Charge(copies * int64(size-s.largest)); err != nil {
+	if err := m.checkAlone(size); err != nil {
 		return err
 	}
-	s.largest = size
+	overtakes := a.kind == queryRead && a.reserved <= smallRead && size > smallRead && m.queue.delays(a.tenant)
+	if overtakes || !m.fitsTenant(a, size) || !m.fitsNode(a, size) {
+		return fmt.Errorf("%w: it needs at least %d MiB, and queries use %d MiB of this node's memory budget of %d MiB: retry later, or %s",
+			ErrBusy, mebibytes(size), m.charged>>20, m.budget>>20, Advice)
+	}
 	return nil
 }
 
-// StringsCost returns the memory in bytes that label names or values need in the sets that merge
-// them.
-func StringsCost(all []string) (n int64) {
-	const each = 96 // overhead per string, excluding its own bytes
-	for _, s := range all {
-		n += each + int64(len(s))
+// Advice is the part of a memory error that suggests how to make the request smaller.
+const Advice = "ask for a shorter range, a larger step or fewer series"
+
+// checkAlone returns an error if a read of the given size would not fit even without other reads.
+func (m *Memory) checkAlone(size int64) error {
+	if size > m.MaxPerRead() {
+		return fmt.Errorf("%w: it needs at least %d MiB, and one query may use %d MiB, a quarter of this node's memory budget: %s, or give the node a larger --memory-budget",
+			ErrMemory, mebibytes(size), m.MaxPerRead()>>20, Advice)
 	}
-	return n
+	if base, ok := m.base.lastMeasured(); ok && size > max(m.room(largeReads, base), smallRead) {
+		return fmt.Errorf("%w: it needs at least %d MiB, but the node's series and writes use %d MiB of its budget of %d MiB, which leaves %d MiB for queries: %s, or give the node a larger --memory-budget",
+			ErrMemory, mebibytes(size), base>>20, m.budget>>20, m.room(largeReads, base)>>20, Advice)
+	}
+	return nil
 }
 
-// processUsage implements Usage for this process. It counts live objects, stacks and the runtime's
-// own memory.
-func processUsage() (collections uint64, bytes int64) {
-	s := []metrics.Sample{
-		{Name: "/gc/cycles/total:gc-cycles"},
-		{Name: "/gc/heap/live:bytes"},
-		{Name: "/memory/classes/total:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"},
-		{Name: "/memory/classes/heap/unused:bytes"},
-		{Name: "/memory/classes/heap/free:bytes"},
-		{Name: "/memory/classes/heap/released:bytes"},
+func (m *Memory) checkParameters(a *Account, size int64) error {
+	switch limit := m.parts(parametersParts); {
+	case size > limit:
+		return fmt.Errorf("%w: its parameters need more than %d MiB: send shorter selectors, or give the node a larger --memory-budget", ErrMemory, limit>>20)
+	case m.parameters-a.reserved+size > limit:
+		return fmt.Errorf("%w: the parameters of other queries use %d MiB: retry later", ErrBusy, m.parameters>>20)
 	}
-	metrics.Read(s)
-	bytes = int64(s[1].Value.Uint64() + s[2].Value.Uint64())
-	for _, heap := range s[3:] {
-		bytes -= int64(heap.Value.Uint64())
-	}
-	return s[0].Value.Uint64(), bytes
+	return nil
 }
+
+// room returns the bytes that a pool may use while the rest of the process uses base bytes.
+func (m *Memory) room(p pool, base int64) int64 {
+	return min(max(m.parts(p.process)-base, m.parts(p.least)), m.parts(p.most))
+}
+
+// fitsTenant reports whether the tenant's share lets the account grow to the given size.
+func (m *Memory) fitsTenant(a *Account, size int64) bool {
+	return size <= smallRead || m.tenants[a.tenant]-largePart(a.reserved)+size <= m.MaxPerRead()
+}
+
+// fitsNode reports whether the node has the memory for the account to grow to the given size.
+func (m *Memory) fitsNode(a *Account, size int64) bool {
+	base, total := m.base.update(m.charged), m.charged-a.reserved+size
+	if size <= smallRead {
+		return total-m.large <= m.parts(smallParts) || total <= m.room(allReads, base)
+	}
+	return total <= m.room(allReads, base) && m.large-largePart(a.reserved)+size <= m.room(largeReads, base)
+}
+
+// resize sets an account's reservation and updates the totals.
+func (m *Memory) resize(a *Account, size int64) {
+	grown, large := size-a.reserved, largePart(size)-largePart(a.reserved)
+	if a.reserved = size; a.kind == requestParameters {
+		m.parameters += grown
+		return
+	}
+	m.charged, m.large = m.charged+grown, m.large+large
+	if m.tenants[a.tenant] += large; m.tenants[a.tenant] == 0 {
+		delete(m.tenants, a.tenant)
+	}
+}
+
+// measure collects garbage to measure the baseline, if the estimate limits reads and the only large
+// read is the caller's, which has the given size. It reports whether it did, and releases m.mu
+// meanwhile.
+func (m *Memory) measure(own int64) bool {
+	limits := m.room(largeReads, m.base.bytes) < m.parts(largeReads.most)
+	if !limits || m.large > own || time.Now().Before(m.base.nextMeasurement) {
+		return false
+	}
+	start := time.Now()
+	m.base.nextMeasurement, m.base.validUntil = start.Add(time.Hour), time.Time{} // keep other reads from collecting too
+	charged := m.charged
+	m.mu.Unlock()
+	m.base.collect()
+	m.mu.Lock()
+	m.base.setMeasured(max(charged, m.charged)-own, time.Since(start))
+	return true
+}
+
+// largePart returns how much of a reservation counts against the limits of large reads.
+func largePart(size int64) int64 {
+	if size <= smallRead {
+		return 0
+	}
+	return size
+}
+
+// mebibytes converts bytes to MiB, rounded up.
+func mebibytes(n int64) int64 { return (n + 1<<20 - 1) >> 20 }

@@ -72,7 +72,7 @@ func TestRefundsCountBeforeTheNextGarbageCollection(t *testing.T) {
 	a := m.Open("a")
 	require.NoError(t, a.Charge(60*mib))
 	cycle, live = 2, 155*mib
-	m.usageRead = m.usageRead.Add(-usageInterval)
+	m.base.usageRead = m.base.usageRead.Add(-usageInterval)
 	require.Error(t, m.Open("b").Charge(10*mib))
 	a.Close() // release the memory, with no garbage collection before the next charge
 	require.NoError(t, m.Open("b").Charge(40*mib))

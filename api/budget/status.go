@@ -3,7 +3,9 @@ package budget
 import (
 	"context"
 	"errors"
+	"fmt"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -19,7 +21,22 @@ func StatusError(ctx context.Context, act string, err error) error {
 		return s.Err()
 	}
 	if errors.Is(err, ErrMemory) || errors.Is(err, ErrGateFull) {
-		return status.Errorf(codes.ResourceExhausted, "%s: %v", act, err)
+		return memoryStatus(fmt.Errorf("%s: %w", act, err))
 	}
 	return status.Errorf(codes.Internal, "%s: %v", act, err)
+}
+
+// memoryStatus returns a ResourceExhausted error, with a RetryInfo detail if err is ErrBusy.
+func memoryStatus(err error) error {
+	s := status.New(codes.ResourceExhausted, err.Error())
+	if errors.Is(err, ErrBusy) {
+		s, _ = s.WithDetails(&errdetails.RetryInfo{}) // encoding an empty message cannot fail
+	}
+	return s.Err()
+}
+
+// IsBusyStatus reports whether a gRPC error means that the read failed with ErrBusy.
+func IsBusyStatus(err error) bool {
+	s := status.Convert(err)
+	return s.Code() == codes.ResourceExhausted && len(s.Details()) > 0
 }

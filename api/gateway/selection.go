@@ -27,6 +27,9 @@ type Selection struct {
 	// Charge reserves memory in bytes, or releases it if the number is negative. An error ends the
 	// read, which returns an error that wraps it.
 	Charge func(bytes int64) error
+	// Keep, if set, returns the chunks that Series stores in place of the received chunks, and whether
+	// their data is in the heap. The calls are not concurrent.
+	Keep func(received []Chunk) (kept []Chunk, inHeap bool)
 	// WroteAs reports whether the tenant wrote the series ls with the label name, and without the
 	// label original. Such a label looks as if an upload had renamed it.
 	WroteAs func(original, name string, ls labels.Labels) bool

@@ -57,7 +57,10 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 	err := c.eachSeries(ctx, s, nil, skipChunks, func(ls labels.Labels, more []Chunk) error {
 		mu.Lock()
 		defer mu.Unlock()
-		one, size := found[string(tsdb.LabelBytes(ls))], int64(0)
+		one, size, inHeap := found[string(tsdb.LabelBytes(ls))], int64(0), true
+		if s.Keep != nil {
+			more, inHeap = s.Keep(more)
+		}
 		if one == nil {
 			one, size = &Series{Labels: ls, Chunks: more}, seriesCost+2*int64(ls.ByteSize())
 			found[string(tsdb.LabelBytes(ls))] = one
@@ -65,7 +68,9 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 			one.Chunks = append(one.Chunks, more...)
 		}
 		for _, c := range more {
-			size += chunkCost + int64(len(c.Data))
+			if size += chunkCost; inHeap {
+				size += int64(len(c.Data))
+			}
 		}
 		if err := s.Charge(size); err != nil {
 			return err

@@ -71,7 +71,7 @@ func apiErrorOf(err error) apiError {
 	case errors.As(err, &storage):
 		return apiError{http.StatusInternalServerError, "internal", err}
 	default:
-		return apiError{http.StatusUnprocessableEntity, "execution", err}
+		return tooLarge(err)
 	}
 }
 

@@ -47,9 +47,6 @@ type Config struct {
 	Timing timing.Timing
 	// MemberTimeout is how long to wait for a member's next response. Default 10s.
 	MemberTimeout time.Duration
-	// MaxBytes limits the in-memory size of the data that one query reads from the stores. Default
-	// 2 GiB.
-	MaxBytes int64
 	// Memory limits the total memory of all queries on this node. If it is nil, there is no limit.
 	Memory *budget.Memory
 	// Version is muster's version, as reported by the buildinfo endpoint.
@@ -62,7 +59,6 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.MemberTimeout = cmp.Or(c.MemberTimeout, 10*time.Second)
-	c.MaxBytes = cmp.Or(c.MaxBytes, 2<<30)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Now == nil {
 		c.Now = time.Now
@@ -120,8 +116,11 @@ func (a *API) limits() state.QuerySettings {
 	return q
 }
 
-// HasQueue reports whether queries are waiting because the concurrency limit is reached.
-func (a *API) HasQueue() bool { return a.gate.Waiting() > 0 }
+// HasQueue reports whether queries are waiting for memory or because the concurrency limit is
+// reached.
+func (a *API) HasQueue() bool { return a.waiting() > 0 }
+
+func (a *API) waiting() int { return a.gate.Waiting() + a.cfg.Memory.Waiting() }
 
 // Paths returns the http.ServeMux patterns that the API serves.
 func Paths() []string {

@@ -20,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -32,7 +31,7 @@ const nodeBudget = 128 << 20
 // series with 40 samples each, and h has 4 histograms with 500 buckets.
 func boundedNode(t *testing.T) http.Handler {
 	b := newTestCluster(t, 1, 1, func(c *Config) {
-		c.Memory = budget.NewMemory(nodeBudget, func() (uint64, int64) { return 1, 0 })
+		c.Memory = fixedMemory(nodeBudget)
 		c.Local.LimitMemory(c.Memory)
 		t.Cleanup(func() { used, _ := c.Memory.Used(); require.Zero(t, used) })
 	})

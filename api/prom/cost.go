@@ -11,7 +11,7 @@ import (
 // a query that fails early cannot harm other queries.
 const (
 	replicaCost = 160 // bytes per series received from a store, excluding labels and chunks
-	chunkCost   = 64  // bytes per received chunk, excluding its data
+	chunkCost   = 54  // bytes per chunk, excluding its data: 48, and the allocator's rounding
 	// selectedCost is the memory per series in a selector's result, excluding labels. The memory
 	// for the points is reserved separately, in meter.go.
 	selectedCost = 64
@@ -26,8 +26,14 @@ func (q *query) chargeSelects(n int) error {
 	return q.charge(int64(n) * selectCost * int64(len(q.state.Members())))
 }
 
-// tooLarge returns the API error for a query that exceeds a limit.
-func tooLarge(err error) apiError { return apiError{http.StatusUnprocessableEntity, "execution", err} }
+// tooLarge returns the API error for a query that exceeds a limit. If other queries are the cause,
+// the client may retry.
+func tooLarge(err error) apiError {
+	if errors.Is(err, budget.ErrBusy) || errors.Is(err, budget.ErrGateFull) {
+		return apiError{http.StatusServiceUnavailable, "unavailable", err}
+	}
+	return apiError{http.StatusUnprocessableEntity, "execution", err}
+}
 
 // charge reserves n bytes that the query is about to use, and fails the query if the memory is not
 // available.
@@ -39,18 +45,19 @@ func (q *query) charge(n int64) error {
 	return err
 }
 
-// chargeRead reserves memory for n bytes received from a store, and fails the query if it has read
-// more than Config.MaxBytes in total.
-func (q *query) chargeRead(n int64) error {
-	if q.bytes.Add(n) > q.api.cfg.MaxBytes {
-		q.fail(errTooManyBytes)
-		return errTooManyBytes
-	}
-	return q.charge(n)
-}
-
 // isOwnLimit reports whether err means that the query exceeded a limit, as opposed to a member
 // failing.
-func isOwnLimit(err error) bool {
-	return errors.Is(err, errTooManyBytes) || errors.Is(err, budget.ErrMemory)
+func isOwnLimit(err error) bool { return errors.Is(err, budget.ErrMemory) }
+
+// localMemoryError is a ResourceExhausted error of this node's Reader, which has charged the query's
+// own account.
+type localMemoryError struct{ status error }
+
+func (e localMemoryError) Error() string { return statusText(e.status) }
+
+func (e localMemoryError) Unwrap() error {
+	if budget.IsBusyStatus(e.status) {
+		return budget.ErrBusy
+	}
+	return budget.ErrMemory
 }

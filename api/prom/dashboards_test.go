@@ -140,7 +140,7 @@ func dashboardQueries() map[string]int {
 }
 
 func TestDashboardQueriesFit(t *testing.T) {
-	h := kubernetesNode(t, budget.NewMemory(nodeBudget, func() (uint64, int64) { return 1, 0 }))
+	h := kubernetesNode(t, fixedMemory(nodeBudget))
 	for expr, steps := range dashboardQueries() {
 		path, form := lastMinutes(expr, steps)
 		code, text := post(t, h, path, form)

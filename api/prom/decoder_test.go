@@ -43,7 +43,7 @@ func FuzzDecoderReadsAsTheGeneratedCode(f *testing.F) {
 		for _, s := range resp.GetSeries() {
 			all := want[string(s.GetLabels())]
 			for _, c := range s.GetChunks() {
-				all = append(all, chunk{c.GetMinTime(), c.GetMaxTime(), chunkenc.Encoding(c.GetEncoding()), 0, c.GetData()})
+				all = append(all, chunk{c.GetMinTime(), c.GetMaxTime(), chunkenc.Encoding(c.GetEncoding()), false, 0, c.GetData()})
 			}
 			want[string(s.GetLabels())] = all
 		}

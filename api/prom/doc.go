@@ -36,7 +36,10 @@
 // running queries of all members.
 //
 // A query reserves memory from api/budget before using it: cost.go charges for the series that it
-// reads, and meter.go for their evaluation. Samples older than the tenant's retention exist only in
-// the bucket. If Store Gateways are configured, they are one more source of the merge (gateway.go);
-// otherwise a response to a query that reaches further back includes an info message about this.
+// reads, and meter.go for their evaluation. The bytes of chunks stay out of the heap (chunkstore.go).
+// While other queries hold the memory, a query waits and runs again (run.go).
+//
+// Samples older than the tenant's retention exist only in the bucket. If Store Gateways are
+// configured, they are one more source of the merge (gateway.go); otherwise a response to a query that
+// reaches further back includes an info message about this.
 package prom

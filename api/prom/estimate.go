@@ -44,7 +44,7 @@ func (m *meter) newWindow(span float64, step time.Duration) window {
 		step = time.Millisecond
 	}
 	ms := float64(step.Milliseconds())
-	m.keepsSeries = true
+	m.keepsSeries, m.hasSteps = true, true
 	return window{steps: math.Floor(max(span, 0)/ms) + 1, step: ms}
 }
 
@@ -262,6 +262,11 @@ func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out sha
 	if name == "histogram_quantiles" {
 		label = textOf(e.Args[1])
 	}
+	var iterated *selection
+	if name == "timestamp" {
+		selector, _ := e.Args[0].(*parser.VectorSelector)
+		iterated = m.selectors[selector]
+	}
 	classic := newGrouping([]string{labels.BucketLabel}, true, w.manySteps())
 	return func(in shape) (shape, float64) {
 		out := in
@@ -274,7 +279,11 @@ func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out sha
 		case "absent", "absent_over_time": // the result's labels come from the selector
 			return w.single(float64(at.End - at.Start)), w.result(out, 0).held + 3*pointBytes*w.steps
 		case "timestamp": // the engine opens iterators for all series at once
-			return out, in.series*512 + 3*in.histograms.sum
+			work := in.series*512 + 3*in.histograms.sum
+			if iterated != nil { // an iterator has its own lists of packed or overlapping chunks
+				work += 2 * iterated.chunks * chunkCost
+			}
+			return out, work
 		case "histogram_quantile", "histogram_fraction": // the engine adds a warning for each invalid le label
 			if in.histograms.max == 0 { // the bucket series of a classic histogram collapse into one series
 				out = out.resized(in.groupsOf(classic).count)

@@ -12,8 +12,6 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
-
-	"github.com/muster-metrics/muster/api/budget"
 )
 
 // Dividing by a total matches each series with exactly one other series, so it must fit in memory
@@ -40,7 +38,7 @@ func TestAShareOfATotalFitsLikeAnyOtherJoin(t *testing.T) {
 // series.
 func TestASumOfHistogramsWithDifferentBucketsStaysWithinTheBudget(t *testing.T) {
 	b := newTestCluster(t, 1, 1, func(c *Config) {
-		c.Memory = budget.NewMemory(nodeBudget, func() (uint64, int64) { return 1, 0 })
+		c.Memory = fixedMemory(nodeBudget)
 		c.Local.LimitMemory(c.Memory)
 	})
 	key, m, at := b.AddTenant("a"), b.members[0], sample{ms(time.Minute), 1}

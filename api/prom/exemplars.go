@@ -93,9 +93,9 @@ func (q *query) fetchExemplars(ctx context.Context, t *clusterpb.Tenant, req *pe
 		label = q.state.Settings().GetTenantLabel()
 	}
 	q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (from *peerpb.Provenance, err error) {
-		err = q.api.members.fetchExemplars(ctx, node, req, func(resp *peerpb.ExemplarsResponse) error {
+		err = q.api.members.fetchExemplars(ctx, node, req, q.account, func(resp *peerpb.ExemplarsResponse) error {
 			from = resp.GetProvenance()
-			if err := q.chargeRead(2 * int64(resp.SizeVT())); err != nil {
+			if err := q.charge(2 * int64(resp.SizeVT())); err != nil {
 				return err
 			}
 			return into.add(resp.GetSeries(), label, t.GetId())

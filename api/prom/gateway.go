@@ -106,7 +106,7 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, mint, 
 			if n < 0 {
 				return q.account.Adjust(n)
 			}
-			return q.chargeRead(n)
+			return q.charge(n)
 		},
 		WroteAs: func(original, name string, ls labels.Labels) bool { return q.wroteAs(ctx, t, original, name, ls) },
 	}, true
@@ -180,9 +180,9 @@ func (q *query) inquire(ctx context.Context, t *clusterpb.Tenant, req *peerpb.La
 	var asked sync.WaitGroup
 	for i, node := range nodes {
 		asked.Go(func() {
-			if resp, err := q.api.members.fetchLabels(ctx, node, req); err != nil {
+			if resp, err := q.api.members.fetchLabels(ctx, node, req, q.account); err != nil {
 				q.memberFailed(ctx, node, err)
-			} else if q.chargeRead(budget.StringsCost(resp.GetValues())) == nil {
+			} else if q.charge(budget.StringsCost(resp.GetValues())) == nil {
 				out[i] = resp
 			}
 		})
@@ -229,7 +229,7 @@ type bucketSeries struct {
 // startBucket reads a select's series from the bucket in a goroutine, for which querier.Close waits.
 func (q *query) startBucket(ctx context.Context, read *tenantRead, s gateway.Selection, req *peerpb.SelectRequest) *bucketSeries {
 	out := &bucketSeries{query: q, period: period{req.MinTime, req.MaxTime}, done: make(chan struct{})}
-	s.Limit = int(req.Limit)
+	s.Limit, s.Keep = int(req.Limit), q.keepBucketChunks()
 	q.running.Go(func() {
 		defer close(out.done)
 		q.readBucket(ctx, read, s, req.Matchers, func(s gateway.Selection) (err error) {
@@ -254,11 +254,9 @@ func (s *bucketSeries) next() *replica {
 	if len(s.remaining) == 0 {
 		return nil
 	}
-	one, all := s.remaining[0], s.current.chunks[:0]
+	one := s.remaining[0]
 	s.remaining[0], s.remaining, s.charged = nil, s.remaining[1:], one.Charged
-	for _, c := range one.Chunks {
-		all = append(all, chunk{mint: c.MinTime, maxt: c.MaxTime, encoding: c.Encoding, data: c.Data})
-	}
+	all := appendBucketChunks(s.current.chunks[:0], one.Chunks)
 	if !disjoint(all) {
 		all = distinct(all)
 	}
@@ -266,12 +264,30 @@ func (s *bucketSeries) next() *replica {
 	return &s.current
 }
 
+// keepBucketChunks returns a gateway.Selection.Keep function that moves chunks to the spill file.
+func (q *query) keepBucketChunks() func([]gateway.Chunk) ([]gateway.Chunk, bool) {
+	store, all := chunkStore{account: q.account}, []chunk(nil)
+	return func(received []gateway.Chunk) ([]gateway.Chunk, bool) {
+		if all = store.pack(appendBucketChunks(all[:0], received)); len(all) == 0 || all[0].encoding != encPacked {
+			return received, true
+		}
+		return []gateway.Chunk{{MinTime: all[0].mint, MaxTime: all[0].maxt, Encoding: encPacked, Data: all[0].data}}, false
+	}
+}
+
+func appendBucketChunks(all []chunk, more []gateway.Chunk) []chunk {
+	for _, c := range more {
+		all = append(all, chunk{mint: c.MinTime, maxt: c.MaxTime, encoding: c.Encoding, mapped: c.Encoding == encPacked, data: c.Data})
+	}
+	return all
+}
+
 // withoutBucketVote removes the bucket from the members that have each chunk of the current series.
 // The bucket is a copy of the replicas, and may have a refused value beside the acknowledged value.
 func (s *replicaSet) withoutBucketVote() {
 	i := slices.IndexFunc(s.active, func(c cursor) bool { _, ok := c.from.(*bucketSeries); return ok })
-	for k := 0; i >= 0 && k < len(s.current.chunks); k++ {
-		s.current.chunks[k].members &^= 1 << (i % 32)
+	for k := 0; i >= 0 && k < len(s.merged); k++ {
+		s.merged[k].members &^= 1 << (i % 32)
 	}
 }
 

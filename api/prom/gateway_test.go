@@ -238,13 +238,14 @@ func TestTimesWithOnlyDownsampledBlocksGetAWarning(t *testing.T) {
 func TestReadsFromTheBucketAreCharged(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		block := blockOf("a", "n1")
-		for i := range 100 {
-			block.Series = append(block.Series, seriesAt(fmt.Sprint("i ", i), 20*oneDay))
+		for i := range 300 {
+			block.Series = append(block.Series, seriesAt(fmt.Sprintf("i %01000d", i), 20*oneDay))
 		}
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, block).Address, func(c *Config) { c.MaxBytes = 5000 })
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, block).Address, func(c *Config) { c.Memory = fixedMemory(1 << 20) })
 		b.AddTenant("a")
-		require.Contains(t, b.members[0].query("a", countAll).Error, "too many bytes")
-		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "").Error, "too many bytes")
+		require.Contains(t, b.members[0].query("a", countAll).Error, "one query may use")
+		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "").Error, "one query may use")
+		ask(t, b.members[0].api.Tenant("a"), "labels", "").requireComplete(t)
 	})
 }
 

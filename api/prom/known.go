@@ -43,7 +43,8 @@ const (
 
 // fingerprints returns the fingerprints of the local series to send to the given number of other
 // members, or nil if that is not worthwhile. It also returns nil for a request with a limit,
-// because omitting series would change which series a member returns first.
+// because omitting series would change which series a member returns first. It borrows the set's size
+// from the account, once for this node and once for each member.
 func (s *localSeries) fingerprints(req *peerpb.SelectRequest, others int, account *budget.Account) fingerprintSet {
 	n := s.chunks
 	if req.SkipChunks {
@@ -53,14 +54,14 @@ func (s *localSeries) fingerprints(req *peerpb.SelectRequest, others int, accoun
 	if n == 0 || n > maxFingerprints || others == 0 || others > maxRecipients || req.Limit > 0 || !account.Borrow(int64(size*(1+others))) {
 		return nil
 	}
-	k := make(fingerprintSet, size)
+	k, unpacked := make(fingerprintSet, size), []chunk(nil)
 	for _, part := range s.parts {
 		for i := range part {
 			series := k.ofSeries(part[i].labels)
 			if req.SkipChunks {
 				k.add(series)
 			}
-			for _, c := range part[i].chunks {
+			for _, c := range unpack(part[i].chunks, &unpacked) {
 				k.add(ofChunk(series, c.encoding, c.data))
 			}
 		}

@@ -3,7 +3,6 @@ package prom
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -14,7 +13,7 @@ import (
 )
 
 // localSeries holds the result of a select on this node's own stores. The chunks point into the
-// storage's memory, and are valid until the querier is closed.
+// storage's memory or the query's spill file, and are valid until the querier is closed.
 type localSeries struct {
 	parts          [][]replica // all series in label order, split into slices of at most maxPart
 	series, chunks int         // total number of series and chunks
@@ -59,7 +58,7 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	if req.Limit <= 0 {
 		ctx = tsdb.WithReadAhead(ctx, q.account, nil)
 	}
-	lookups := q.api.cfg.Memory.Open(q.scope.tenant)
+	lookups := q.account.Part()
 	defer lookups.Close()
 	return stores, s.keep(ctx, q.query, req, lookups.Querier(data).Select(ctx, true, selectHints(req), ms...))
 }
@@ -69,33 +68,31 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 	var (
 		it        chunks.Iterator
 		read      []chunk // chunks of the current series
-		kept      slab[chunk]
+		kept      = chunkStore{account: q.account}
 		uncharged int64 // bytes read but not yet reserved in the query's memory account
 	)
 	for (req.Limit <= 0 || int64(s.series) < req.Limit) && set.Next() {
 		series := set.At()
-		if read, uncharged = read[:0], uncharged+replicaCost; !req.SkipChunks {
+		if read = read[:0]; !req.SkipChunks {
 			for it = series.Iterator(it); it.Next(); {
 				m := it.At()
-				data := m.Chunk.Bytes()
-				if q.scope.all {
-					data = slices.Clone(data)
-				}
-				read, uncharged = append(read, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), 0, data}), uncharged+int64(len(data))+chunkCost
+				read = append(read, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), tsdb.IsMapped(m) && !q.scope.all, 0, m.Chunk.Bytes()})
 			}
 			if err := it.Err(); err != nil {
 				return err
 			}
 		}
-		s.add(replica{series.Labels(), kept.keep(read...), period{req.MinTime, req.MaxTime}, nil})
+		all, size := kept.keep(nil, read, q.scope.all)
+		s.add(replica{series.Labels(), all, period{req.MinTime, req.MaxTime}, nil})
+		s.chunks, uncharged = s.chunks+len(read), uncharged+replicaCost+size
 		if uncharged >= chargeStep {
-			if err := cmp.Or(ctx.Err(), q.chargeRead(uncharged)); err != nil {
+			if err := cmp.Or(ctx.Err(), q.charge(uncharged)); err != nil {
 				return err
 			}
 			uncharged = 0
 		}
 	}
-	return cmp.Or(set.Err(), q.chargeRead(uncharged))
+	return cmp.Or(set.Err(), q.charge(uncharged))
 }
 
 func (s *localSeries) add(r replica) {
@@ -104,7 +101,7 @@ func (s *localSeries) add(r replica) {
 	}
 	last := &s.parts[len(s.parts)-1]
 	*last = append(*last, r)
-	s.series, s.chunks = s.series+1, s.chunks+len(r.chunks)
+	s.series++
 }
 
 // next returns the next local series, or nil after the last. It implements the source interface.

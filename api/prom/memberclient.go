@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -78,18 +79,19 @@ func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerp
 }
 
 // fetchExemplars requests exemplars from a node and calls handle for each response, in order. An
-// error means that the result is incomplete.
-func (m *memberClient) fetchExemplars(ctx context.Context, node string, req *peerpb.ExemplarsRequest, handle func(*peerpb.ExemplarsResponse) error) error {
+// error means that the result is incomplete. A read of this node charges the query's account.
+func (m *memberClient) fetchExemplars(ctx context.Context, node string, req *peerpb.ExemplarsRequest, account *budget.Account, handle func(*peerpb.ExemplarsResponse) error) error {
 	if node == m.self {
-		return m.local.readExemplars(ctx, req, handle)
+		return m.local.readExemplars(ctx, req, account.Part(), handle)
 	}
 	return call(ctx, m, node, peerpb.Read_Exemplars_FullMethodName, req, handle)
 }
 
-// fetchLabels requests label names from a node, or the values of the label named in the request.
-func (m *memberClient) fetchLabels(ctx context.Context, node string, req *peerpb.LabelsRequest) (out *peerpb.LabelsResponse, err error) {
+// fetchLabels requests label names from a node, or the values of the label named in the request. A
+// read of this node charges the query's account.
+func (m *memberClient) fetchLabels(ctx context.Context, node string, req *peerpb.LabelsRequest, account *budget.Account) (out *peerpb.LabelsResponse, err error) {
 	if node == m.self {
-		return m.local.labels(ctx, req)
+		return m.local.labels(ctx, req, account.Part())
 	}
 	method := peerpb.Read_LabelValues_FullMethodName
 	if req.Name == "" {

@@ -54,14 +54,14 @@ var reads = map[string]func(ctx context.Context, m *memberClient) error{
 		return m.selectSeries(ctx, "n2", &peerpb.SelectRequest{}, func(*selectResponse) error { return nil })
 	},
 	"exemplars": func(ctx context.Context, m *memberClient) error {
-		return m.fetchExemplars(ctx, "n2", &peerpb.ExemplarsRequest{}, func(*peerpb.ExemplarsResponse) error { return nil })
+		return m.fetchExemplars(ctx, "n2", &peerpb.ExemplarsRequest{}, nil, func(*peerpb.ExemplarsResponse) error { return nil })
 	},
 	"names": func(ctx context.Context, m *memberClient) error {
-		_, err := m.fetchLabels(ctx, "n2", &peerpb.LabelsRequest{})
+		_, err := m.fetchLabels(ctx, "n2", &peerpb.LabelsRequest{}, nil)
 		return err
 	},
 	"values": func(ctx context.Context, m *memberClient) error {
-		_, err := m.fetchLabels(ctx, "n2", &peerpb.LabelsRequest{Name: "a"})
+		_, err := m.fetchLabels(ctx, "n2", &peerpb.LabelsRequest{Name: "a"}, nil)
 		return err
 	},
 	"metadata": func(ctx context.Context, m *memberClient) error {

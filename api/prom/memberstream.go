@@ -42,7 +42,7 @@ func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.Sel
 		if err != nil {
 			return err
 		}
-		if err := f.query.chargeRead(size); err != nil {
+		if err := f.query.charge(size); err != nil {
 			return err
 		}
 		if b.charged += size; len(b.series) == 0 {

@@ -18,12 +18,17 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
+// fixedMemory returns the read memory of a node whose process uses no other memory.
+func fixedMemory(bytes int64) *budget.Memory {
+	return budget.NewMemory(bytes, func() (uint64, int64) { return 1, 0 })
+}
+
 // newWideCluster returns a cluster with one tenant of many series, and a 128 MiB memory budget on
 // each node.
 func newWideCluster(t *testing.T, nodes int) *testCluster {
 	memories := []*budget.Memory{}
 	b := newTestCluster(t, nodes, nodes, func(c *Config) {
-		c.Memory = budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
+		c.Memory = fixedMemory(128 << 20)
 		c.Local.LimitMemory(c.Memory)
 		memories = append(memories, c.Memory)
 	})
@@ -138,14 +143,14 @@ func TestExpressionsAreBoundedBeforeTheyAreParsed(t *testing.T) {
 	})
 }
 
-// disconnectingClient simulates a client that disconnects after the first bytes of the response.
-type disconnectingClient struct {
+// observedClient calls a function whenever it receives a part of the response.
+type observedClient struct {
 	*httptest.ResponseRecorder
-	leave func()
+	received func()
 }
 
-func (l *disconnectingClient) Write(b []byte) (int, error) {
-	l.leave()
+func (l *observedClient) Write(b []byte) (int, error) {
+	l.received()
 	return l.ResponseRecorder.Write(b)
 }
 
@@ -155,7 +160,7 @@ func TestAClientThatLeavesEndsTheRendering(t *testing.T) {
 		b := newWideCluster(t, 1)
 		ctx, leave := context.WithCancel(t.Context())
 		defer leave()
-		w := &disconnectingClient{httptest.NewRecorder(), leave}
+		w := &observedClient{httptest.NewRecorder(), leave}
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/query_range?"+overRange("m", 1000), nil)
 		require.PanicsWithValue(t, http.ErrAbortHandler, func() { b.members[0].api.Tenant("a").ServeHTTP(w, r) }, "the connection is cut")
 		require.Less(t, w.Body.Len(), 1<<20, "of an answer of 8 MB")

@@ -16,6 +16,7 @@ import (
 type chunk struct {
 	mint, maxt int64
 	encoding   chunkenc.Encoding
+	mapped     bool // whether the data is in a block's file or the spill file, rather than in the heap
 	// The members field has one bit for each member that has the chunk. It is set only when the
 	// query is rerun to resolve conflicting values by majority.
 	members uint32
@@ -231,11 +232,12 @@ type mergedIterator struct {
 
 	singleRow chunkRow     // avoids an allocation in the common case that no chunks overlap
 	rowsBuf   [1]*chunkRow // backing array for the rows field when no chunks overlap
+	unpacked  []chunk      // buffer for the chunks of a series that has packed chunks
 }
 
 func (m *mergedIterator) reset(chunks []chunk, p period) {
-	*m = mergedIterator{period: p, singleRow: chunkRow{floats: m.singleRow.floats}}
-	if disjoint(chunks) {
+	*m = mergedIterator{period: p, singleRow: chunkRow{floats: m.singleRow.floats}, unpacked: m.unpacked}
+	if chunks = unpack(chunks, &m.unpacked); disjoint(chunks) {
 		m.singleRow.chunks, m.singleRow.t = chunks, math.MinInt64
 		m.rowsBuf[0] = &m.singleRow
 		m.rows = m.rowsBuf[:]

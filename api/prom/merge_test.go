@@ -22,7 +22,7 @@ func floats(t require.TestingT, all ...sample) chunk {
 	for _, s := range all {
 		app.Append(0, s.t, s.v)
 	}
-	return chunk{all[0].t, all[len(all)-1].t, chunkenc.EncXOR, 0, c.Bytes()}
+	return chunk{all[0].t, all[len(all)-1].t, chunkenc.EncXOR, false, 0, c.Bytes()}
 }
 
 var always = period{math.MinInt64, math.MaxInt64}
@@ -138,7 +138,7 @@ func histograms(t require.TestingT, counter bool, at ...int64) chunk {
 		_, _, app, err = app.AppendHistogram(nil, 0, ts, h, false)
 		require.NoError(t, err)
 	}
-	return chunk{at[0], at[len(at)-1], chunkenc.EncHistogram, 0, c.Bytes()}
+	return chunk{at[0], at[len(at)-1], chunkenc.EncHistogram, false, 0, c.Bytes()}
 }
 
 func TestHistogramsMerge(t *testing.T) {

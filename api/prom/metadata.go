@@ -63,7 +63,7 @@ func (q *query) fetchMetadata(ctx context.Context, t *clusterpb.Tenant, family s
 			return nil, err
 		}
 		into.add(resp.GetFamilies())
-		return resp.GetProvenance(), q.chargeRead(2 * int64(resp.SizeVT()))
+		return resp.GetProvenance(), q.charge(2 * int64(resp.SizeVT()))
 	})
 }
 

@@ -33,6 +33,7 @@ type meter struct {
 	// keepsSeries is set if the memory estimate needs the labels of the selected series. Most
 	// instant queries do not.
 	keepsSeries bool
+	hasSteps    bool // whether the query is a range query or has a subquery
 	charged     int64
 	err         error // reason to reject the expression regardless of available memory
 }
@@ -68,6 +69,9 @@ func (m *meter) update() error {
 	// The response writer buffers the labels of one series as JSON, where escaping can turn one
 	// byte into six.
 	need := int64(min(s.peak+8*s.labels.max, 1<<60))
+	if m.hasSteps {
+		m.query.stepBytes = need
+	}
 	if need > m.charged {
 		if m.query.charge(need-m.charged) != nil {
 			return m.query.failure()

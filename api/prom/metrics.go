@@ -20,8 +20,8 @@ func newMetrics(a *API, reg prometheus.Registerer) *metrics {
 		Name: "muster_query_memory_refused_total", Help: "Queries and other reads that failed because they could not reserve more memory.",
 	}, func() float64 { _, refused := a.cfg.Memory.Used(); return float64(refused) })
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_query_waiting", Help: "Queries that are waiting because the concurrency limit is reached.",
-	}, func() float64 { return float64(a.gate.Waiting()) })
+		Name: "muster_query_waiting", Help: "Queries that are waiting for memory or because the concurrency limit is reached.",
+	}, func() float64 { return float64(a.waiting()) })
 	return &metrics{
 		seconds: auto.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "muster_query_duration_seconds",

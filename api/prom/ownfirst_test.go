@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
@@ -104,7 +103,7 @@ func TestMemoryThatWasOnlyLentRefusesNoQuery(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 1, 1, func(c *Config) {
-			c.Memory = budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
+			c.Memory = fixedMemory(128 << 20)
 			c.Local.LimitMemory(c.Memory)
 		})
 		key, m := b.AddTenant("a"), b.members[0]

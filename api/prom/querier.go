@@ -92,7 +92,7 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit,
 	}
 	read, nodes := q.startRead(t, req.MinTime, req.MaxTime)
-	set := &replicaSet{ctx: ctx, read: read, query: q.query, limit: int(req.Limit)}
+	set := &replicaSet{ctx: ctx, read: read, query: q.query, limit: int(req.Limit), kept: chunkStore{account: q.account}}
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
 	if len(others) < len(nodes) {
 		own := q.readOwn(ctx, read, req)
@@ -101,6 +101,7 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 		}
 		if q.votes.mode != countVotes {
 			req.Known = own.fingerprints(req, len(others), q.account)
+			set.borrowed = int64(len(req.Known) * (1 + len(others)))
 		}
 		set.active = append(set.active, cursor{from: own, kept: true})
 	}
@@ -182,11 +183,11 @@ func (q *querier) tenantLabels(ctx context.Context, t *clusterpb.Tenant, templat
 	}
 	w := &stringSet{}
 	read := q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {
-		resp, err := q.api.members.fetchLabels(ctx, node, req)
+		resp, err := q.api.members.fetchLabels(ctx, node, req, q.account)
 		if err != nil {
 			return nil, err
 		}
-		if err := q.chargeRead(budget.StringsCost(resp.GetValues())); err != nil {
+		if err := q.charge(budget.StringsCost(resp.GetValues())); err != nil {
 			return nil, err
 		}
 		w.add(resp.GetValues()...)

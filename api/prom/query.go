@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -22,9 +21,6 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 )
-
-// errTooManyBytes is returned for a query that reads more than MaxBytes.
-var errTooManyBytes = errors.New("query reads too many bytes from the stores: ask for a shorter range or fewer series")
 
 // scope determines which tenants' series a query can see.
 type scope struct {
@@ -43,12 +39,12 @@ type query struct {
 	scope scope
 	state *state.State
 
-	running  sync.WaitGroup
-	bytes    atomic.Int64
-	account  *budget.Account // tracks the memory that this query uses
-	patterns budget.Patterns // the query's regular expressions, whose memory is charged to its account
-	votes    votes
-	bucket   bucketReads
+	running   sync.WaitGroup
+	account   *budget.Account // tracks the memory that this query uses
+	patterns  budget.Patterns // the query's regular expressions, whose memory is charged to its account
+	stepBytes int64           // estimated memory of the evaluation, if it has several steps
+	votes     votes
+	bucket    bucketReads
 
 	mu            sync.Mutex
 	err           error
@@ -60,8 +56,7 @@ type query struct {
 	readTenants   bool   // whether the query looked up tenants, which makes its result depend on the control state
 }
 
-func (a *API) newQuery(s scope) *query {
-	account := a.cfg.Memory.Open(s.tenant)
+func (a *API) newQuery(s scope, account *budget.Account) *query {
 	return &query{
 		api: a, scope: s, state: a.cfg.State(), failedMembers: map[string]error{}, oldest: coverage.FarTime,
 		account: account, patterns: budget.Patterns{Account: account},
@@ -96,7 +91,7 @@ func (q *query) memberFailed(ctx context.Context, node string, err error) {
 		return
 	}
 	if node == q.api.cfg.Self && status.Code(err) == codes.ResourceExhausted {
-		q.fail(errors.New(statusText(err)))
+		q.fail(localMemoryError{err})
 		return
 	}
 	q.mu.Lock()
@@ -106,7 +101,7 @@ func (q *query) memberFailed(ctx context.Context, node string, err error) {
 		q.localFailedAt = time.Now()
 	}
 	q.mu.Unlock()
-	if !again {
+	if !again && !budget.IsBusyStatus(err) {
 		q.api.log.Warn("read from member failed, continuing query without it", "node", node, "err", err)
 	}
 }
@@ -177,6 +172,7 @@ type completeness struct {
 	dropped      droppedSamples
 	lost         bool     // whether some samples would be unreadable even if every member responded
 	silent       []string // nodes that did not respond
+	memberBusy   bool     // whether other reads kept a member from responding, so that a later retry may help
 	outdated     bool     // whether the cluster changed during the query, so that a retry may help
 	disputed     bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
 	undecided    bool     // whether the result may contain a value whose write was refused
@@ -195,8 +191,9 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	q.mu.Lock()
 	need, all, readTenants, failedCount := max(q.revision, read.revision), q.reads, q.readTenants, len(q.failedMembers)
 	silent := slices.DeleteFunc(slices.Sorted(maps.Keys(q.failedMembers)), func(node string) bool { return status.Code(q.failedMembers[node]) == codes.Internal })
+	memberBusy := slices.ContainsFunc(slices.Collect(maps.Values(q.failedMembers)), budget.IsBusyStatus)
 	q.mu.Unlock()
-	v := completeness{state: q.api.waitForRevision(ctx, need), silent: silent, powerCuts: map[powerCut]bool{}, damaged: map[ring.Store]bool{}}
+	v := completeness{state: q.api.waitForRevision(ctx, need), silent: silent, memberBusy: memberBusy, powerCuts: map[powerCut]bool{}, damaged: map[ring.Store]bool{}}
 	if !readTenants {
 		return v
 	}

@@ -249,18 +249,17 @@ func (r *Reader) openTenant(ctx context.Context, key tsdb.Key, mint, maxt int64)
 
 // LabelNames returns the label names of the series that match.
 func (r *Reader) LabelNames(ctx context.Context, req *peerpb.LabelsRequest) (*peerpb.LabelsResponse, error) {
-	return r.labels(ctx, req)
+	return r.labels(ctx, req, r.memory.Open(req.Tenant))
 }
 
 // LabelValues returns the values of a label across the matching series.
 func (r *Reader) LabelValues(ctx context.Context, req *peerpb.LabelsRequest) (*peerpb.LabelsResponse, error) {
-	return r.labels(ctx, req)
+	return r.labels(ctx, req, r.memory.Open(req.Tenant))
 }
 
 // labels returns the values of the label named in the request, or the label names if the request
-// names no label.
-func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest) (*peerpb.LabelsResponse, error) {
-	account := r.memory.Open(req.Tenant)
+// names no label. It closes the account.
+func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest, account *budget.Account) (*peerpb.LabelsResponse, error) {
 	defer account.Close()
 	ms, err := budget.ParseMatchers(account, req.Matchers, matchTypes)
 	if err != nil {

@@ -20,13 +20,12 @@ const exemplarCost = 32
 func (r *Reader) Exemplars(req *peerpb.ExemplarsRequest, stream grpc.ServerStreamingServer[peerpb.ExemplarsResponse]) error {
 	account := r.memory.Open(req.Tenant)
 	defer account.Close()
-	return r.readExemplars(stream.Context(), req, chargedSend(account, stream.Send))
+	return r.readExemplars(stream.Context(), req, r.memory.Open(req.Tenant), chargedSend(account, stream.Send))
 }
 
 // readExemplars sends the matching exemplars in batches, followed by a message that lists the
-// stores they came from.
-func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest, send func(*peerpb.ExemplarsResponse) error) error {
-	account := r.memory.Open(req.Tenant)
+// stores they came from. It charges the matchers to the account, and closes it.
+func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest, account *budget.Account, send func(*peerpb.ExemplarsResponse) error) error {
 	defer account.Close()
 	selectors := make([][]*labels.Matcher, 0, len(req.Selectors))
 	for _, s := range req.Selectors {

@@ -38,10 +38,12 @@ import (
 
 type responseType = prompb.ReadRequest_ResponseType
 
+var responseTypes = []responseType{prompb.ReadRequest_SAMPLES, prompb.ReadRequest_STREAMED_XOR_CHUNKS}
+
 // eachResponseType runs a test once for each response type of remote read, on a virtual clock.
 func eachResponseType(t *testing.T, test func(t *testing.T, kind responseType)) {
 	testkit.Long(t)
-	for _, kind := range []responseType{prompb.ReadRequest_SAMPLES, prompb.ReadRequest_STREAMED_XOR_CHUNKS} {
+	for _, kind := range responseTypes {
 		t.Run(kind.String(), func(t *testing.T) { testkit.Bubble(t, func(t *testing.T) { test(t, kind) }) })
 	}
 }
@@ -214,7 +216,7 @@ func TestARemoteReadOfLostSamplesIsNotMarkedComplete(t *testing.T) {
 
 func TestRemoteReadIsBounded(t *testing.T) {
 	eachResponseType(t, func(t *testing.T, kind responseType) {
-		memory := budget.NewMemory(16<<20, func() (uint64, int64) { return 1, 0 })
+		memory := fixedMemory(16 << 20)
 		b := newTestCluster(t, 1, 1, func(c *Config) { c.Memory, c.Reg = memory, prometheus.NewRegistry() })
 		a, key, samples := b.members[0].api, b.AddTenant("a"), make([]sample, 20_000)
 		for i := range samples {
@@ -278,7 +280,7 @@ func TestARemoteReadThatEndsWhileItIsSentIsShorterThanAnnounced(t *testing.T) {
 		b := shown(t)
 		ctx, leave := context.WithCancel(t.Context())
 		defer leave()
-		w, r := &disconnectingClient{httptest.NewRecorder(), leave}, readRequest(t, "", kind, readQuery("m")).WithContext(ctx)
+		w, r := &observedClient{httptest.NewRecorder(), leave}, readRequest(t, "", kind, readQuery("m")).WithContext(ctx)
 		require.PanicsWithValue(t, http.ErrAbortHandler, func() { b.members[0].api.ServeTenant(w, r, "a") })
 		announced, err := strconv.Atoi(w.Header().Get("Content-Length"))
 		require.NoError(t, err)

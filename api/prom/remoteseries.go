@@ -87,7 +87,7 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
 	series := replica{chunks: make([]chunk, len(all)), period: period{math.MinInt64, math.MaxInt64}, votes: &votes{mode: countVotes}}
 	for i, m := range all {
-		series.chunks[i] = chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), uint32(m.Ref), m.Chunk.Bytes()}
+		series.chunks[i] = chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), false, uint32(m.Ref), m.Chunk.Bytes()}
 	}
 	return series.Iterator(nil)
 }

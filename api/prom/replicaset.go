@@ -43,10 +43,11 @@ type replicaSet struct {
 	current *replica
 	count   int
 
-	merged   []chunk // scratch space for the chunks of the series being merged
-	replicas slab[replica]
-	chunks   slab[chunk]
-	bytes    slab[byte]
+	borrowed int64 // bytes of the fingerprints, which are refunded once all members have responded
+
+	merged, unpacked []chunk // scratch space for the chunks of the series being merged
+	replicas         slab[replica]
+	kept             chunkStore
 }
 
 // Next advances to the next series. Series beyond the limit are read and discarded, because each
@@ -57,10 +58,12 @@ func (s *replicaSet) Next() bool {
 	}
 	for s.advance() {
 		if s.count++; s.limit <= 0 || s.count <= s.limit {
-			size := s.merge()
+			size := max(s.merge(), 0)
 			return s.query.charge(size+selectedCost+int64(s.current.labels.ByteSize())) == nil
 		}
 	}
+	s.query.account.Refund(s.borrowed)
+	s.borrowed = 0
 	return false
 }
 
@@ -90,35 +93,43 @@ func (s *replicaSet) merge() (size int64) {
 	}
 	s.merged = s.merged[:0]
 	if s.current = s.active[0].at; !s.active[0].kept {
-		name := s.bytes.keep(tsdb.LabelBytes(s.current.labels)...)
+		name := s.kept.bytes.keep(tsdb.LabelBytes(s.current.labels)...)
 		ls := tsdb.ViewLabels(unsafe.String(unsafe.SliceData(name), len(name)))
 		s.current, size = &s.replicas.keep(replica{labels: ls, period: s.current.period})[0], replicaCost+int64(len(name))
 	}
+	var own []chunk
 	if s.query.votes.mode == countVotes {
-		size += s.mergeWithMembers()
+		s.mergeWithMembers()
 		s.withoutBucketVote()
+	} else if own = s.current.chunks; !s.addMissing() {
 		return size
 	}
+	if !s.kept.chunks.shares(len(s.current.chunks)) { // the new list replaces a list that can then be freed
+		size -= int64(len(s.current.chunks)) * chunkCost
+	}
+	all, added := s.kept.keep(own, s.merged, true)
+	s.current.chunks = all
+	return size + added
+}
+
+// addMissing collects in s.merged the chunks that are not kept yet, and reports whether there are any.
+func (s *replicaSet) addMissing() bool {
+	var own []chunk
 	for i, from := range s.active {
 		if from.kept {
+			own = unpack(from.at.chunks, &s.unpacked)
 			continue
 		}
 		for k, c := range from.at.chunks {
-			if !slices.ContainsFunc(s.active[:i], func(o cursor) bool { return k < len(o.at.chunks) && c.equal(o.at.chunks[k]) }) {
-				c.data = s.bytes.keep(c.data...)
-				s.merged, size = append(s.merged, c), size+int64(len(c.data))+chunkCost
-				if i > 0 { // the members have different chunks, so their values may conflict
+			isIn := func(all []chunk) bool { return k < len(all) && c.equal(all[k]) }
+			if !isIn(own) && !slices.ContainsFunc(s.active[:i], func(o cursor) bool { return isIn(o.at.chunks) }) {
+				if s.merged = append(s.merged, c); i > 0 { // the members have different chunks, so their values may conflict
 					s.current.votes = &s.query.votes
 				}
 			}
 		}
 	}
-	if len(s.merged) > 0 {
-		s.merged = slices.Insert(s.merged, 0, s.current.chunks...)
-		size += int64(len(s.current.chunks)) * chunkCost
-		s.current.chunks = s.chunks.keep(s.merged...)
-	}
-	return size
+	return len(s.merged) > 0
 }
 
 func (s *replicaSet) At() storage.Series                { return s.current }

@@ -41,7 +41,7 @@ type RunningQuery struct {
 	Client       string    `json:"client"`
 	Started      time.Time `json:"started"`
 	Seconds      float64   `json:"seconds"`
-	Waiting      bool      `json:"waiting"` // whether the query is queued behind the concurrency limit
+	Waiting      bool      `json:"waiting"` // whether the query waits for memory or is queued behind the concurrency limit
 	MemoryBytes  int64     `json:"memory_bytes"`
 }
 
@@ -72,10 +72,10 @@ type runningQuery struct {
 	cancel     context.CancelCauseFunc
 }
 
-// admit records that the query is no longer queued. q may be nil for a query that is not listed.
-func (q *runningQuery) admit() {
+// setAdmitted records whether the query runs or waits. q may be nil for a query that is not listed.
+func (q *runningQuery) setAdmitted(admitted bool) {
 	if q != nil {
-		q.admitted.Store(true)
+		q.admitted.Store(admitted)
 	}
 }
 

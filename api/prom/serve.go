@@ -45,13 +45,13 @@ func (a *API) Admit(w http.ResponseWriter, r *http.Request, tenant string, serve
 		return
 	}
 	defer leave()
-	listed.admit()
+	listed.setAdmitted(true)
 	serve(w, r.WithContext(ctx))
 }
 
 // respond runs an endpoint and sends its response. If it returns an error, nothing has been sent.
 func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoint) error {
-	form := a.cfg.Memory.Open(s.tenant) // reserve memory for the parsed parameters, which stay in memory while the request is queued
+	form := a.cfg.Memory.OpenParameters() // reserve memory for the parsed parameters, which stay in memory while the request is queued
 	defer form.Close()
 	if err := readForm(w, r, form); err != nil {
 		return err
@@ -99,62 +99,6 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	}
 	out.warnings = append(out.warnings, text)
 	return a.writeResponse(ctx, w, out)
-}
-
-// run computes the response and checks whether it is complete. It runs the query again if slots or
-// tenants moved in the meantime, or if replicas have conflicting values for a timestamp. The last
-// argument is the query's entry in the list of running queries, and may be nil.
-func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
-	leave, err := a.gate.Start(ctx, s.tenant)
-	if err != nil {
-		return nil, completeness{}, fmt.Errorf("wait for other queries to finish: %w", err)
-	}
-	defer leave()
-	listed.admit()
-	for retried, mode := false, detectDisputes; ; {
-		out, v, err := a.runOnce(ctx, s, e, r, listed, mode)
-		switch {
-		case err != nil && mode == countVotes && ctx.Err() == nil: // the rerun that resolves conflicting values by majority reads more data, and may have exceeded a limit
-			mode = skipVotes
-			continue
-		case err != nil:
-			return out, v, err
-		case v.outdated && !retried:
-			retried = true
-		case v.disputed && mode == detectDisputes:
-			mode = countVotes
-		default:
-			return out, v, nil
-		}
-		out.close()
-	}
-}
-
-// runOnce computes the response once. It concurrently requests the control state revision against
-// which the result must be checked.
-func (a *API) runOnce(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery, mode voteMode) (*response, completeness, error) {
-	readCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var read <-chan readPointResult
-	if !e.local {
-		read = a.readPoint.request(readCtx)
-	}
-	q := a.newQuery(s)
-	q.votes.mode = mode
-	listed.setAccount(q.account)
-	out, err := e.handler(a, ctx, q, r)
-	if err != nil {
-		q.account.Close()
-		if cancel(); read != nil {
-			<-read
-		}
-		return nil, completeness{}, err
-	}
-	if out.account = q.account; e.local {
-		return out, completeness{}, nil
-	}
-	a.addRetentionInfo(q, out)
-	return out, q.checkComplete(ctx, <-read), nil
 }
 
 // withDeadline returns a context with the shorter of the API's timeout and the client's timeout. An

@@ -141,12 +141,12 @@ func TestLimits(t *testing.T) {
 		ask(t, h, "label/i/values", "limit=3").requireComplete(t)
 
 		cfg := b.members[0].api.cfg
-		cfg.MaxBytes = 100
+		cfg.Memory = fixedMemory(64 << 10)
 		got := ask(t, New(cfg).Tenant("a"), "query", instant("m"))
 		require.Equal(t, "execution", got.Type)
-		require.Contains(t, got.Error, errTooManyBytes.Error())
+		require.Contains(t, got.Error, "one query may use")
 		got = ask(t, New(cfg).Tenant("a"), "series", "match[]=m")
-		require.Contains(t, got.Error, errTooManyBytes.Error())
+		require.Contains(t, got.Error, "one query may use")
 	})
 }
 

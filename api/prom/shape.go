@@ -183,6 +183,7 @@ type selection struct {
 	series     []*replica // the selected series; nil unless meter.keepsSeries is set
 
 	shape       shape
+	chunks      float64 // number of chunks in all series
 	windowBytes float64 // largest memory use of one series' samples within the lookback
 	values      map[string]size
 	groups      map[*grouping]groups
@@ -191,16 +192,19 @@ type selection struct {
 
 	iterator chunkenc.Iterator
 	decoded  histogram.FloatHistogram
+	unpacked []chunk
 }
 
 func (s *selection) add(r *replica) {
 	var samples, bytes float64
 	s.seriesBuckets.reset()
-	for _, c := range r.chunks {
+	all := unpack(r.chunks, &s.unpacked)
+	s.chunks += float64(len(all))
+	for _, c := range all {
 		switch {
 		case c.encoding != chunkenc.EncXOR:
 			samples, bytes = samples+c.samples(), max(bytes, s.addHistograms(c))
-		case len(r.chunks)*len(c.data) <= 2048: // assume the minimum of two bits per sample, because reading the real count causes a cache miss
+		case len(all)*len(c.data) <= 2048: // assume the minimum of two bits per sample, because reading the real count causes a cache miss
 			samples += float64(4 * len(c.data))
 		default:
 			samples += c.samples()
@@ -210,7 +214,7 @@ func (s *selection) add(r *replica) {
 	span := float64(last) - float64(first) + 1
 	points := s.window.steps
 	if s.rawSamples {
-		points = longestRow(r.chunks)
+		points = longestRow(all)
 	} else if !s.window.fixed {
 		points = min(points, (span+s.lookback)/s.window.step+1)
 	}

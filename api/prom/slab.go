@@ -6,15 +6,31 @@ import "unsafe"
 // select uses little memory.
 type slab[T any] struct{ buf []T }
 
-// keep returns a copy of the values. The copy's capacity is limited, so that appending to it cannot
+// slabBytes is the maximum size of a slab's block.
+const slabBytes = 32 << 10
+
+// make returns n zero values. The slice's capacity is limited, so that appending to it cannot
 // overwrite other values in the slab.
-func (s *slab[T]) keep(all ...T) []T {
-	const least, mostBytes = 8, 32 << 10
-	most := mostBytes / int(unsafe.Sizeof(*new(T)))
-	if len(s.buf)+len(all) > cap(s.buf) {
-		s.buf = make([]T, 0, max(min(2*cap(s.buf), most), least, len(all)))
+func (s *slab[T]) make(n int) []T {
+	const least = 8
+	if !s.shares(n) {
+		return make([]T, n)
+	}
+	if len(s.buf)+n > cap(s.buf) {
+		s.buf = make([]T, 0, max(min(2*cap(s.buf), slabBytes/int(unsafe.Sizeof(*new(T)))), least, n))
 	}
 	from := len(s.buf)
-	s.buf = append(s.buf, all...)
-	return s.buf[from:len(s.buf):len(s.buf)]
+	s.buf = s.buf[:from+n]
+	return s.buf[from : from+n : from+n]
+}
+
+// shares reports whether n values go into a block. Longer slices are allocated on their own, because
+// they would leave much of a block unused.
+func (s *slab[T]) shares(n int) bool { return n*int(unsafe.Sizeof(*new(T))) <= slabBytes/8 }
+
+// keep returns a copy of the values.
+func (s *slab[T]) keep(all ...T) []T {
+	out := s.make(len(all))
+	copy(out, all)
+	return out
 }

@@ -131,19 +131,14 @@ func (v *votes) choose(rows []*chunkRow, greatest *chunkRow) *chunkRow {
 	return best.row
 }
 
-// mergeWithMembers is used instead of replicaSet.merge when a query is rerun to resolve conflicting
-// values by majority. It also records which members have each chunk.
-func (s *replicaSet) mergeWithMembers() (size int64) {
+// mergeWithMembers is used instead of replicaSet.addMissing when a query is rerun to resolve
+// conflicting values by majority. It collects all chunks, and records which members have each.
+func (s *replicaSet) mergeWithMembers() {
 	for i, from := range s.active {
-		for _, c := range from.at.chunks {
+		for _, c := range unpack(from.at.chunks, &s.unpacked) {
 			c.members = 1 << (i % 32)
 			s.merged = append(s.merged, c)
 		}
 	}
-	s.merged = distinct(s.merged)
-	for i, c := range s.merged {
-		s.merged[i].data, size = s.bytes.keep(c.data...), size+int64(len(c.data))+chunkCost
-	}
-	s.current.chunks, s.current.votes = s.chunks.keep(s.merged...), &s.query.votes
-	return size
+	s.merged, s.current.votes = distinct(s.merged), &s.query.votes
 }

@@ -123,11 +123,15 @@ func TestOnlyDifferentValuesMakeAQueryRunTwice(t *testing.T) {
 func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t, 3, 3, func(c *Config) { c.MaxBytes = 40_000 })
+		b := newTestCluster(t, 3, 3, func(c *Config) { c.Memory = fixedMemory(4 << 20) })
 		b.dispute(apitest.Sample{V: 5}, apitest.Sample{V: 9})
 		key := tsdb.Key{Tenant: "a", Incarnation: b.State().Tenant("a").GetIncarnation()}
-		for i := range 100 {
-			b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), sample{ms(time.Minute), 1})
+		samples := make([]sample, 1000)
+		for i := range samples {
+			samples[i] = sample{ms(time.Minute) + int64(i), math.Sqrt(float64(i))}
+		}
+		for i := range 70 { // the chunks fit into the query's memory once, but not twice
+			b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), samples...)
 		}
 		got := b.members[0].query("a", "sum(m)")
 		require.Equal(t, "success", got.Status, got.Error)

@@ -23,7 +23,8 @@ type body struct {
 	compressed bool
 
 	pages   [][]byte
-	size    int64  // total size of the pages in bytes, all of which is charged to the account
+	size    int64  // total size of the pages in bytes
+	charged int64  // bytes of the pages that are in the heap rather than in the account's spill file
 	written int64  // bytes written, before compression
 	pending []byte // written bytes that do not fill a page yet
 	scratch []byte // output buffer for Snappy
@@ -66,13 +67,18 @@ func (b *body) newPage(p []byte) []byte {
 		_, n := binary.Uvarint(b.scratch)
 		p = b.scratch[n:]
 	}
-	if b.err == nil {
-		b.err = b.account.Charge(int64(len(p)))
-	}
 	if b.err != nil {
 		return nil
 	}
-	b.size += int64(len(p))
+	if b.size += int64(len(p)); b.account.ShouldSpill(len(p)) {
+		if page := b.account.Spill(p); page != nil {
+			return page
+		}
+	}
+	if b.err = b.account.Charge(int64(len(p))); b.err != nil {
+		return nil
+	}
+	b.charged += int64(len(p))
 	return slices.Clone(p)
 }
 

@@ -74,6 +74,7 @@ func (q Query) Selector() string {
 
 // Decode reads and validates a request, and charges its memory to account, which may be nil.
 func Decode(r *http.Request, account *budget.Account) (*Request, error) {
+	before := account.Charged()
 	raw, err := decompress(r, account)
 	if err != nil {
 		return nil, err
@@ -89,11 +90,14 @@ func Decode(r *http.Request, account *budget.Account) (*Request, error) {
 	if out.Streamed, err = prefersStream(in.AcceptedResponseTypes); err != nil {
 		return nil, err
 	}
+	kept := 3 * int64(len(raw)) // the matchers' text, and its copies in the list of running queries
 	for i, q := range in.Queries {
 		if out.Queries[i], err = queryOf(q); err != nil {
 			return nil, fmt.Errorf("query %d: %w", i+1, err)
 		}
+		kept += int64(1+len(q.Matchers)) * 2 * decodedCost
 	}
+	account.Refund(max(account.Charged()-before-kept, 0))
 	return out, nil
 }
 

@@ -63,7 +63,7 @@ func NewResponse(req *Request, maxSamples int64, account *budget.Account) *Respo
 }
 
 // Charged returns the number of bytes that the response has charged to its account.
-func (r *Response) Charged() int64 { return r.charged + r.body.size }
+func (r *Response) Charged() int64 { return r.charged + r.body.charged }
 
 // Add encodes the result of the next query. The set must be sorted and contain only samples in the
 // query's time range. The response keeps no reference to the set's memory. Series without samples
@@ -150,7 +150,10 @@ func (r *Response) Send(ctx context.Context, w http.ResponseWriter) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if _, err := w.Write(page); err != nil {
+		// Send a copy: after a failed write, the HTTP/2 server may still read the bytes, while closing
+		// the account unmaps a spilled page.
+		r.body.pending = append(r.body.pending[:0], page...)
+		if _, err := w.Write(r.body.pending); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,8 +66,50 @@ func TestABroadQueryTakesNoMemoryFromWrites(t *testing.T) {
 	require.Less(t, peakMemory(t, n.PID()), int64(budget*3/2), "the program itself and what Go keeps included")
 }
 
+// Each of the panels needs most of the memory that one tenant's queries may use on a node.
+func TestTwentyPanelsOfThreeTenantsAreAnsweredBesideWrites(t *testing.T) {
+	t.Parallel()
+	const series, steps, panels = 2000, 1200, 20
+	f, tenants := smallCluster(t, 3), []string{"a", "b", "c"}
+	now := time.Now().Truncate(time.Second)
+	first := now.Add(-steps * time.Second)
+	for at := first; at.Before(now); at = at.Add(4 * time.Minute) {
+		for i, tenant := range tenants {
+			accept(t, f.Nodes[i], tenant, snappy.Encode(nil, body(batch("m", series, at.UnixMilli())...)))
+		}
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	accept(t, f.Nodes[0], "load", snappy.Encode(nil, body(batch("first", senderSeries, now.UnixMilli())...)))
+	senders, stopped := sendThroughEach(ctx, f, now.UnixMilli())
+	moreRounds(t, senders, 3)
+
+	q := url.Values{"query": {"count(m)"}, "start": {fmt.Sprint(first.Unix())}, "end": {fmt.Sprint(now.Unix())}, "step": {"1"}}
+	var loading sync.WaitGroup
+	for i := range panels {
+		loading.Go(func() {
+			n := f.Nodes[i/len(tenants)%len(f.Nodes)]
+			got, err := fleet.Ask(ctx, http.DefaultClient, http.MethodGet, "http://"+n.Write+"/api/v1/query_range?"+q.Encode(), map[string]string{"THANOS-TENANT": tenants[i%len(tenants)]}, nil)
+			if points := bytes.Count(got.Body, fmt.Appendf(nil, `,"%d"]`, series)); err != nil || got.Header.Get("Muster-Complete") != "true" || points != steps+1 {
+				t.Errorf("panel %d has %d correct points: %v %.300s", i, points, err, got.Body)
+			}
+		})
+	}
+	loading.Wait()
+
+	moreRounds(t, senders, 3)
+	stop()
+	stopped()
+	for _, s := range senders {
+		require.Empty(t, s.refused)
+	}
+}
+
 // smallNode starts a single-node cluster with a small memory budget.
-func smallNode(t *testing.T) *fleet.Node {
+func smallNode(t *testing.T) *fleet.Node { return smallCluster(t, 1).Nodes[0] }
+
+// smallCluster starts a cluster whose nodes have a small memory budget and all series.
+func smallCluster(t *testing.T, nodes int) *fleet.Fleet {
 	t.Helper()
 	bin, err := built()
 	require.NoError(t, err)
@@ -75,11 +119,11 @@ func smallNode(t *testing.T) *fleet.Node {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testkit.Patience)
 	defer cancel()
 	f, err := fleet.Start(ctx, fleet.Config{
-		Binary: bin, Dir: dir, Nodes: 1, Factor: 1, Args: []string{"--memory-budget", "256MiB"},
+		Binary: bin, Dir: dir, Nodes: nodes, Factor: nodes, Args: []string{"--memory-budget", "256MiB", "--write-quorum-timeout", "50s"},
 	})
 	require.NoError(t, err)
 	t.Cleanup(f.Stop)
-	return f.Nodes[0]
+	return f
 }
 
 // accept retries a write request until it is acknowledged.

@@ -1,0 +1,131 @@
+package budget
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// SpillConfig configures the temporary files in which reads keep bulk data instead of in the heap.
+type SpillConfig struct {
+	// Dir is the directory for the files. If it is empty, all data stays in the heap.
+	Dir string
+	// HasSpace reports whether the given number of bytes may be written to Dir.
+	HasSpace func(bytes int64) bool
+}
+
+const (
+	// segmentBytes is the step in which a spill file grows and is mapped.
+	segmentBytes = 32 << 20
+	// minSpill is the size in bytes below which data is not worth a system call.
+	minSpill = 256
+	// spillPattern names a spill file during the moment between its creation and its removal.
+	spillPattern = "query-*.spill"
+)
+
+// SpillTo enables spill files, and removes any that a crash has left. Call it before the first read.
+func (m *Memory) SpillTo(cfg SpillConfig) {
+	m.spill = cfg
+	entries, _ := os.ReadDir(cfg.Dir) // ignore errors: the files that a crash leaves are empty
+	for _, e := range entries {
+		if left, _ := filepath.Match(spillPattern, e.Name()); left {
+			_ = os.Remove(filepath.Join(cfg.Dir, e.Name()))
+		}
+	}
+}
+
+// ShouldSpill reports whether n bytes that the read keeps until its end belong in its spill file.
+// If not, it counts them as kept in the heap, and the caller charges them. A read keeps a sixteenth
+// of its maximum size in the heap, so that most reads never create the file.
+func (a *Account) ShouldSpill(n int) bool {
+	if a == nil || a.memory.unlimited() || a.memory.spill.Dir == "" {
+		return false
+	}
+	s := &a.spill
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n >= minSpill && !s.failed && s.inHeap+int64(n) > a.memory.MaxPerRead()/16 {
+		return true
+	}
+	s.inHeap += int64(n)
+	return false
+}
+
+// Spill copies data to the read's spill file. The copy is read-only, needs no charge, and is valid
+// until the account is closed. Spill returns nil if the disk has no space or fails, or if the file
+// has reached twice the node's memory budget; the caller then keeps the data in the heap.
+func (a *Account) Spill(data []byte) []byte {
+	s := &a.spill
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.failed && len(data) > len(s.free) {
+		s.failed = s.grow(a.memory, len(data)) != nil
+	}
+	if !s.failed {
+		_, err := s.file.WriteAt(data, s.size-int64(len(s.free)))
+		s.failed = err != nil
+	}
+	if s.failed {
+		return nil
+	}
+	kept := s.free[:len(data):len(data)]
+	s.free = s.free[len(data):]
+	return kept
+}
+
+// spillFile is an unlinked file, so a crash leaves no data behind. It is written with system calls
+// and read through memory maps, because a write to a map on a full disk would crash the process.
+type spillFile struct {
+	mu       sync.Mutex
+	inHeap   int64 // bytes that ShouldSpill has left in the heap
+	failed   bool  // whether the file accepts no more data
+	file     *os.File
+	size     int64
+	segments [][]byte
+	free     []byte // unwritten end of the last segment
+}
+
+var errNoSpillSpace = errors.New("no space for the spill file")
+
+// grow adds a segment of at least n bytes, and creates the file if necessary.
+func (s *spillFile) grow(m *Memory, n int) error {
+	n = (n + segmentBytes - 1) / segmentBytes * segmentBytes
+	if s.size >= 2*m.budget || !m.spill.HasSpace(int64(n)) {
+		return errNoSpillSpace
+	}
+	if s.file == nil {
+		file, err := os.CreateTemp(m.spill.Dir, spillPattern)
+		if err != nil {
+			return err
+		}
+		s.file = file
+		if err := os.Remove(file.Name()); err != nil {
+			return err
+		}
+	}
+	if err := s.file.Truncate(s.size + int64(n)); err != nil {
+		return err
+	}
+	segment, err := unix.Mmap(int(s.file.Fd()), s.size, n, unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return err
+	}
+	s.segments, s.free, s.size = append(s.segments, segment), segment, s.size+int64(n)
+	return nil
+}
+
+// close unmaps the file and frees its disk space.
+func (s *spillFile) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, segment := range s.segments {
+		_ = unix.Munmap(segment) // unmapping a mapped segment cannot fail
+	}
+	if s.file != nil {
+		_ = s.file.Close() // the file is temporary, so a close error loses no data
+	}
+	s.failed, s.file, s.segments, s.free = true, nil, nil, nil
+}

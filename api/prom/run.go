@@ -1,0 +1,161 @@
+package prom
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/muster-metrics/muster/api/budget"
+)
+
+// execution holds the state that all attempts to answer one request share.
+type execution struct {
+	api      *API
+	scope    scope
+	endpoint endpoint
+	request  *http.Request
+	listed   *runningQuery // entry in the list of running queries; may be nil
+	leave    func()        // frees the execution's place at the concurrency gate; nil while it has none
+	// stepMatters is true if a larger step would have saved much of the last failed attempt's memory.
+	stepMatters bool
+}
+
+// Range of the backoff before a query asks a member again that had no memory for it.
+const minMemberBackoff, maxMemberBackoff = 50 * time.Millisecond, 2 * time.Second
+
+// run computes the response and checks whether it is complete. It runs the query again if other
+// reads kept a member from responding, if slots or tenants moved in the meantime, or if replicas have
+// conflicting values for a timestamp. The last argument is the query's entry in the list of running
+// queries, and may be nil.
+func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
+	x := &execution{api: a, scope: s, endpoint: e, request: r, listed: listed}
+	defer x.leaveGate()
+	for retried, mode, backoff := false, detectDisputes, minMemberBackoff; ; {
+		out, v, err := x.runWithMemory(ctx, mode)
+		switch {
+		case err != nil && mode == countVotes && ctx.Err() == nil: // the rerun that resolves conflicting values by majority reads more data, and may have exceeded a limit
+			mode = skipVotes
+			continue
+		case err != nil:
+			return out, v, err
+		case v.memberBusy && (len(v.missing) > 0 || len(v.warnings()) > 0) && hasTime(ctx, 2*backoff):
+			out.close()
+			x.pause(ctx, backoff)
+			backoff = min(2*backoff, maxMemberBackoff)
+			continue
+		case v.outdated && !retried:
+			retried = true
+		case v.disputed && mode == detectDisputes:
+			mode = countVotes
+		default:
+			out.account.Trim()
+			return out, v, nil
+		}
+		out.close()
+	}
+}
+
+// runWithMemory computes the response. While other reads leave too little memory, it discards the
+// attempt, waits for a reservation, and starts again. Memory is charged before the evaluation, so
+// usually only the selection of series is repeated.
+func (x *execution) runWithMemory(ctx context.Context, mode voteMode) (*response, completeness, error) {
+	memory := x.api.cfg.Memory
+	for account := memory.OpenQuery(x.scope.tenant); ; {
+		out, v, err := x.runOnce(ctx, account, mode)
+		if err == nil {
+			return out, v, nil
+		}
+		if !errors.Is(err, budget.ErrBusy) || ctx.Err() != nil {
+			account.Close()
+			return nil, v, x.withAdvice(err)
+		}
+		x.leaveGate()
+		x.listed.setAdmitted(false)
+		if account, err = memory.Wait(ctx, account); errors.Is(err, budget.ErrMemory) {
+			return nil, v, x.withAdvice(err)
+		} else if err != nil {
+			return nil, v, fmt.Errorf("wait for other queries to free memory: %w", err)
+		}
+	}
+}
+
+// withAdvice removes the advice to use a larger step from a memory error, unless the step matters.
+func (x *execution) withAdvice(err error) error {
+	if x.stepMatters || !errors.Is(err, budget.ErrMemory) || errors.Is(err, budget.ErrBusy) {
+		return err
+	}
+	return tooLarge(errors.New(strings.Replace(err.Error(), budget.Advice, "ask for a shorter range or fewer series", 1)))
+}
+
+// runOnce computes the response once. It concurrently requests the control state revision against
+// which the result must be checked. If it succeeds, the response owns the account.
+func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode voteMode) (*response, completeness, error) {
+	if err := x.enterGate(ctx); err != nil {
+		return nil, completeness{}, err
+	}
+	a, e := x.api, x.endpoint
+	readCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var read <-chan readPointResult
+	if !e.local {
+		read = a.readPoint.request(readCtx)
+	}
+	q := a.newQuery(x.scope, account)
+	q.votes.mode = mode
+	x.listed.setAccount(account)
+	out, err := e.handler(a, ctx, q, x.request)
+	if err != nil {
+		x.stepMatters = q.stepBytes > account.Charged()/4
+		if cancel(); read != nil {
+			<-read
+		}
+		return nil, completeness{}, err
+	}
+	if out.account = account; e.local {
+		return out, completeness{}, nil
+	}
+	a.addRetentionInfo(q, out)
+	return out, q.checkComplete(ctx, <-read), nil
+}
+
+// enterGate waits until the concurrency limit lets the query run, unless it is already running.
+func (x *execution) enterGate(ctx context.Context) (err error) {
+	if x.leave != nil {
+		return nil
+	}
+	if x.leave, err = x.api.gate.Start(ctx, x.scope.tenant); err != nil {
+		return fmt.Errorf("wait for other queries to finish: %w", err)
+	}
+	x.listed.setAdmitted(true)
+	return nil
+}
+
+// leaveGate lets another query run in this query's place.
+func (x *execution) leaveGate() {
+	if x.leave != nil {
+		x.leave()
+		x.leave = nil
+	}
+}
+
+// pause waits for a random time of up to the backoff, and lets other queries run meanwhile.
+func (x *execution) pause(ctx context.Context, backoff time.Duration) {
+	x.leaveGate()
+	x.listed.setAdmitted(false)
+	timer := time.NewTimer(backoff/2 + rand.N(backoff/2))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// hasTime reports whether the context's deadline is more than d away.
+func hasTime(ctx context.Context, d time.Duration) bool {
+	deadline, ok := ctx.Deadline()
+	return ok && time.Until(deadline) > d
+}
