@@ -1,0 +1,58 @@
+package budget
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The node's series use 100 of 256 MiB, which leaves 60 MiB for large reads.
+func TestAnotherReadsMemoryIsNotMistakenForSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var allocated atomic.Int64
+		m := NewMemory(256*mib, func() (uint64, int64) { return 1, 100*mib + allocated.Load() })
+		alone, _, err := runQuery(t.Context(), m, "a", 30*mib)
+		require.NoError(t, err)
+		alone.Close()
+
+		thanos := m.Open("b")
+		require.NoError(t, thanos.Charge(55*mib))
+		allocated.Store(55 * mib)
+		result := make(chan error, 1)
+		go func() {
+			beside, _, err := runQuery(t.Context(), m, "a", 30*mib)
+			beside.Close()
+			result <- err
+		}()
+		synctest.Wait()
+		require.Equal(t, 1, m.Waiting())
+
+		require.ErrorIs(t, thanos.Charge(8*mib), ErrMemory)
+		allocated.Store(0)
+		thanos.Close()
+		require.NoError(t, <-result, "the node is idle again")
+	})
+}
+
+func TestTheParametersOfOtherRequestsAreNotMistakenForSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var collections atomic.Uint64
+		var allocated atomic.Int64
+		m := NewMemory(256*mib, func() (uint64, int64) { return collections.Add(1), 100*mib + allocated.Load() })
+		alone, _, err := runQuery(t.Context(), m, "a", 50*mib)
+		require.NoError(t, err)
+		alone.Close()
+
+		others := m.OpenParameters()
+		require.NoError(t, others.Charge(20*mib))
+		allocated.Store(20 * mib)
+		time.Sleep(time.Second)
+		time.AfterFunc(time.Second, func() { allocated.Store(0); others.Close() })
+		beside, _, err := runQuery(t.Context(), m, "a", 50*mib)
+		require.NoError(t, err)
+		beside.Close()
+	})
+}
