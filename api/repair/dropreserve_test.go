@@ -1,0 +1,22 @@
+package repair
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
+)
+
+// A node whose uploaded blocks fill its disk drops blocks only until it has no shortage. If a backfill
+// needs more free space than that, the backfill and the removal that waits for it never end.
+func TestANodeDropsUploadedBlocksUntilItHasSpaceForABackfill(t *testing.T) {
+	const size, step = 100 << 30, 64 << 20
+	free := int64(0)
+	db := tsdb.New(tsdb.Config{Dir: t.TempDir(), Ship: true, Limits: &oslimit.Limits{FakeFree: func(string) (int64, bool) { return free, true }}})
+	for onDisk, _ := db.Space().Shortage(); onDisk > 0; onDisk, _ = db.Space().Shortage() {
+		free += step
+	}
+	require.NoError(t, checkReserve(free, size))
+}
