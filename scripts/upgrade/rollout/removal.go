@@ -17,7 +17,7 @@ import (
 type removalUpgrade struct {
 	*testbed.Run
 	written time.Time
-	adopts  bool // whether the release keeps a removed node's blocks in adopted/ instead of backfilling them
+	version int // cluster version before the upgrade
 }
 
 // UpgradeDuringRemoval tests an upgrade in the middle of a node removal. With an old release, it
@@ -39,7 +39,7 @@ func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) 
 	if err != nil {
 		return err
 	}
-	u, began := &removalUpgrade{Run: r, written: time.Now(), adopts: version < backfillVersion}, time.Now()
+	u, began := &removalUpgrade{Run: r, written: time.Now(), version: version}, time.Now()
 	for _, step := range []func(context.Context) error{u.leaveAdopted, u.beginRemoval, u.upgradeOthers, u.finishRemoval} {
 		if err := step(ctx); err != nil {
 			return err
@@ -48,6 +48,9 @@ func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) 
 	r.Summary = fmt.Sprintf("the samples of both removed nodes were backfilled in %v", time.Since(began).Round(time.Second))
 	return nil
 }
+
+// adopts reports whether the release keeps a removed node's blocks in adopted/ instead of backfilling them.
+func (u *removalUpgrade) adopts() bool { return u.version < backfillVersion }
 
 // cli runs a command on n1 and retries on failure, because there may be no leader yet, or a node
 // may not have sent its first heartbeat.
@@ -63,7 +66,7 @@ func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
 	if _, err := createObjects(ctx, first, u.Dir, "n4,n5"); err != nil {
 		return err
 	}
-	if err := u.Fleet.Settle(ctx); err != nil {
+	if err := errors.Join(spreadTenants(ctx, first, u.version), u.Fleet.Settle(ctx)); err != nil {
 		return err
 	}
 	if err := errors.Join(write(ctx, first, finished, u.written), write(ctx, first, late, u.written.Add(-30*time.Minute))); err != nil {
@@ -72,7 +75,7 @@ func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
 	if err := u.cli(ctx, "cluster", "remove", "n5"); err != nil {
 		return err
 	}
-	if u.adopts && len(adoptedBlocks(u.Dir)) == 0 {
+	if u.adopts() && len(adoptedBlocks(u.Dir)) == 0 {
 		return errors.New("no node has taken over the blocks of n5")
 	}
 	return errors.Join(u.Fleet.Remove(u.Fleet.Node("n5")), u.Fleet.Settle(ctx))
@@ -116,7 +119,7 @@ func (u *removalUpgrade) upgradeOthers(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := u.cli(ctx, "settings", "set", "maintenance=false"); err != nil || !u.adopts {
+	if err := u.cli(ctx, "settings", "set", "maintenance=false"); err != nil || !u.adopts() {
 		return err
 	}
 	return u.awaitStatus(ctx, "upgrade all nodes", u.requireSamples)
@@ -124,7 +127,7 @@ func (u *removalUpgrade) upgradeOthers(ctx context.Context) error {
 
 func (u *removalUpgrade) finishRemoval(ctx context.Context) error {
 	leaver := u.Fleet.Node("n4")
-	if u.adopts { // a release that backfills can leave without being upgraded
+	if u.adopts() { // a release that backfills can leave without being upgraded
 		if err := u.restart(ctx, leaver); err != nil {
 			return err
 		}

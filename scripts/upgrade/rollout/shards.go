@@ -9,6 +9,20 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
+// spreadTenants puts the tenants with recorded samples on all nodes of their rings, so that each node's
+// upgrade or removal affects them. Older releases do that by default.
+func spreadTenants(ctx context.Context, n *fleet.Node, version int) error {
+	if version < backfillVersion {
+		return nil
+	}
+	for _, id := range writtenTenants {
+		if _, err := n.CLI(ctx, "tenant", "set", id, "--shards", "all"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // checkShards checks that the upgrade has left the tenants on their slots.
 func (u *upgrade) checkShards(ctx context.Context) error {
 	want := "all"

@@ -118,7 +118,7 @@ func (u *upgrade) fill(ctx context.Context) error {
 	if u.inventory, err = createObjects(ctx, first, u.Dir, nodes[u.Nodes-1].Name+","+leaver.Name); err != nil {
 		return err
 	}
-	if err := u.Fleet.Settle(ctx); err != nil {
+	if err := errors.Join(spreadTenants(ctx, first, u.version), u.Fleet.Settle(ctx)); err != nil {
 		return err
 	}
 	now := time.Now()
