@@ -106,8 +106,12 @@ func (e *otlpRequest) answer(out *account.Result, status int, text string) (int,
 
 // warning returns the message for a request whose resources can be merged with others, or "".
 func (e *otlpRequest) warning() string {
-	if len(e.points.Unpromoted) == 0 {
+	if len(e.points.Unpromoted)+len(e.points.Overridden) == 0 {
 		return ""
+	}
+	if len(e.points.Unpromoted) == 0 {
+		return "resources that differ only in " + strings.Join(e.points.Overridden, " or ") + " are merged into the same series, " +
+			"because data points have their own value for the promoted attribute: set the resource attribute service.instance.id"
 	}
 	return "resources that differ only in " + strings.Join(e.points.Unpromoted, " or ") + " are merged into the same series: " +
 		"set the resource attribute service.instance.id, or add " + strings.Join(e.points.Unpromoted, ", ") + " to the tenant's otlp.promote_resource_attributes"

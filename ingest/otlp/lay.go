@@ -40,7 +40,7 @@ func Lay(ctx context.Context, body []byte, isJSON bool, promoted []string, lim w
 	if err := f.apply(md); err != nil {
 		return nil, nil, err
 	}
-	p.Unpromoted = f.collisions.unpromoted
+	p.Unpromoted, p.Overridden = f.collisions.unpromoted, f.collisions.overridden
 	conversion := settings
 	if len(promoted) > 0 {
 		conversion.PromoteResourceAttributes = prometheusremotewrite.NewPromoteResourceAttributes(config.OTLPConfig{PromoteResourceAttributes: promoted})

@@ -16,6 +16,9 @@ type Points struct {
 	// Unpromoted lists the resource attributes that must be promoted to labels, or else the data
 	// points of different resources can be merged into the same series.
 	Unpromoted []string
+	// Overridden lists the promoted attributes that do not tell resources apart, because data points
+	// have another value for them.
+	Overridden []string
 
 	of          []uint32            // index of the OTLP data point that each sample and exemplar of the batch came from
 	refused     map[uint32]struct{} // data points with a refused sample

@@ -23,7 +23,7 @@ func TestPromotingAnAttributeThatDataPointsOverrideKeepsResourcesApartOrReported
 				series[ls.String()] = true
 			}
 		}})
-		reported = reported || len(p.Unpromoted) > 0
+		reported = reported || len(p.Overridden) > 0
 	}
 	require.True(t, len(series) == 2 || reported, "both hosts write to %v without a warning", series)
 }

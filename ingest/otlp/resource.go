@@ -29,14 +29,17 @@ var distinguishingLabels = func() map[string]string {
 // resources that collide usually arrive in different requests and at different nodes.
 type collisionCheck struct {
 	promoted []string
-	// pending holds the current resource's distinguishing attributes that are not promoted, as long
-	// as each of its data points repeats them.
+	// pending holds the current resource's distinguishing attributes as long as they become
+	// labels of each of its data points.
 	pending []attribute
-	// unpromoted holds the result for the request, without duplicates.
-	unpromoted []string
+	// The results for the request, without duplicates; see Points.
+	unpromoted, overridden []string
 }
 
-type attribute struct{ name, value string }
+type attribute struct {
+	name, value string
+	promoted    bool
+}
 
 // resource begins the check of a resource.
 func (c *collisionCheck) resource(attributes pcommon.Map) {
@@ -45,8 +48,8 @@ func (c *collisionCheck) resource(attributes pcommon.Map) {
 		return
 	}
 	for _, name := range distinguishing {
-		if value, ok := attributes.Get(name); ok && !isEmpty(value) && !slices.Contains(c.promoted, name) && !slices.Contains(c.unpromoted, name) {
-			c.pending = append(c.pending, attribute{name, value.AsString()})
+		if value, ok := attributes.Get(name); ok && !isEmpty(value) && !slices.Contains(c.overridden, name) && !slices.Contains(c.unpromoted, name) {
+			c.pending = append(c.pending, attribute{name, value.AsString(), slices.Contains(c.promoted, name)})
 		}
 	}
 }
@@ -63,10 +66,14 @@ func (c *collisionCheck) point(p dataPoint) {
 		if !ok {
 			own, ok = attributes.Get(distinguishingLabels[a.name])
 		}
-		if ok && own.AsString() == a.value {
+		switch {
+		case ok && own.AsString() == a.value, !ok && a.promoted:
 			return false
+		case a.promoted:
+			c.overridden = append(c.overridden, a.name)
+		default:
+			c.unpromoted = append(c.unpromoted, a.name)
 		}
-		c.unpromoted = append(c.unpromoted, a.name)
 		return true
 	})
 }
