@@ -64,6 +64,8 @@ type Config struct {
 	MinFree int64
 	// MaxBytes limits the total size of the tenants' directories; see Space. 0 means no limit.
 	MaxBytes int64
+	// TemporaryBytes returns the size of the temporary files of queries on the same disk. It may be nil.
+	TemporaryBytes func() int64
 	// Doubted reports whether the blocks for which Uploaded returns true may be missing from the
 	// bucket. It may be nil.
 	Doubted func() bool

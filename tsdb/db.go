@@ -36,7 +36,8 @@ type DB struct {
 
 	failed sync.Map // maps each *tenant that failed to open to its error, so that heartbeats can report failures without visiting every tenant
 
-	unshippedExpiry atomic.Int64 // value that the UnshippedExpiry method returns
+	unshippedExpiry atomic.Int64                // value that the UnshippedExpiry method returns
+	keptFree        atomic.Pointer[freeRequest] // last request of Space.KeepFree
 
 	state      *storeState
 	openSlots  chan struct{} // semaphore for tenants that are being opened

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Space drops old blocks before their retention ends, because the disk is nearly full or the tenants'
@@ -33,17 +34,49 @@ const maxDrops = 1000
 
 // Shortage returns how many bytes must be freed to have enough free disk space, and how many to be
 // within the size limit, according to the last measurement. The node keeps twice Config.MinFree free,
-// so that it drops blocks before it refuses samples, plus the space to compact its largest head.
+// so that it drops blocks before it refuses samples, plus the space to compact its largest head and any
+// space requested with KeepFree. Temporary files count as free, so that a query causes no drop.
 func (s Space) Shortage() (onDisk, overLimit int64) {
 	c := &s.d.cfg
 	size, largestHead := s.measured()
-	if c.MinFree > 0 { // a block and a WAL checkpoint together are less than half as large as the head's files
-		onDisk = max(2*c.MinFree+largestHead/2-c.Limits.FreeBytes(c.Dir), 0)
+	if c.MinFree > 0 {
+		target := 2*c.MinFree + compactionSpace(largestHead)
+		if r := s.d.keptFree.Load(); r != nil && time.Now().Before(r.until) {
+			target += r.bytes
+		}
+		if c.TemporaryBytes != nil {
+			target = max(target-c.TemporaryBytes(), 0)
+		}
+		onDisk = max(target-c.Limits.FreeBytes(c.Dir), 0)
 	}
 	if c.MaxBytes > 0 {
 		overLimit = max(size-c.MaxBytes, 0)
 	}
 	return onDisk, overLimit
+}
+
+// compactionSpace returns the disk space needed to compact a head whose files have the given size. A
+// block and a WAL checkpoint together are less than half as large.
+func compactionSpace(head int64) int64 { return head / 2 }
+
+// freeRequest is the last request of KeepFree.
+type freeRequest struct {
+	bytes int64
+	until time.Time
+}
+
+// KeepFree makes the node drop uploaded blocks until the given number of additional bytes is free. The
+// request lasts for an hour, and replaces an earlier request.
+func (s Space) KeepFree(bytes int64) {
+	s.d.keptFree.Store(&freeRequest{bytes, time.Now().Add(time.Hour)})
+}
+
+// FitsTemporary reports whether temporary files may grow by the given number of bytes. They may use
+// half of the margin between dropping blocks and refusing samples.
+func (s Space) FitsTemporary(bytes int64) bool {
+	c := &s.d.cfg
+	_, largestHead := s.measured()
+	return c.checkDisk(c.Dir, max(c.MinFree, 0)*3/2+compactionSpace(largestHead)+bytes) == nil
 }
 
 // measured returns the total size of the tenants' directories, and the largest size of one tenant's

@@ -192,3 +192,16 @@ func TestACrashDuringADropLeavesNoGap(t *testing.T) {
 		closeDB(t, b.DB)
 	}
 }
+
+func TestTemporaryFilesCauseNeitherDropsNorRefusals(t *testing.T) {
+	const minFree = 256 << 20
+	temporary := int64(0)
+	limits := &oslimit.Limits{FakeFree: func(string) (int64, bool) { return 2*minFree - temporary, true }}
+	space := New(Config{Dir: t.TempDir(), Ship: true, Limits: limits, TemporaryBytes: func() int64 { return temporary }}).Space()
+	for space.FitsTemporary(1 << 20) {
+		temporary += 1 << 20
+	}
+	require.InDelta(t, minFree/2, temporary, 1<<20)
+	onDisk, _ := space.Shortage()
+	require.Zero(t, onDisk)
+}

@@ -38,10 +38,13 @@ func (s Status) WithGapsOf(earlier Status) Status {
 // Status returns the status of a tenant. For a tenant that is not served, Replayed is false.
 func (d *DB) Status(key Key) Status {
 	t, err := d.findAny(key)
-	if err != nil || d.cfg.Unannounced != nil && d.cfg.Unannounced(key) {
+	if err != nil {
 		return Status{MinTime: math.MinInt64}
 	}
 	s := Status{Gaps: d.state.gapsOf(key), MinTime: math.MinInt64}
+	if d.cfg.Unannounced != nil && d.cfg.Unannounced(key) {
+		return s
+	}
 	if left, idle := t.idleBlocks(); idle {
 		_, s.MinTime = t.archive.size()
 		for _, b := range left {

@@ -47,7 +47,9 @@ func (m *Memory) OpenQuery(tenant string) *Account {
 
 // OpenParameters returns a new account for the parameters of a request. Requests hold their
 // parameters while they wait, so these have a limit of their own and delay no query.
-func (m *Memory) OpenParameters() *Account { return &Account{memory: m, kind: requestParameters} }
+func (m *Memory) OpenParameters(tenant string) *Account {
+	return &Account{memory: m, tenant: tenant, kind: requestParameters}
+}
 
 // Part returns an account for one step of the read. It charges a, and closing it refunds the charges.
 func (a *Account) Part() *Account { return &Account{parent: a} }
@@ -151,7 +153,7 @@ func (a *Account) Close() {
 	if a == nil {
 		return
 	}
-	a.spill.close()
+	a.spill.close(a.memory)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.closed {

@@ -59,12 +59,13 @@ func (b *baseline) update(charged int64) int64 {
 }
 
 // setMeasured records the baseline after a call to collect that took the given time. The pause
-// until the next measurement limits their cost on a large heap.
-func (b *baseline) setMeasured(charged int64, took time.Duration) {
+// until the next measurement limits their cost on a large heap. A large read that is still running may
+// not have allocated its part of the charged bytes, so the estimate stays higher by that part.
+func (b *baseline) setMeasured(charged, running int64, took time.Duration) {
 	var used int64
 	b.collections, used = b.usage()
 	b.measured = max(used-charged, 0)
-	b.bytes, b.nextMeasurement = b.measured, time.Now().Add(max(measureInterval, 4*took))
+	b.bytes, b.nextMeasurement = min(b.measured+running, used), time.Now().Add(max(measureInterval, 4*took))
 	b.validUntil = b.nextMeasurement
 }
 

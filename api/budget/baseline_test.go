@@ -46,9 +46,9 @@ func TestTheParametersOfOtherRequestsAreNotMistakenForSeries(t *testing.T) {
 		require.NoError(t, err)
 		alone.Close()
 
-		others := m.OpenParameters()
-		require.NoError(t, others.Charge(20*mib))
-		allocated.Store(20 * mib)
+		others := m.OpenParameters("b")
+		require.NoError(t, others.Charge(16*mib))
+		allocated.Store(16 * mib)
 		time.Sleep(time.Second)
 		time.AfterFunc(time.Second, func() { allocated.Store(0); others.Close() })
 		beside, _, err := runQuery(t.Context(), m, "a", 50*mib)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,6 +13,8 @@ var (
 	ErrMemory = errors.New("not enough memory for this query")
 	// ErrBusy wraps ErrMemory for a read that may succeed once other reads have finished.
 	ErrBusy = fmt.Errorf("%w at the moment", ErrMemory)
+
+	errSpillBusy = fmt.Errorf("%w: other queries use the disk space for temporary files: retry later", ErrBusy)
 )
 
 const (
@@ -43,21 +46,24 @@ var (
 type Memory struct {
 	budget int64
 	spill  SpillConfig
+	// Total size of the spill files, and the bytes written to them.
+	spillSize, spilled atomic.Int64
 
-	mu         sync.Mutex
-	charged    int64            // bytes reserved by all reads
-	large      int64            // bytes reserved by the reads that exceed smallRead
-	tenants    map[string]int64 // the large reads' bytes, by tenant
-	parameters int64            // bytes reserved for the parameters of requests
-	refused    uint64
-	base       baseline
-	queue      queue
+	mu           sync.Mutex
+	charged      int64            // bytes reserved by all reads
+	large        int64            // bytes reserved by the reads that exceed smallRead
+	tenants      map[string]int64 // the large reads' bytes, by tenant
+	parameters   int64            // bytes reserved for the parameters of requests
+	parametersOf map[string]int64 // the parameters' bytes, by tenant
+	refused      uint64
+	base         baseline
+	queue        queue
 }
 
 // NewMemory returns the read budget for a node whose total budget is the given number of bytes; 0
 // means no limit. If usage is nil, the Go runtime's statistics are used.
 func NewMemory(budget int64, usage Usage) *Memory {
-	return &Memory{budget: budget, tenants: map[string]int64{}, base: newBaseline(usage)}
+	return &Memory{budget: budget, tenants: map[string]int64{}, parametersOf: map[string]int64{}, base: newBaseline(usage)}
 }
 
 func (m *Memory) unlimited() bool { return m == nil || m.budget <= 0 }
@@ -112,7 +118,7 @@ func (m *Memory) release(a *Account, size int64) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.base.update(m.charged)
+	m.baseline()
 	m.resize(a, size)
 	m.admitWaiting()
 }
@@ -124,15 +130,29 @@ func (m *Memory) check(a *Account, size int64) error {
 	if a.kind == requestParameters {
 		return m.checkParameters(a, size)
 	}
-	if err := m.checkAlone(size); err != nil {
+	if err := m.checkAlone(size); err != nil && a.spill.contended.Load() {
+		return errSpillBusy // alone, the query would not have kept its chunks in the heap
+	} else if err != nil {
 		return err
 	}
-	overtakes := a.kind == queryRead && a.reserved <= smallRead && size > smallRead && m.queue.delays(a.tenant)
-	if overtakes || !m.fitsTenant(a, size) || !m.fitsNode(a, size) {
+	if m.overtakes(a, size) || !m.fitsTenant(a, size) || !m.fitsNode(a, size) {
 		return fmt.Errorf("%w: it needs at least %d MiB, and queries use %d MiB of this node's memory budget of %d MiB: retry later, or %s",
 			ErrBusy, mebibytes(size), m.charged>>20, m.budget>>20, Advice)
 	}
 	return nil
+}
+
+// overtakes reports whether a query must join the queue instead of growing to the given size. Small
+// queries pass the queue, unless together they would keep its first query from ever fitting.
+func (m *Memory) overtakes(a *Account, size int64) bool {
+	switch {
+	case a.kind != queryRead || a.reserved > smallRead:
+		return false
+	case size > smallRead:
+		return m.queue.delays(a.tenant)
+	default:
+		return m.queue.stalled && m.charged-m.large-a.reserved+size > m.room(allReads, m.base.bytes)-m.room(largeReads, m.base.bytes)
+	}
 }
 
 // Advice is the part of a memory error that suggests how to make the request smaller.
@@ -151,11 +171,12 @@ func (m *Memory) checkAlone(size int64) error {
 	return nil
 }
 
+// checkParameters lets a tenant's parameters use as much memory as then remains free for other tenants.
 func (m *Memory) checkParameters(a *Account, size int64) error {
-	switch limit := m.parts(parametersParts); {
-	case size > limit:
-		return fmt.Errorf("%w: its parameters need more than %d MiB: send shorter selectors, or give the node a larger --memory-budget", ErrMemory, limit>>20)
-	case m.parameters-a.reserved+size > limit:
+	switch limit, n := m.parts(parametersParts), size-a.reserved; {
+	case size > limit/2:
+		return fmt.Errorf("%w: its parameters need more than %d MiB: send shorter selectors, or give the node a larger --memory-budget", ErrMemory, limit/2>>20)
+	case m.parametersOf[a.tenant]+n > limit-m.parameters-n:
 		return fmt.Errorf("%w: the parameters of other queries use %d MiB: retry later", ErrBusy, m.parameters>>20)
 	}
 	return nil
@@ -173,7 +194,7 @@ func (m *Memory) fitsTenant(a *Account, size int64) bool {
 
 // fitsNode reports whether the node has the memory for the account to grow to the given size.
 func (m *Memory) fitsNode(a *Account, size int64) bool {
-	base, total := m.base.update(m.charged), m.charged-a.reserved+size
+	base, total := m.baseline(), m.charged-a.reserved+size
 	if size <= smallRead {
 		return total-m.large <= m.parts(smallParts) || total <= m.room(allReads, base)
 	}
@@ -185,13 +206,21 @@ func (m *Memory) resize(a *Account, size int64) {
 	grown, large := size-a.reserved, largePart(size)-largePart(a.reserved)
 	if a.reserved = size; a.kind == requestParameters {
 		m.parameters += grown
+		addTo(m.parametersOf, a.tenant, grown)
 		return
 	}
 	m.charged, m.large = m.charged+grown, m.large+large
-	if m.tenants[a.tenant] += large; m.tenants[a.tenant] == 0 {
-		delete(m.tenants, a.tenant)
+	addTo(m.tenants, a.tenant, large)
+}
+
+func addTo(totals map[string]int64, tenant string, n int64) {
+	if totals[tenant] += n; totals[tenant] == 0 {
+		delete(totals, tenant)
 	}
 }
+
+// baseline returns the estimated memory use of the process apart from reads and their parameters.
+func (m *Memory) baseline() int64 { return m.base.update(m.charged + m.parameters) }
 
 // measure collects garbage to measure the baseline, if the estimate limits reads and the only large
 // read is the caller's, which has the given size. It reports whether it did, and releases m.mu
@@ -203,11 +232,11 @@ func (m *Memory) measure(own int64) bool {
 	}
 	start := time.Now()
 	m.base.nextMeasurement, m.base.validUntil = start.Add(time.Hour), time.Time{} // keep other reads from collecting too
-	charged := m.charged
+	charged := m.charged + m.parameters
 	m.mu.Unlock()
 	m.base.collect()
 	m.mu.Lock()
-	m.base.setMeasured(max(charged, m.charged)-own, time.Since(start))
+	m.base.setMeasured(max(charged, m.charged+m.parameters), own, time.Since(start))
 	return true
 }
 

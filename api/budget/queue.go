@@ -25,6 +25,7 @@ type queue struct {
 type waiter struct {
 	account        *Account
 	needed, wanted int64 // smallest and preferred size of the reservation, in bytes
+	needsDisk      bool  // whether the query also waits until no other read has a spill file
 	round          uint64
 	result         chan error // receives nil once the reservation is made
 }
@@ -39,8 +40,12 @@ func (m *Memory) Wait(ctx context.Context, failed *Account) (*Account, error) {
 	failed.mu.Lock()
 	w := &waiter{
 		account: m.OpenQuery(failed.tenant), result: make(chan error, 1),
-		needed: failed.needed, wanted: min(max(failed.needed+failed.needed/4, 2*failed.granted), m.MaxPerRead()),
+		needed: failed.needed, needsDisk: failed.spill.contended.Load(),
 	}
+	if w.needsDisk { // the failed attempt's size includes chunks that the next attempt will spill
+		w.needed = accountStep
+	}
+	w.wanted = min(max(w.needed+w.needed/4, 2*failed.granted), m.MaxPerRead())
 	failed.mu.Unlock()
 	failed.Close()
 	m.mu.Lock()
@@ -101,7 +106,7 @@ func (m *Memory) admitWaiting() {
 	if q.stalled = false; len(q.waiting) == 0 {
 		return
 	}
-	room, skipped := m.room(largeReads, m.base.update(m.charged)), map[string]bool{}
+	room, skipped := m.room(largeReads, m.baseline()), map[string]bool{}
 	q.waiting = slices.DeleteFunc(q.waiting, func(w *waiter) bool {
 		a, size := w.account, max(min(w.wanted, room), w.needed)
 		switch err := m.checkAlone(w.needed); {
@@ -112,7 +117,7 @@ func (m *Memory) admitWaiting() {
 		case q.stalled || skipped[a.tenant] || !m.fitsTenant(a, size):
 			skipped[a.tenant] = true
 			return false
-		case !m.fitsNode(a, size):
+		case !m.fitsNode(a, size) || w.needsDisk && m.spillSize.Load() > 0:
 			q.stalled = true
 			return false
 		}

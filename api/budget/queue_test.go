@@ -27,6 +27,12 @@ func runQuery(ctx context.Context, m *Memory, tenant string, size int64) (a *Acc
 	return a, attempts, nil
 }
 
+// allocatingNode is like node, but its reads allocate all the memory that they reserve.
+func allocatingNode(base int64) (m *Memory) {
+	m = NewMemory(256*mib, func() (uint64, int64) { return 1, base + m.charged + m.parameters })
+	return m
+}
+
 // hold charges a query that must not have to wait.
 func hold(t *testing.T, m *Memory, tenant string, size int64) *Account {
 	t.Helper()
@@ -91,8 +97,8 @@ func TestTheLargestQueryRunsBesideSmallReadsAndParameters(t *testing.T) {
 	for name, base := range map[string]int64{"empty node": 0, "full node": 130 * mib} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := node(base)
-				require.NoError(t, m.OpenParameters().Charge(30*mib))
+				m := allocatingNode(base)
+				require.NoError(t, m.OpenParameters("a").Charge(16*mib))
 				for range 3 {
 					require.NoError(t, m.Open("a").Charge(smallRead))
 				}
@@ -179,11 +185,12 @@ func TestOneTenantCannotFillTheMemoryQueue(t *testing.T) {
 
 func TestParametersAreBounded(t *testing.T) {
 	m := node(0)
-	err := m.OpenParameters().Charge(33 * mib)
+	err := m.OpenParameters("a").Charge(17 * mib)
 	require.ErrorIs(t, err, ErrMemory)
 	require.NotErrorIs(t, err, ErrBusy)
-	require.NoError(t, m.OpenParameters().Charge(20*mib))
-	require.ErrorIs(t, m.OpenParameters().Charge(20*mib), ErrBusy)
+	require.NoError(t, m.OpenParameters("a").Charge(16*mib))
+	require.ErrorIs(t, m.OpenParameters("a").Charge(mib), ErrBusy)
+	require.NoError(t, m.OpenParameters("b").Charge(8*mib))
 }
 
 func TestSmallReadsRunAfterTheProcessHasGrownAroundLargeReads(t *testing.T) {
@@ -195,5 +202,20 @@ func TestSmallReadsRunAfterTheProcessHasGrownAroundLargeReads(t *testing.T) {
 		time.Sleep(usageInterval)
 		require.NoError(t, m.Open("a").Charge(smallRead))
 		require.ErrorIs(t, m.Open("a").Charge(smallRead), ErrBusy)
+	})
+}
+
+func TestSmallQueriesCannotKeepALargeQueryWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, admitted := allocatingNode(130*mib), make(chan *Account, 1)
+		var small []*Account
+		for range 6 {
+			small = append(small, hold(t, m, "a", smallRead))
+		}
+		enqueue(t, m, "b", 30*mib, admitted)
+		small[0].Close()
+		require.ErrorIs(t, m.OpenQuery("a").Charge(smallRead), ErrBusy)
+		small[1].Close()
+		require.Equal(t, "b", (<-admitted).tenant)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -37,6 +38,9 @@ func (m *Memory) SpillTo(cfg SpillConfig) {
 	}
 }
 
+// Spilled returns the number of bytes in all spill files.
+func (m *Memory) Spilled() int64 { return m.spilled.Load() }
+
 // ShouldSpill reports whether n bytes that the read keeps until its end belong in its spill file.
 // If not, it counts them as kept in the heap, and the caller charges them. A read keeps a sixteenth
 // of its maximum size in the heap, so that most reads never create the file.
@@ -62,7 +66,9 @@ func (a *Account) Spill(data []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.failed && len(data) > len(s.free) {
-		s.failed = s.grow(a.memory, len(data)) != nil
+		err := s.grow(a.memory, len(data))
+		s.failed = err != nil
+		s.contended.Store(errors.Is(err, errNoSpillSpace) && a.memory.spillSize.Load() > s.size)
 	}
 	if !s.failed {
 		_, err := s.file.WriteAt(data, s.size-int64(len(s.free)))
@@ -71,6 +77,8 @@ func (a *Account) Spill(data []byte) []byte {
 	if s.failed {
 		return nil
 	}
+	s.written += int64(len(data))
+	a.memory.spilled.Add(int64(len(data)))
 	kept := s.free[:len(data):len(data)]
 	s.free = s.free[len(data):]
 	return kept
@@ -79,21 +87,34 @@ func (a *Account) Spill(data []byte) []byte {
 // spillFile is an unlinked file, so a crash leaves no data behind. It is written with system calls
 // and read through memory maps, because a write to a map on a full disk would crash the process.
 type spillFile struct {
-	mu       sync.Mutex
-	inHeap   int64 // bytes that ShouldSpill has left in the heap
-	failed   bool  // whether the file accepts no more data
-	file     *os.File
-	size     int64
-	segments [][]byte
-	free     []byte // unwritten end of the last segment
+	mu            sync.Mutex
+	inHeap        int64 // bytes that ShouldSpill has left in the heap
+	failed        bool  // whether the file accepts no more data
+	file          *os.File
+	size, written int64
+	contended     atomic.Bool // whether the disk had no space while other reads had spill files
+	segments      [][]byte
+	free          []byte // unwritten end of the last segment
 }
 
-var errNoSpillSpace = errors.New("no space for the spill file")
+var (
+	errNoSpillSpace = errors.New("no disk space for the spill file")
+	errSpillLimit   = errors.New("the spill file has reached its size limit")
+)
 
 // grow adds a segment of at least n bytes, and creates the file if necessary.
-func (s *spillFile) grow(m *Memory, n int) error {
+func (s *spillFile) grow(m *Memory, n int) (err error) {
+	if s.size >= 2*m.budget {
+		return errSpillLimit
+	}
 	n = (n + segmentBytes - 1) / segmentBytes * segmentBytes
-	if s.size >= 2*m.budget || !m.spill.HasSpace(int64(n)) {
+	unwritten := m.spillSize.Add(int64(n)) - m.spilled.Load() // the files are sparse, so the disk does not show all that reads may write
+	defer func() {
+		if err != nil {
+			m.spillSize.Add(-int64(n))
+		}
+	}()
+	if !m.spill.HasSpace(unwritten) {
 		return errNoSpillSpace
 	}
 	if s.file == nil {
@@ -118,7 +139,7 @@ func (s *spillFile) grow(m *Memory, n int) error {
 }
 
 // close unmaps the file and frees its disk space.
-func (s *spillFile) close() {
+func (s *spillFile) close(m *Memory) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, segment := range s.segments {
@@ -126,6 +147,8 @@ func (s *spillFile) close() {
 	}
 	if s.file != nil {
 		_ = s.file.Close() // the file is temporary, so a close error loses no data
+		m.spillSize.Add(-s.size)
+		m.spilled.Add(-s.written)
 	}
 	s.failed, s.file, s.segments, s.free = true, nil, nil, nil
 }

@@ -42,7 +42,7 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 			continue
 		case err != nil:
 			return out, v, err
-		case v.memberBusy && (len(v.missing) > 0 || len(v.warnings()) > 0) && hasTime(ctx, 2*backoff):
+		case v.memberBusy && (len(v.missing) > 0 || len(v.powerCuts) > 0 || v.undecided) && hasTime(ctx, 2*backoff):
 			out.close()
 			x.pause(ctx, backoff)
 			backoff = min(2*backoff, maxMemberBackoff)

@@ -51,7 +51,7 @@ func (a *API) Admit(w http.ResponseWriter, r *http.Request, tenant string, serve
 
 // respond runs an endpoint and sends its response. If it returns an error, nothing has been sent.
 func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoint) error {
-	form := a.cfg.Memory.OpenParameters() // reserve memory for the parsed parameters, which stay in memory while the request is queued
+	form := a.cfg.Memory.OpenParameters(s.tenant) // reserve memory for the parsed parameters, which stay in memory while the request is queued
 	defer form.Close()
 	if err := readForm(w, r, form); err != nil {
 		return err

@@ -50,7 +50,7 @@ type Backfiller struct {
 // Healer.
 func NewBackfiller(healer *Healer) *Backfiller {
 	b := &Backfiller{h: &Healer{cfg: healer.cfg, metrics: healer.metrics, recvTimeout: healer.recvTimeout}, wake: timing.NewNotifier()}
-	b.h.checkSpace = func() error { return checkSpace(filepath.Dir(healer.cfg.File)) }
+	b.h.checkSpace = func() error { return checkSpace(filepath.Dir(healer.cfg.File), healer.cfg.KeepFree) }
 	auto := promauto.With(healer.cfg.Reg)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_backfill_progress_ratio", Help: "Completed fraction of this node's running backfill; 1 if none is running.",
@@ -351,19 +351,23 @@ const (
 
 var errLowDiskSpace = errors.New("backfill paused because of low disk space")
 
-func checkSpace(dir string) error {
+// checkSpace applies checkReserve to the disk of a directory.
+func checkSpace(dir string, keepFree func(int64)) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return fmt.Errorf("check free space in %s: %w", dir, err)
 	}
 	size := uint64(fs.Bsize) // the type of Statfs_t.Bsize differs between operating systems
-	return checkReserve(int64(fs.Bavail*size), int64(fs.Blocks*size))
+	return checkReserve(int64(fs.Bavail*size), int64(fs.Blocks*size), keepFree)
 }
 
 // checkReserve returns errLowDiskSpace if a disk of the given size has fewer free bytes than the
-// reserve for live writes.
-func checkReserve(free, size int64) error {
+// reserve for live writes. It then passes the reserve to keepFree, which may be nil.
+func checkReserve(free, size int64, keepFree func(int64)) error {
 	if reserve := min(size/100*reservePercent, maxReserve); free < reserve {
+		if keepFree != nil {
+			keepFree(reserve)
+		}
 		return fmt.Errorf("%w: %d MiB free, more than %d MiB required; enlarge the disk or shorten a tenant's retention", errLowDiskSpace, free>>20, reserve>>20)
 	}
 	return nil

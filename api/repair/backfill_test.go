@@ -203,7 +203,7 @@ func TestTooLittleDiskSpacePausesTheBackfill(t *testing.T) {
 		b.loseDisk(1, time.Now())
 		b.assign()
 		n2, free := b.nodes[1], int64(1<<30)
-		n2.backfiller.h.checkSpace = func() error { return checkReserve(free, 10<<30) }
+		n2.backfiller.h.checkSpace = func() error { return checkReserve(free, 10<<30, nil) }
 		n2.backfiller.round(t.Context())
 		require.Empty(t, b.samples(n2))
 		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "low disk space: 1024 MiB free, more than 1535 MiB required")

@@ -15,8 +15,13 @@ func TestANodeDropsUploadedBlocksUntilItHasSpaceForABackfill(t *testing.T) {
 	const size, step = 100 << 30, 64 << 20
 	free := int64(0)
 	db := tsdb.New(tsdb.Config{Dir: t.TempDir(), Ship: true, Limits: &oslimit.Limits{FakeFree: func(string) (int64, bool) { return free, true }}})
-	for onDisk, _ := db.Space().Shortage(); onDisk > 0; onDisk, _ = db.Space().Shortage() {
-		free += step
+	drop := func() {
+		for onDisk, _ := db.Space().Shortage(); onDisk > 0; onDisk, _ = db.Space().Shortage() {
+			free += step
+		}
 	}
-	require.NoError(t, checkReserve(free, size))
+	drop()
+	require.ErrorIs(t, checkReserve(free, size, db.Space().KeepFree), errLowDiskSpace, "without a backfill, the node drops no more than it must")
+	drop()
+	require.NoError(t, checkReserve(free, size, db.Space().KeepFree))
 }

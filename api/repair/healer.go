@@ -52,8 +52,11 @@ type Config struct {
 	// samples. Missed writes are repaired in batches because the cost of a fetch depends on the
 	// number of series, not samples. Default 30s.
 	Settle time.Duration
-	Log    *slog.Logger
-	Reg    prometheus.Registerer
+	// KeepFree asks the storage to free the given disk space, in bytes, for which a backfill waits. It
+	// may be nil.
+	KeepFree func(bytes int64)
+	Log      *slog.Logger
+	Reg      prometheus.Registerer
 
 	// clock is the configured EarliestTime function, before holdExpiry wraps it.
 	clock func() time.Time
