@@ -111,6 +111,16 @@ func TestANearlyFullDiskDropsTheOldestUploadedBlocksOfAllTenants(t *testing.T) {
 	require.Empty(t, reopenDB(t, b.cfg).Status(acme).Gaps, "dropped blocks are not lost blocks")
 }
 
+func TestBlocksAreDroppedWhenTheDiskIsTooFullToOpenTheirTenant(t *testing.T) {
+	b := newSpaceBed(t, func(*Config) {})
+	mustStore(t, b.DB, series{metric("up"), []sample{{b.clock.now().UnixMilli(), 1}}})
+	closeDB(t, b.DB)
+	b.free = 0
+	b.DB = reopenDB(t, b.cfg)
+	require.Len(t, b.ClosedTenants(), 1)
+	require.Equal(t, 4, b.execute(b.Space().Plan(true)))
+}
+
 func TestBlocksOfThePresentAreNotDropped(t *testing.T) {
 	b := newSpaceBed(t, func(*Config) {})
 	b.free = 0
