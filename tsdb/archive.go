@@ -42,6 +42,9 @@ type archive struct {
 	mu     sync.RWMutex
 	loaded bool
 	blocks []blockSpan // archived blocks, sorted by maximum time
+	// The newest map holds the timestamp of the newest sample of the out-of-order blocks that this
+	// process wrote; see openReads.wroteLate.
+	newest map[ulid.ULID]int64
 }
 
 // ArchiveName is the name of the subdirectory that holds a tenant's archived blocks.
@@ -73,7 +76,7 @@ func parseSpan(name string) (b blockSpan, ok bool) {
 }
 
 func newArchive(tenantDir string, cache *BlockCache, owner BlockOwner) *archive {
-	return &archive{dir: filepath.Join(tenantDir, ArchiveName), cache: cache, owner: owner}
+	return &archive{dir: filepath.Join(tenantDir, ArchiveName), cache: cache, owner: owner, newest: map[ulid.ULID]int64{}}
 }
 
 func (a *archive) path(b blockSpan) string { return filepath.Join(a.dir, b.name()) }
@@ -149,6 +152,7 @@ func (a *archive) remove(expired func(blockSpan) bool) error {
 			return false
 		}
 		gone = append(gone, b)
+		delete(a.newest, b.id)
 		return true
 	})
 	a.mu.Unlock()
@@ -207,11 +211,23 @@ func (a *archive) forget(id ulid.ULID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.blocks = slices.DeleteFunc(a.blocks, func(b blockSpan) bool { return b.id == id })
+	delete(a.newest, id)
+}
+
+// setNewest records that an archived block has no sample after the given time.
+func (a *archive) setNewest(id ulid.ULID, newest int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.newest[id] = newest
 }
 
 // open opens a querier for each block with samples in [mint, maxt].
 func (a *archive) open(mint, maxt int64) ([]storage.ChunkQuerier, error) {
-	return openEach(a.cache, a.within(mint, maxt), a.path, mint, maxt, a.owner)
+	blocks := a.within(mint, maxt)
+	a.mu.RLock()
+	blocks = slices.DeleteFunc(blocks, func(b blockSpan) bool { newest, ok := a.newest[b.id]; return ok && newest < mint })
+	a.mu.RUnlock()
+	return openEach(a.cache, blocks, a.path, mint, maxt, a.owner)
 }
 
 // addedSpace is the free disk space, in bytes, that AddBlock requires. A block's chunk files are

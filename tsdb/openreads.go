@@ -124,6 +124,14 @@ func (r *openReads) wroteLate(ids []ulid.ULID, newest int64) {
 	}
 }
 
+// newestOf returns the time that wroteLate has recorded for a block, if any.
+func (r *openReads) newestOf(id ulid.ULID) (newest int64, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	newest, ok = r.newest[id]
+	return newest, ok
+}
+
 // The reloaded method is called after the TSDB has reloaded its blocks. It forgets the blocks that
 // were moved to the archive, which the TSDB no longer lists.
 func (r *openReads) reloaded(all []*promtsdb.Block) {

@@ -55,6 +55,20 @@ func TestReliefCompactsTheLargestOutOfOrderHeadFirst(t *testing.T) {
 	require.Len(t, held(t, db, globex)[`{__name__="up", i="999"}`], 3)
 }
 
+// Looking up each late sample in a block costs several times as much as storing it.
+func TestTheRestOfABacklogIsNotLookedUpInItsArchivedBlocks(t *testing.T) {
+	db, late := reliefDB(t), start.Add(-3*time.Hour)
+	storeSeries(t, db, acme, 10, late)
+	require.Positive(t, db.Relief().CompactOutOfOrder(t.Context(), 0, true))
+	db.retainAll(t.Context())
+	archived, _ := engineOf(t, db).archive.size()
+	require.Equal(t, 1, archived)
+
+	storeSeries(t, db, acme, 10, late.Add(time.Millisecond))
+	require.Zero(t, db.cfg.Blocks.Open())
+	expect(t, write(t, db, true, series{metric("up", "i", "0"), []sample{{late.UnixMilli(), 2}}}), Conflict)
+}
+
 func TestReliefCompactsTheLargestHeadUpToThePresent(t *testing.T) {
 	db := reliefDB(t)
 	storeSeries(t, db, globex, 1, start.Add(70*time.Minute))

@@ -168,6 +168,9 @@ func (e *engine) blocksToDelete(blocks []*promtsdb.Block) map[ulid.ULID]struct{}
 		}
 		if moved {
 			gone[b.id] = struct{}{}
+			if newest, ok := e.reads.newestOf(b.id); ok {
+				e.archive.setNewest(b.id, newest)
+			}
 		}
 	}
 	return gone
