@@ -39,8 +39,8 @@ type Config struct {
 	// Ship is true if blocks are uploaded to a bucket. An expired block is then deleted only if
 	// Ledger.Safe returns true for it. Otherwise retention alone decides.
 	Ship bool
-	// Uploaded reports whether a block is in the bucket, for the disk usage statistics in
-	// TenantUse. It may return true earlier than Ledger.Safe does. Default: Ledger.Safe.
+	// Uploaded reports whether a block is in the bucket, so that it may be archived, or dropped for
+	// disk space. It may return true earlier than Ledger.Safe does. Default: Ledger.Safe.
 	Uploaded func(tenant string, incarnation uint64, block ulid.ULID) bool
 	// MaxOOOLogBytes is the size of a tenant's write-behind log (WBL) above which the out-of-order
 	// head is compacted early. After an outage, many out-of-order samples arrive within minutes and

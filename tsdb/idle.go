@@ -91,7 +91,7 @@ func (t *tenant) canArchive() bool {
 	for _, b := range t.lastBlocks {
 		newest = max(newest, b.maxt)
 	}
-	return slices.ContainsFunc(t.lastBlocks, func(b blockSpan) bool { return b.maxt < newest && t.d.cfg.shipped(t.key, b.id) })
+	return slices.ContainsFunc(t.lastBlocks, func(b blockSpan) bool { return b.maxt < newest && !t.d.cfg.awaitsUpload(t.key, b.id) })
 }
 
 // allExpired reports whether there is at least one block and all blocks have expired.

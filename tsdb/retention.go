@@ -86,6 +86,10 @@ func (c *Config) shipped(key Key, id ulid.ULID) bool {
 	return !c.Ship || c.Ledger != nil && c.Ledger.Safe(key.Tenant, key.Incarnation, id)
 }
 
+// awaitsUpload reports whether the shipper still needs a block. Unlike shipped, it does not wait for
+// readers of the bucket, because only archived blocks can be dropped for disk space.
+func (c *Config) awaitsUpload(key Key, id ulid.ULID) bool { return c.Ship && !c.uploaded(key, id) }
+
 // waitingBlocks is how many blocks that await upload stay in the TSDB's directory, so that a block
 // is rarely moved while the shipper uploads it. During a long bucket outage, older blocks are
 // archived anyway.
@@ -104,7 +108,7 @@ func (c *Config) finished(key Key, all []promtsdb.BlockMeta) (out []blockSpan) {
 		}
 	}
 	for i, m := range all {
-		if i != newest && (len(all)-i > waitingBlocks || c.shipped(key, m.ULID)) {
+		if i != newest && (len(all)-i > waitingBlocks || !c.awaitsUpload(key, m.ULID)) {
 			out = append(out, spanOf(m))
 		}
 	}

@@ -154,7 +154,7 @@ func (s Space) needed() int64 {
 // of the present.
 func (t *tenant) mayDrop(b blockSpan) bool {
 	c := &t.d.cfg
-	return b.maxt <= c.oldestInHead() && (!c.Ship || c.uploaded(t.key, b.id) && (c.Doubted == nil || !c.Doubted()))
+	return b.maxt <= c.oldestInHead() && !c.awaitsUpload(t.key, b.id) && (!c.Ship || c.Doubted == nil || !c.Doubted())
 }
 
 // Execute deletes the blocks of a drop that may still be dropped. After a crash, each block is either

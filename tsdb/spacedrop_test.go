@@ -39,7 +39,6 @@ func newSpaceBed(t *testing.T, change func(*Config)) *spaceBed {
 		Limits:   &oslimit.Limits{FakeFree: func(string) (int64, bool) { return b.free, true }},
 	}
 	change(&b.cfg)
-	b.settled.all.Store(true)
 	b.DB = reopenDB(t, b.cfg)
 	b.SetTenants([]Settings{{Key: globex}}, nil)
 	for range 5 {
@@ -60,6 +59,7 @@ func newSpaceBed(t *testing.T, change func(*Config)) *spaceBed {
 		tn.disk.archiveShrank()
 		tn.measureDisk()
 	}
+	b.settled.all.Store(true) // blocks are archived without waiting for that
 	return b
 }
 
