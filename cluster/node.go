@@ -251,6 +251,17 @@ func (n *Node) Open(ctx context.Context) error {
 	return nil
 }
 
+// ReleaseBallast deletes the file that reserves disk space for Raft if the disk is full, so that the
+// node can write the files that it needs to start. It may be called before Open.
+func (n *Node) ReleaseBallast() {
+	if !n.disk.Low() {
+		return
+	}
+	if err := n.disk.Tend(); err != nil {
+		n.log.Error("raft disk check failed", "err", err)
+	}
+}
+
 // Run blocks until ctx is done or the node is closed. When ctx is done, a leader transfers
 // leadership so that the cluster need not wait for an election.
 func (n *Node) Run(ctx context.Context) error {

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -72,4 +73,45 @@ func TestAFullDiskAcceptsAShorterRetention(t *testing.T) {
 	require.Contains(t, msg, "nearly full")
 	b.cli(0, "tenant", "set", "a", "--retention", "5h")
 	testkit.Eventually(b.t, "the block is deleted", func() error { return b.hasBlocks("a", 0) })
+}
+
+// A stopped node's disk fills up to the last byte, mostly with a block that the bucket has. The node must
+// start, drop the block and accept samples, without an operator.
+func TestANodeStartsOnAFullDiskAndDropsUploadedBlocks(t *testing.T) {
+	t.Parallel()
+	disk, bucket := t.TempDir(), t.TempDir()
+	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=500m,mode=0700"); err != nil {
+		testkit.Missing(t, "the right to mount a tmpfs: "+err.Error())
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
+	b := slottedBed(t, 1, 1, fewSlots, shortBlocks, func(cfg *server.Config) {
+		cfg.DataDir, cfg.Bucket = filepath.Join(disk, "n1"), fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+	})
+	b.dir = disk
+	b.write(0, "a", batch("m", 1, time.Now().UnixMilli())...)
+	b.write(0, "a", batch("m", 1, time.Now().Add(-time.Hour).UnixMilli())...)
+	b.cutAndShip("a")
+	var archived []string
+	testkit.Eventually(b.t, "the late block is archived", func() error {
+		if archived, _ = filepath.Glob(filepath.Join(disk, "n1", "tenants", "a.*", "archive", "*")); len(archived) == 0 {
+			return os.ErrNotExist
+		}
+		return nil
+	})
+	b.stop(0)
+	filler, err := os.Create(filepath.Join(archived[0], "filler"))
+	require.NoError(t, err)
+	free, err := consensus.FreeBytes(disk)
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(syscall.Fallocate(int(filler.Fd()), 0, 0, free), filler.Close()))
+
+	b.start(0)
+	testkit.Eventually(b.t, "samples are accepted", func() error {
+		if status, text := b.post(0, "a", snappy.Encode(nil, body(batch("m", 1, time.Now().UnixMilli())...))); status/100 != 2 {
+			return fmt.Errorf("%d: %s", status, text)
+		}
+		return nil
+	})
+	_, msg, _ := b.try(0, "query", "-t", "a", "m[2h]")
+	require.Contains(t, msg, "a node has dropped their blocks for disk space")
 }

@@ -36,6 +36,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 // WAL replay.
 func (n *Node) Open(ctx context.Context) error {
 	defer n.Door.Hold()()
+	n.Cluster.ReleaseBallast()
 	if err := n.ports.Open(ctx); err != nil {
 		return err
 	}
