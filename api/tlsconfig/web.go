@@ -96,7 +96,7 @@ func ignoredWebFields(conf *web.Config, text []byte) (lines []string) {
 	if l := conf.RateLimiterConfig; l.Interval <= 0 && l.Burst != 0 {
 		lines = append(lines, "rate_limit.burst has no effect without rate_limit.interval")
 	}
-	if conf.TLSConfig.PreferServerCipherSuites {
+	if conf.TLSConfig.PreferServerCipherSuites { //nolint:staticcheck // the field is deprecated because it has no effect
 		lines = append(lines, "prefer_server_cipher_suites has no effect: the server always chooses the cipher suite")
 	}
 	if len(conf.TLSConfig.CipherSuites) > 0 && conf.TLSConfig.MinVersion >= tls.VersionTLS13 {
