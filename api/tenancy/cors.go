@@ -17,6 +17,17 @@ type Origins struct {
 // anyOrigin is the pattern of the expression `.*`.
 const anyOrigin = "^(?:.*)$"
 
+// originMistakes are valid regular expressions that do not match the origins that their author means.
+var originMistakes = []struct {
+	pattern *regexp.Regexp
+	message string
+}{
+	{regexp.MustCompile(`[,\s]https?[:?]`), "is a regular expression, not a list; separate origins with |"},
+	{regexp.MustCompile(`://\*\\?\.`), `is a regular expression, in which * is not a wildcard; for subdomains, write 'https://.*\.example\.com'`},
+	{regexp.MustCompile(`\w/[\w|]|/$`), "matches no origin, because an origin has no path; remove the last slash and any path"},
+	{regexp.MustCompile(`^(localhost|[\w\\-]+(\.[\w\\-]+)+)(:\d+)?$`), "matches no origin, because an origin starts with http:// or https://"},
+}
+
 // ParseOrigins parses a regular expression that must match a page's whole origin, as in Prometheus'
 // --web.cors.origin. An empty expression allows no origin.
 func ParseOrigins(expression string) (Origins, error) {
@@ -32,8 +43,10 @@ func ParseOrigins(expression string) (Origins, error) {
 	if err != nil {
 		return Origins{}, fmt.Errorf("%w; %s", err, want)
 	}
-	if strings.HasSuffix(expression, "/") {
-		return Origins{}, fmt.Errorf("%q matches no origin, because an origin has no path; remove the last slash", expression)
+	for _, m := range originMistakes {
+		if m.pattern.MatchString(expression) {
+			return Origins{}, fmt.Errorf("%q %s", expression, m.message)
+		}
 	}
 	return Origins{pattern}, nil
 }
