@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -54,7 +55,8 @@ func decode(r *http.Request, v any) error {
 		return nil
 	case errors.As(err, &kind):
 		field := jsonPath(kind.Field)
-		return bad(field, "%s: got a %s, want %s", fieldName(field), kind.Value, expectedType(kind))
+		got := map[string]string{"array": "a list", "object": "an object", "bool": "a boolean"}[kind.Value]
+		return bad(field, "%s: got %s, want %s", fieldName(field), cmp.Or(got, "a "+kind.Value), expectedType(kind))
 	default:
 		return bad("body", "the body is not a JSON object: %v", err)
 	}

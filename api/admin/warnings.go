@@ -123,6 +123,12 @@ func (a *api) checkSpec(w *warnings, o specObject, config state.TenantConfig) {
 	if most := a.cfg.MaxRequestBytes; most > 0 && o.Limits.GetRequestBytes() > most {
 		w.addf("limits.request_bytes has no effect above --max-request-bytes, which is %d on %s", most, a.cfg.Name)
 	}
+	if o.HA != nil {
+		w.checkNames("ha.cluster_labels", o.HA.ClusterLabels)
+	}
+	if o.OTLP != nil && o.OTLP.Promote != nil {
+		w.checkNames("otlp.promote_resource_attributes", *o.OTLP.Promote)
+	}
 	if o.Relabel != nil {
 		for i, rule := range *o.Relabel {
 			if unused := unusedRuleFields(rule); len(unused) > 0 {
@@ -146,6 +152,14 @@ func (w *warnings) checkMinutes(field string, text *duration) {
 	}
 	n := strconv.FormatFloat(d.Minutes(), 'g', 6, 64)
 	w.addf("%s %sm is in minutes, not months; for months, write %.0fd", field, n, d.Minutes()*30)
+}
+
+// checkNames points out the word default in a list of names, because users expect it to reset the
+// field or to stand for the default names.
+func (w *warnings) checkNames(field string, names []string) {
+	if slices.Contains(names, "default") {
+		w.addf(`%s contains "default" as a name; the word resets the field only in place of the whole list`, field)
+	}
 }
 
 func ruleAction(r *clusterpb.RelabelRule) string {

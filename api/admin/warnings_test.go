@@ -33,6 +33,8 @@ func TestFieldsWithoutTheIntendedEffectGetAWarning(t *testing.T) {
 			`{"out_of_order_window":"1m"}`:    "out_of_order_window 1m has the effect of the minimum, 10m",
 			`{"limits":{"burst_samples":10}}`: "burst_samples has no effect",
 			`{"relabel":[{"action":"drop","source_labels":["a"],"target_label":"b","modulus":2}]}`: "relabel[0]: the action drop ignores modulus and target_label",
+			`{"ha":{"cluster_labels":["a","default"]}}`:                                            `ha.cluster_labels contains "default" as a name`,
+			`{"otlp":{"promote_resource_attributes":["default"]}}`:                                 `otlp.promote_resource_attributes contains "default" as a name`,
 
 			`{"retention":"1h","out_of_order_window":"10m"}`:                           "",
 			`{"retention":0,"limits":{"burst_samples":10,"samples_per_second":1}}`:     "",
@@ -55,6 +57,9 @@ func TestFieldsWithoutTheIntendedEffectGetAWarning(t *testing.T) {
 		b.call("PUT", "/tenants/a", `{"bucket_retention":"2y"}`, 200)
 		require.Contains(t, b.call("GET", "/cluster/status", "", 200).text, "bucket_retention has no effect for a: no node has a bucket")
 
+		require.Contains(t, b.call("PUT", "/tenants/a", `{"limits":[]}`, 400).text, "limits: got a list, want an object")
+		require.Contains(t, b.call("PUT", "/tenants/a", `{"state":{}}`, 400).text, "state: got an object, want a string")
+		require.Contains(t, b.call("PUT", "/tenants/a", `{"state":true}`, 400).text, "state: got a boolean, want a string")
 		require.Contains(t, b.call("PUT", "/tenants/a", "```json\n{}\n```", 400).text, "Markdown code fence")
 		require.Contains(t, b.call("PUT", "/tenants/a", "{\"state\":\u00a0\"active\"}", 400).text, "non-breaking space")
 	})
