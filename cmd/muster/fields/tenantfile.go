@@ -76,10 +76,28 @@ func tenantNodes(n *yaml.Node) ([]*yaml.Node, error) {
 		}
 		return n.Content, nil
 	case n.Kind == yaml.MappingNode:
-		return []*yaml.Node{n}, nil
+		return []*yaml.Node{n}, checkBesideList(n)
 	default:
 		return nil, fmt.Errorf("line %d: want a tenant, or a list of tenants", n.Line)
 	}
+}
+
+// checkBesideList refuses a document that has a list named tenants and other fields.
+func checkBesideList(n *yaml.Node) error {
+	var hasList bool
+	var other error
+	err := eachField(n, "a tenant", func(key string, line int, _ *yaml.Node) error {
+		if key == "tenants" {
+			hasList = true
+		} else if other == nil {
+			other = fmt.Errorf("line %d: unknown field %q beside tenants: set fields in each tenant, or in the setting tenant_defaults", line, key)
+		}
+		return nil
+	})
+	if !hasList {
+		return nil
+	}
+	return cmp.Or(err, other)
 }
 
 func parseTenant(n *yaml.Node) (Tenant, error) {
