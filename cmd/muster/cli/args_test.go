@@ -74,7 +74,7 @@ func TestInvalidCommandLines(t *testing.T) {
 		{"cluster join h:1", "--token"},
 		{"cluster set n1", "--weight or --zone"},
 		{"query up", "-t TENANT or --all-tenants"},
-		{"query up -t a --all-tenants", "-t TENANT or --all-tenants"},
+		{"query up -t a --all-tenants", "-t and --all-tenants cannot be combined"},
 		{"query up -t a --end 5", "need --start"},
 		{"query up -t a --time 5 --start 5", "cannot be combined"},
 		{"settings set", "FIELD=VALUE"},

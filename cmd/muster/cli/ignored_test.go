@@ -91,21 +91,24 @@ func TestEveryRepeatedFlagIsCollectedOrGetsAWarning(t *testing.T) {
 
 func TestFlagsWithoutEffectGetAWarning(t *testing.T) {
 	for line, flag := range map[string]string{
-		"cluster status --token-file f":                      "token-file",
-		"cluster status --server https://h:1 --data-dir d":   "data-dir",
-		"ring simulate --server https://h:1":                 "server",
-		"server -o json":                                     "output",
-		"server --store-gateway.all-clusters":                "store-gateway.all-clusters",
-		"server --join-token-file f":                         "join-token-file",
-		"cluster init --from-snapshot f --slots 8":           "slots",
-		"cluster join h --token a --join-token-file f":       "token",
-		"cluster recover --plan --confirm c":                 "confirm",
-		"cluster remove n1 --cancel --reason r":              "reason",
-		"ring rebalance --no-wait --timeout 1s":              "timeout",
-		"top --interval 1s":                                  "interval",
-		"cluster status --server https://h:1 --token-file f": "",
-		"server --join h --join-token-file f --data-dir d":   "",
-		"ring rebalance --timeout 1s -o json":                "",
+		"cluster status --token-file f":                            "token-file",
+		"cluster status --server https://h:1 --data-dir d":         "data-dir",
+		"ring simulate --server https://h:1":                       "server",
+		"server -o json":                                           "output",
+		"server --store-gateway.all-clusters":                      "store-gateway.all-clusters",
+		"server --join-token-file f":                               "join-token-file",
+		"server --max-request-bytes 1GiB":                          "max-request-bytes",
+		"server --max-request-bytes 1GiB --max-decoded-bytes 2GiB": "",
+		"server --max-decoded-bytes 1MiB":                          "",
+		"cluster init --from-snapshot f --slots 8":                 "slots",
+		"cluster join h --token a --join-token-file f":             "token",
+		"cluster recover --plan --confirm c":                       "confirm",
+		"cluster remove n1 --cancel --reason r":                    "reason",
+		"ring rebalance --no-wait --timeout 1s":                    "timeout",
+		"top --interval 1s":                                        "interval",
+		"cluster status --server https://h:1 --token-file f":       "",
+		"server --join h --join-token-file f --data-dir d":         "",
+		"ring rebalance --timeout 1s -o json":                      "",
 	} {
 		warnings := parsed(t, strings.Fields(line), func(*cli.Context) {})
 		if flag == "" {
@@ -282,6 +285,10 @@ func TestQueryPrintsInfosAndAcceptsATenantsToken(t *testing.T) {
 		b.write(0, "b", batch("m", 3, now)...)
 		_, msg, _ := b.try(0, "query", "-t", "a", "rate(m[5m])")
 		require.Contains(t, msg, "info: PromQL info: metric might not be a counter")
+		_, msg, _ = b.try(0, "query", "-t", "a", "absent_metric", "--start", "now-1m")
+		require.Equal(t, "no series\n", msg)
+		_, msg, _ = b.try(0, "query", "-t", "a", "--all-tenants", "m")
+		require.Contains(t, msg, "-t and --all-tenants cannot be combined")
 
 		tenantToken, operatorToken := yamlFile(t, b.cli(0, "tenant", "token", "create", "a")), yamlFile(t, b.cli(0, "token", "create", "--role", "admin"))
 		addresses := b.nodes[0].node.Addresses()

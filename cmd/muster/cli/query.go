@@ -92,7 +92,10 @@ func checkQueryScope(c *cli.Context) error {
 	} else if !one && !all && c.String("token-file") != "" {
 		return usageError(errors.New("muster query needs -t TENANT or --all-tenants; to use a tenant's token, add --server http://HOST:19291"))
 	}
-	if one == all {
+	if one && all {
+		return usageError(errors.New("-t and --all-tenants cannot be combined"))
+	}
+	if !one && !all {
 		return usageError(errors.New("muster query needs -t TENANT or --all-tenants"))
 	}
 	return nil
@@ -183,7 +186,7 @@ func (s stdio) samples(raw []byte) error {
 	case "vector":
 		return display.Vector(s.out, s.err, a.Data.Result)
 	case "matrix":
-		return display.Matrix(s.out, a.Data.Result)
+		return display.Matrix(s.out, s.err, a.Data.Result)
 	default:
 		var pair [2]any
 		if err := json.Unmarshal(a.Data.Result, &pair); err != nil {

@@ -34,7 +34,7 @@ func Vector(out, notes io.Writer, raw json.RawMessage) error {
 }
 
 // Matrix prints the result of a range query.
-func Matrix(out io.Writer, raw json.RawMessage) error {
+func Matrix(out, notes io.Writer, raw json.RawMessage) error {
 	var m model.Matrix
 	if err := json.Unmarshal(raw, &m); err != nil {
 		return err
@@ -51,6 +51,9 @@ func Matrix(out io.Writer, raw json.RawMessage) error {
 		for _, at := range slices.Sorted(maps.Keys(points)) {
 			fmt.Fprintf(out, "  %s  %s\n", at.Time().UTC().Format(time.RFC3339), points[at])
 		}
+	}
+	if len(m) == 0 {
+		fmt.Fprintf(notes, "no series\n")
 	}
 	return nil
 }
