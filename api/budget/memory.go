@@ -119,7 +119,9 @@ func (m *Memory) release(a *Account, size int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.baseline()
-	m.resize(a, size)
+	if m.resize(a, size); a.closed && m.queue.diskOwner == a {
+		m.queue.diskOwner = nil
+	}
 	m.admitWaiting()
 }
 

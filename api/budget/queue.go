@@ -19,6 +19,10 @@ type queue struct {
 	round   uint64    // highest round from which a query was admitted
 	// stalled is true while a query waits for the node's memory rather than for its tenant's share.
 	stalled bool
+	// diskWanted is true while a query waits for the disk space of spill files, and diskOwner is the query
+	// that was admitted after such a wait. Other reads then start no spill file.
+	diskWanted bool
+	diskOwner  *Account
 }
 
 // waiter is a query in the queue.
@@ -103,7 +107,7 @@ func (m *Memory) leave(w *waiter) {
 // its share is skipped, so that it delays only its own queries. The caller holds m.mu.
 func (m *Memory) admitWaiting() {
 	q := &m.queue
-	if q.stalled = false; len(q.waiting) == 0 {
+	if q.stalled, q.diskWanted = false, false; len(q.waiting) == 0 {
 		return
 	}
 	room, skipped := m.room(largeReads, m.baseline()), map[string]bool{}
@@ -117,15 +121,27 @@ func (m *Memory) admitWaiting() {
 		case q.stalled || skipped[a.tenant] || !m.fitsTenant(a, size):
 			skipped[a.tenant] = true
 			return false
-		case !m.fitsNode(a, size) || w.needsDisk && m.spillSize.Load() > 0:
+		case w.needsDisk && (q.diskOwner != nil || m.spillSize.Load() > 0):
+			skipped[a.tenant], q.diskWanted = true, true
+			return false
+		case !m.fitsNode(a, size):
 			q.stalled = true
 			return false
 		}
-		m.resize(a, size)
+		if m.resize(a, size); w.needsDisk {
+			q.diskOwner = a
+		}
 		a.granted, q.round = size, max(q.round, w.round)
 		w.result <- nil
 		return true
 	})
+}
+
+// mayStartSpill reports whether a read may create a spill file without overtaking another query.
+func (m *Memory) mayStartSpill(a *Account) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.queue.diskOwner == a || m.queue.diskOwner == nil && !m.queue.diskWanted
 }
 
 // add inserts a query in its tenant's next round. It returns false if the tenant already has as many

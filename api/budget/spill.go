@@ -65,6 +65,10 @@ func (a *Account) Spill(data []byte) []byte {
 	s := &a.spill
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.failed && s.file == nil && !a.memory.mayStartSpill(a) {
+		s.failed = true
+		s.contended.Store(true)
+	}
 	if !s.failed && len(data) > len(s.free) {
 		err := s.grow(a.memory, len(data))
 		s.failed = err != nil
