@@ -10,6 +10,27 @@ import (
 // given ID. It checks the time ranges of the head and the blocks, and returns false if they are
 // unknown.
 func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
+	return allBlocks(d, key, mint, maxt, func(b blockSpan, archived string) bool {
+		if uploaded := d.cfg.uploaded(key, b.id); uploaded || archived == "" {
+			return uploaded
+		}
+		// A block fetched from another replica may already be in the bucket, but the record of
+		// uploads lists it only after the shipper's next scan. Check the block's own metadata
+		// instead.
+		fetched, err := blockdir.Read(archived, b.id)
+		return err == nil && fetched.ShippedTo(bucket)
+	})
+}
+
+// Shipped is like Uploaded, but also requires that Config.Ledger allows the blocks' deletion, so that
+// readers of the bucket have had time to find them.
+func (d *DB) Shipped(key Key, mint, maxt int64) bool {
+	return d.cfg.Ship && allBlocks(d, key, mint, maxt, func(b blockSpan, _ string) bool { return d.cfg.shipped(key, b.id) })
+}
+
+// allBlocks reports whether all of a tenant's samples in [mint, maxt] are in blocks that satisfy ok. Its
+// second argument is the directory of an archived block, or "".
+func allBlocks(d *DB, key Key, mint, maxt int64, ok func(b blockSpan, archived string) bool) bool {
 	t, err := d.findAny(key)
 	if err != nil {
 		return false
@@ -31,17 +52,8 @@ func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
 			blocks = append(blocks, spanOf(b.Meta()))
 		}
 	}
-	waits := func(b blockSpan) bool { return b.overlaps(mint, maxt) && !d.cfg.uploaded(key, b.id) }
-	return !slices.ContainsFunc(blocks, waits) && !slices.ContainsFunc(t.archive.within(mint, maxt), func(b blockSpan) bool {
-		if !waits(b) {
-			return false
-		}
-		// A block fetched from another replica may already be in the bucket, but the record of
-		// uploads lists it only after the shipper's next scan. Check the block's own metadata
-		// instead.
-		fetched, err := blockdir.Read(t.archive.path(b), b.id)
-		return err != nil || !fetched.ShippedTo(bucket)
-	})
+	return !slices.ContainsFunc(blocks, func(b blockSpan) bool { return b.overlaps(mint, maxt) && !ok(b, "") }) &&
+		!slices.ContainsFunc(t.archive.within(mint, maxt), func(b blockSpan) bool { return !ok(b, t.archive.path(b)) })
 }
 
 // headOverlaps reports whether the head may have in-order or out-of-order samples in [mint, maxt].

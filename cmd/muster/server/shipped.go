@@ -47,6 +47,14 @@ func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 	return bucket
 }
 
+// servedFrom is like shippedTo, but only for samples that a Store Gateway has had time to load.
+func (n *Node) servedFrom(key tsdb.Key, mint, maxt int64) string {
+	if !n.TSDB.Shipped(key, mint, maxt) {
+		return ""
+	}
+	return n.shippedTo(key, mint, maxt)
+}
+
 // shippedTenants returns the tenants whose blocks this node should upload. It returns nil after
 // startup until a leader has confirmed which tenants still exist.
 func (n *Node) shippedTenants() []ship.Source {
