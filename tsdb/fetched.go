@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -17,10 +18,10 @@ import (
 )
 
 // fetchedSamples records the timestamp of each series' newest sample in blocks that were recently
-// fetched from other replicas.
+// fetched from other replicas, or compacted before they were due.
 //
-// The head refuses a different value for the newest sample of a series, but it cannot see fetched
-// blocks. A replica that fetched such a sample would store a value that the other replicas refuse,
+// The head refuses a different value for the newest sample of a series, but it cannot see these
+// blocks. A replica that has such a sample only in a block would store a value that the other replicas refuse,
 // and queries could return that value. The record is kept in memory and is rebuilt from the blocks
 // when the tenant opens.
 type fetchedSamples struct {
@@ -30,8 +31,9 @@ type fetchedSamples struct {
 
 // newestSamples is an immutable snapshot of fetchedSamples. Times are Unix milliseconds.
 type newestSamples struct {
-	times map[uint64]int64 // newest timestamp by series hash
-	maxt  int64            // latest timestamp in the map; newer samples, such as live writes, need no lookup
+	times  map[uint64]int64 // newest timestamp by series hash
+	maxt   int64            // latest timestamp in the map; newer samples, such as live writes, need no lookup
+	blocks []blockSpan      // the blocks that have been read
 }
 
 func (f *fetchedSamples) load() newestSamples {
@@ -54,6 +56,9 @@ func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	next := f.load()
+	if slices.Contains(next.blocks, b) {
+		return nil
+	}
 	times := make(map[uint64]int64, len(next.times))
 	maps.Copy(times, next.times)
 	err := readNewestTimes(dir, func(hash uint64, t int64) {
@@ -65,7 +70,8 @@ func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
 		return fmt.Errorf("read the index of block %s: %w", b.id, err)
 	}
 	maps.DeleteFunc(times, func(_ uint64, t int64) bool { return t < since })
-	f.newest.Store(&newestSamples{times, next.maxt})
+	blocks := slices.DeleteFunc(slices.Clone(next.blocks), func(read blockSpan) bool { return read.maxt <= since })
+	f.newest.Store(&newestSamples{times, next.maxt, append(blocks, b)})
 	return nil
 }
 
@@ -104,23 +110,39 @@ func readNewestTimes(dir string, f func(hash uint64, t int64)) (err error) {
 	return all.Err()
 }
 
-// recallFetched rebuilds fetchedSamples from the archived blocks whose samples the head would still
+// recallFetched adds to fetchedSamples the blocks whose samples the other replicas' heads would still
 // accept in order. An unreadable block does not prevent the tenant from opening; the first query
 // quarantines it.
 func (e *engine) recallFetched() {
-	since := e.cfg.oldestInHead()
-	if t, ok := e.db.Head().AppendableMinValidTime(); ok {
-		since = max(since, t)
+	since := max(e.cfg.oldestInHead(), e.inOrderSince())
+	add := func(dir string, b blockSpan) {
+		if err := e.archive.fetched.addBlock(dir, b, since); err != nil {
+			e.cfg.Log.Warn("failed to index block, writes are not checked against it for conflicts", "tenant", e.key.Tenant, "err", err)
+		}
+	}
+	for _, b := range e.db.Blocks() {
+		if m := b.Meta(); fromHead(m) && !slices.Contains(e.archive.within(since, math.MaxInt64), spanOf(m)) {
+			add(b.Dir(), spanOf(m))
+		}
 	}
 	for _, b := range e.archive.within(since, math.MaxInt64) {
-		if err := e.archive.fetched.addBlock(e.archive.path(b), b, since); err != nil {
-			e.cfg.Log.Warn("failed to index archived block, writes are not checked against it for conflicts", "tenant", e.key.Tenant, "err", err)
-		}
+		add(e.archive.path(b), b)
 	}
 }
 
+// inOrderSince returns the earliest time for which the head would accept samples in order if it had been
+// compacted only when that was due.
+func (e *engine) inOrderSince() int64 {
+	head, d := e.db.Head(), e.cfg.BlockDuration
+	t, ok := head.AppendableMinValidTime()
+	if !ok {
+		return math.MinInt64
+	}
+	return min(t, max(head.MaxTime()-d.Milliseconds()/2, endOf(dueWindow(e.offset, e.cfg.Now(), d), d)+1))
+}
+
 // deferFetched postpones a sample for comparison with the stored value if its timestamp equals that
-// of the series' newest sample in a block fetched from another replica. It reports whether the
+// of the series' newest sample in a block of fetchedSamples. It reports whether the
 // sample was postponed.
 func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool {
 	if newest, ok := p.fetched.times[p.hash]; !ok || newest != t {
@@ -128,9 +150,9 @@ func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool 
 	}
 	// A replica that has the original sample in its head accepts a second value for the same timestamp
 	// once that timestamp is too old for an in-order append or the series has a newer sample. This replica
-	// has the original only in a block fetched from another replica, but must make the same decision.
+	// has the original only in a block, but must make the same decision.
 	e := p.engine
-	if oldest, ok := e.db.Head().AppendableMinValidTime(); ok && t < oldest || t < p.fetched.maxt-e.cfg.BlockDuration.Milliseconds()/2 {
+	if t < e.inOrderSince() || t < p.fetched.maxt-e.cfg.BlockDuration.Milliseconds()/2 {
 		return false
 	}
 	s := p.deferSample(ref, t, v)

@@ -91,7 +91,8 @@ func (t *tenant) canArchive() bool {
 	for _, b := range t.lastBlocks {
 		newest = max(newest, b.maxt)
 	}
-	return slices.ContainsFunc(t.lastBlocks, func(b blockSpan) bool { return b.maxt < newest && !t.d.cfg.awaitsUpload(t.key, b.id) })
+	ready := slices.DeleteFunc(slices.Clone(t.lastBlocks), func(b blockSpan) bool { return t.d.cfg.awaitsUpload(t.key, b.id) })
+	return len(ready) > 1 || len(ready) == 1 && ready[0].maxt < newest
 }
 
 // allExpired reports whether there is at least one block and all blocks have expired.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 const (
@@ -147,6 +148,9 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	}
 	// A WAL repair rewrites a segment, and loses samples if it fails partway.
 	if err := d.cfg.probeDisk(d.cfg.Dir, d.cfg.MinFree/2); err != nil {
+		if errors.Is(err, oslimit.ErrDiskFull) && t.exists() {
+			err = errors.Join(err, d.cfg.archiveClosed(t.key, t.dir, t.archive)) // only archived blocks can be dropped
+		}
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	began := time.Now()

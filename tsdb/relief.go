@@ -23,6 +23,8 @@ const (
 	// seconds.
 	smallHeadPause = 10 * time.Minute
 	inOrderPause   = time.Minute
+	// activeFor is how long after its last sample a series keeps its place in a tenant's series limit.
+	activeFor = 5 * time.Minute
 )
 
 // A headSize is a candidate for an early compaction.
@@ -59,7 +61,8 @@ func (r Relief) CompactOutOfOrder(ctx context.Context, worthwhile int64, urgent 
 
 // CompactInOrder compacts all samples up to the present of the tenant with the most head series, and
 // returns an estimate of the memory that its series used, or 0 if nothing was compacted. Series that
-// are still active return with their next sample.
+// are still active return with their next sample. A tenant with a limit on its series keeps the active
+// series in the head instead, because the limit could refuse them on their return.
 func (r Relief) CompactInOrder(ctx context.Context, worthwhile int64) (freed int64) {
 	heads, _ := r.largestFirst(func(e *engine) int64 { return seriesBytes * int64(e.db.Head().NumSeries()) })
 	for _, h := range heads {
@@ -100,13 +103,18 @@ func (r Relief) compact(ctx context.Context, t *tenant, pause time.Duration, inO
 			return
 		}
 		defer e.cutting.Unlock()
-		if time.Now().Before(e.cutRetry) {
+		until := e.cfg.Now() // a later end would make all current samples out of order
+		if e.cfg.Quota(e.key).Series > 0 {
+			until = until.Add(-activeFor)
+		}
+		if time.Now().Before(e.cutRetry) || inOrder && !e.holdsUntil(until.UnixMilli()) {
 			return
 		}
 		var err error
 		if series := e.db.Head().NumSeries(); inOrder {
 			var windows int
-			windows, err = e.cutUntil(ctx, e.cfg.Now().UnixMilli()) // a later end would make all current samples out of order
+			windows, err = e.cutUntil(ctx, until.UnixMilli())
+			e.recallFetched()
 			r.d.met.cuts.Add(float64(windows))
 			if err == nil {
 				e.cfg.Log.Info("head compacted early to free memory", "tenant", t.key.Tenant, "series", series, "left", e.db.Head().NumSeries())

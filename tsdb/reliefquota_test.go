@@ -17,8 +17,12 @@ func TestActiveSeriesKeepTheirPlaceInTheLimitAfterACompactionForMemory(t *testin
 	expect(t, scrape(), repeatOutcome(Stored, 10)...)
 	expect(t, excess(), SeriesLimit)
 
-	require.Positive(t, db.Relief().CompactInOrder(t.Context(), 0))
+	db.Relief().CompactInOrder(t.Context(), 0)
 	c.advance(15 * time.Second)
 	excess()
 	expect(t, scrape(), repeatOutcome(Stored, 10)...)
+
+	c.advance(activeFor)
+	require.Positive(t, db.Relief().CompactInOrder(t.Context(), 0))
+	require.Zero(t, db.Series(acme), "series that have ended are freed")
 }

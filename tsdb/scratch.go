@@ -46,7 +46,7 @@ type deferredSample struct {
 	start  int64 // start timestamp of the series, or 0 if it has none
 	sampleValue
 	newest     bool // whether the sample was refused because the series' newest sample has the same timestamp and a different value
-	fetched    bool // whether the timestamp equals that of the series' newest sample in a block fetched from another replica
+	fetched    bool // whether the timestamp equals that of the series' newest sample in a block of fetchedSamples
 	tooOld     bool // whether the sample was refused for being outside the out-of-order window
 	held       bool // whether the same value is already stored for this timestamp
 	differs    bool // whether a different value is already stored for this timestamp

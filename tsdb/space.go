@@ -109,9 +109,6 @@ func (s Space) Plan(mayDiscard bool) (plan []Drop) {
 	var all []candidate
 	tenants := s.d.all()
 	for _, t := range tenants {
-		if t.exists() {
-			_ = t.archive.load() // the disk may be too full to open the tenant, which reports other errors
-		}
 		for _, b := range t.archive.filter(t.mayDrop) {
 			all = append(all, candidate{t, b})
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
@@ -65,7 +66,7 @@ func TestATenantThatAFullDiskKeepsClosedDropsBlocksThatWereUploadedLater(t *test
 	require.Len(t, b.ClosedTenants(), 1)
 
 	b.uploaded.Store(true)
-	require.Equal(t, 1, b.dropAll(t), "only the WAL replay needs a block")
+	testkit.Until(t, "only the block that the WAL replay needs is left", func() bool { return b.dropAll(t) == 1 }) // the next attempt to open the tenant archives the blocks
 }
 
 func TestAnIdleTenantDropsTheLateSamplesOfItsLastWindow(t *testing.T) {

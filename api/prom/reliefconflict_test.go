@@ -1,6 +1,7 @@
 package prom
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -15,9 +16,8 @@ import (
 // sender then writes another value for the same timestamp, which a quorum refuses.
 func TestARefusedValueIsNotReturnedAfterACompactionForMemory(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		time.Sleep(time.Until(base)) // the compaction ends at the present
 		b := newTestCluster(t, 3, 3)
-		key, at := b.AddTenant("a"), ms(time.Second)
+		key, at := b.AddTenant("a"), time.Now().UnixMilli()-1000 // recent by the clock of the TSDB
 		b.write(key, disputedSeries, sample{at, 5})
 		require.Positive(t, b.members[0].DB.Relief().CompactInOrder(t.Context(), 0))
 
@@ -27,7 +27,7 @@ func TestARefusedValueIsNotReturnedAfterACompactionForMemory(t *testing.T) {
 			require.Equal(t, []tsdb.Outcome{tsdb.Conflict}, m.Append(key, refused))
 		}
 		for _, m := range b.members {
-			require.Contains(t, m.query("a", "m").requireComplete(t), `"5"`, "asked at %s", m.Name)
+			require.Contains(t, m.query("a", "m", "time", fmt.Sprint(time.Now().Unix())).requireComplete(t), `"5"`, "asked at %s", m.Name)
 		}
 	})
 }
