@@ -274,8 +274,8 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 	return plan, nil
 }
 
-// warnOfReadOnlyFields warns of the server-computed fields whose values in the file differ from
-// those of the actual tenant, which is empty if it does not exist.
+// warnOfReadOnlyFields warns of each server-computed field whose value in the file differs from its
+// value in the cluster. The actual argument is empty if the tenant does not exist.
 func warnOfReadOnlyFields(c *cli.Context, cl *client, wanted, actual fields.Tenant) {
 	if actual.ID != "" && wanted.ReadOnly["placement"]+wanted.ReadOnly["effective_defaults"] != "" { // the list of tenants omits these fields
 		raw, _ := cl.raw(c.Context, showTenantRequest(actual.ID)) // if the values are unknown, they get a warning
