@@ -85,6 +85,9 @@ type Config struct {
 	SlotKey func(tenant string) func(hash uint64) uint64
 	// BootID changes each time the machine boots. Default: the kernel's boot ID.
 	BootID string
+	// Fsync replaces the fsync of WAL and WBL segments, so that tests can simulate power cuts and
+	// disk errors. It is also called for the head's files that a closing TSDB has fsynced itself.
+	Fsync func(path string) error
 	// Blocks opens old blocks for queries. The caller that provides the cache closes it after all
 	// its users. By default the DB creates its own cache.
 	Blocks *BlockCache

@@ -218,6 +218,11 @@ func (e *engine) close() (err error) {
 	if err := e.db.Close(); err != nil {
 		return fmt.Errorf("close TSDB: %w", err)
 	}
+	if hook := e.cfg.Fsync; hook != nil {
+		for _, name := range logDirs {
+			_, _ = syncSegments(filepath.Join(e.dir, name), 0, hook) // the TSDB has fsynced these files
+		}
+	}
 	return nil
 }
 

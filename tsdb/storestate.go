@@ -41,6 +41,7 @@ type storeState struct {
 	manifests string // directory of the tenants' file manifests (Config.ManifestDir)
 	bootID    string
 	now       func() time.Time
+	fsync     func(path string) error
 	clean     atomic.Bool // whether the previous run shut down cleanly
 
 	saving  sync.Mutex // held while the state is changed and written to disk
@@ -61,7 +62,7 @@ type storeState struct {
 var allTenants = Key{Tenant: "*"}
 
 func newStoreState(cfg Config) *storeState {
-	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, now: cfg.Now, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
+	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, now: cfg.Now, fsync: cfg.fsync, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
 }
 
 // open reads the state that the previous process left. If that process did not shut down cleanly
@@ -101,7 +102,7 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 	default:
 		// The process crashed but the machine did not, so all writes are still in the page cache.
 		for _, k := range keys {
-			if err := syncLogs(filepath.Join(s.dir, k.String()), map[string]int{}); err != nil {
+			if err := syncLogs(filepath.Join(s.dir, k.String()), map[string]int{}, s.fsync); err != nil {
 				return err
 			}
 		}

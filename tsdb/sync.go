@@ -51,7 +51,7 @@ func (t *tenant) syncClosed() error {
 	if !left {
 		return nil
 	}
-	return syncLogs(t.dir, map[string]int{})
+	return syncLogs(t.dir, map[string]int{}, t.d.cfg.fsync)
 }
 
 // sync fsyncs the engine's WAL, WBL and metadata file. The TSDB itself fsyncs only when it starts a
@@ -65,7 +65,7 @@ func (e *engine) sync() error {
 	if !e.clearFlag(&e.unsynced) {
 		return nil
 	}
-	if err := syncLogs(e.dir, e.synced); err != nil {
+	if err := syncLogs(e.dir, e.synced, e.cfg.fsync); err != nil {
 		e.unsynced.Store(true)
 		return err
 	}
@@ -86,11 +86,11 @@ func (e *engine) clearFlag(mark *atomic.Bool) bool {
 // syncLogs fsyncs the WAL and WBL segments in dir, starting with the last segment that was synced
 // before, and any directory that has new segments. The synced argument maps each log name to the
 // number of its last synced segment plus one.
-func syncLogs(dir string, synced map[string]int) error {
+func syncLogs(dir string, synced map[string]int, fsync func(string) error) error {
 	for _, name := range []string{walName, wblName} {
 		path := filepath.Join(dir, name)
 		from := synced[name] - 1
-		last, err := syncSegments(path, from)
+		last, err := syncSegments(path, from, fsync)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -109,7 +109,7 @@ func syncLogs(dir string, synced map[string]int) error {
 
 // syncSegments fsyncs the log segments in dir, starting at the given segment number, and returns
 // the highest segment number.
-func syncSegments(dir string, from int) (last int, err error) {
+func syncSegments(dir string, from int, fsync func(string) error) (last int, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return 0, err
@@ -121,12 +121,19 @@ func syncSegments(dir string, from int) (last int, err error) {
 			continue
 		}
 		// If the segment has been removed, its samples are in a checkpoint or a block.
-		if err := durable.Sync(filepath.Join(dir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := fsync(filepath.Join(dir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
 		last = max(last, n)
 	}
 	return last, nil
+}
+
+func (c *Config) fsync(path string) error {
+	if c.Fsync != nil {
+		return c.Fsync(path)
+	}
+	return durable.Sync(path)
 }
 
 // mapEvery is the interval at which full head chunks are m-mapped. The cost is proportional to the
