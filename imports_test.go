@@ -1,9 +1,12 @@
 package muster
 
 import (
+	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -97,5 +100,26 @@ func TestImportsRunDownwards(t *testing.T) {
 	})
 	if files < 5 {
 		t.Fatalf("read %d files: this test looks at the wrong place", files)
+	}
+}
+
+// TestImportsOfRingDoNotLetRepairCountReplicas leaves all quorum arithmetic to cluster/coverage, so
+// that repair cannot disagree with queries and the status.
+func TestImportsOfRingDoNotLetRepairCountReplicas(t *testing.T) {
+	paths, err := filepath.Glob("api/repair/*.go")
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("found no files in api/repair: %v", err)
+	}
+	counting := regexp.MustCompile(`\.(Quorum|GetQuorum|ReadQuorum|Need|RF|Replicas\.(Len|Append|Without))$|^len\(.*\.(Replicas|Holders\(\))\)$`)
+	for _, path := range slices.DeleteFunc(paths, func(p string) bool { return strings.HasSuffix(p, "_test.go") }) {
+		f, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for n := range ast.Preorder(f) {
+			if e, ok := n.(ast.Expr); ok && counting.MatchString(types.ExprString(e)) {
+				t.Errorf("%s counts replicas with %s: ask cluster/coverage instead", path, types.ExprString(e))
+			}
+		}
 	}
 }

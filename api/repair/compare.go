@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
@@ -76,18 +77,18 @@ type slotMinutes struct {
 
 // divide returns the slots that stores a and b must compare, grouped with the minutes in which to
 // compare them. The routes argument lists the rings to which the tenants were assigned over time.
-func (s scope) divide(routes []route, a, b ring.Store, in diff.Minutes) (out []slotMinutes) {
+func (s scope) divide(compared coverage.View, routes []route, a, b ring.Store, in diff.Minutes) (out []slotMinutes) {
 	if s.stableSlotsOnly {
 		return s.divideStable(routes, a, b, in)
 	}
-	isComplete := s.compared.completeFor(withSampleTimes(s.written, in))
+	times := withSampleTimes(s.written, in)
 	for _, r := range routes {
 		minutes := slices.DeleteFunc(slices.Collect(in.All()), func(n int64) bool { return n > diff.MinuteOf(r.newestSample) })
 		if len(minutes) == 0 {
 			continue
 		}
 		out = append(out, slotMinutes{diff.NewMinutes(minutes), r.table.WrittenTo(r.clip(s.written), func(span *ring.Span) bool {
-			covered := s.acknowledged && count(span.Replicas.Append(nil), isComplete) >= max(span.Replicas.Len()-span.Quorum, 1)
+			covered := s.acknowledged && compared.HasMissedWrites(span, a, times)
 			return span.Replicas.Has(a) && span.Holds(b) && !covered
 		})})
 	}
@@ -147,6 +148,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 		written = written.Widen(clockSlack.Milliseconds())
 	}
 	var all requests
+	compared := sc.compared.view(st)
 	for _, tenants := range h.tenantsByRoutes(st, in, written) {
 		if sc.tenants != nil {
 			tenants.keys = slices.DeleteFunc(tenants.keys, func(k tsdb.Key) bool { return !sc.tenants[k.Tenant] })
@@ -154,7 +156,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 		if sc.stableSlotsOnly { // skip expired samples: each replica deletes them at a different time, after uploading its blocks
 			tenants.keys = h.withoutExpired(st, tenants.keys, in)
 		}
-		for _, group := range sc.divide(tenants.routes, h.self(st), p.store, in) {
+		for _, group := range sc.divide(compared, tenants.routes, h.self(st), p.store, in) {
 			all.add(group, tenants.keys)
 		}
 	}

@@ -81,7 +81,7 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 		} else {
 			filled.Maxt = attempt.comparedFrom - 1
 		}
-		oldest := max(g.Mint, oldestGap(st, now))
+		oldest := max(g.Mint, oldestGap(st, h.cfg.EarliestTime()))
 		var err error
 		if filled.Mint = max(oldest, filled.Maxt-gapPartWidth.Milliseconds()); filled.Mint > filled.Maxt {
 			h.gapAttempts[g], err = attempt.backOff(now, h.cfg.Every), h.markRefetched(st, g, attempt)
@@ -214,7 +214,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 // incomplete, and whether a request to another store failed.
 func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Interval, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
 	self, times, byTenant := h.self(st), st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt}), map[tsdb.Key][]fault{}
-	if h.everySpan(st, coverage.Always, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool { return len(s.Targets) == 0 }) && len(h.assigned(st)) == 0 {
+	if h.everySpan(st, coverage.Always, func(s *ring.Span) bool { return len(s.Targets) == 0 }) && len(h.assigned(st)) == 0 {
 		return nil, false, nil
 	}
 	var settled []fault

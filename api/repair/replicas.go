@@ -2,6 +2,7 @@ package repair
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -36,16 +37,9 @@ var (
 // samples that were written in the given period and never reached this store.
 func (h *Healer) missedProof(st *state.State, written ring.Period) proof {
 	return func(in diff.Minutes, compared comparedStores, _ bool) bool {
-		return h.coversQuorum(st, written, compared.completeFor(withSampleTimes(written, in))) || h.allHoldersCompared(st, written, compared)
+		view, self, times := compared.view(st), h.self(st), withSampleTimes(written, in)
+		return h.everySpan(st, written, func(s *ring.Span) bool { return view.CaughtUp(s, self, times) })
 	}
-}
-
-// coversQuorum reports whether the complete replicas together have every acknowledged sample that
-// never reached this store. Such a sample is on a quorum of the other replicas.
-func (h *Healer) coversQuorum(st *state.State, written ring.Period, isComplete func(ring.Store) bool) bool {
-	return h.everySpan(st, written, func(_ *state.Ring, s *ring.Span, others []ring.Store) bool {
-		return count(others, isComplete) >= s.Replicas.Len()-s.Quorum
-	})
 }
 
 // withSampleTimes extends a period of write times to include the minutes of the samples, which may
@@ -56,52 +50,32 @@ func withSampleTimes(written ring.Period, in diff.Minutes) ring.Period {
 	return ring.Period{Begin: min(written.Begin, times.Begin), End: max(written.End, times.End)}
 }
 
-// completeFor returns a function that reports whether a store was compared and has all surviving
-// samples that were written in the given period.
-func (a comparedStores) completeFor(written ring.Period) func(ring.Store) bool {
-	overlaps := func(g *peerpb.Interval) bool {
-		return g != notCompared && !g.GetFetched() && coverage.GapOf(g, withClockSlack).Touches(written)
-	}
-	return func(s ring.Store) bool {
-		return slices.ContainsFunc(a[s], func(c copyGaps) bool {
+// view returns the compared copies, each with the gaps of all its tenants as write times.
+func (a comparedStores) view(st *state.State) coverage.View {
+	known := map[ring.Store][]coverage.Copy{}
+	for s, copies := range a {
+		for _, c := range copies {
+			distinct := map[coverage.Gap]bool{}
 			for _, gaps := range c {
-				if slices.ContainsFunc(gaps, overlaps) {
-					return false
+				for _, g := range gaps {
+					if g != notCompared {
+						distinct[coverage.GapOf(g, withClockSlack)] = true
+					}
 				}
 			}
-			return true
-		})
-	}
-}
-
-func count(stores []ring.Store, f func(ring.Store) bool) (n int) {
-	for _, s := range stores {
-		if f(s) {
-			n++
+			known[s] = append(known[s], coverage.Copy{Node: s, Gaps: slices.Collect(maps.Keys(distinct))})
 		}
 	}
-	return n
-}
-
-// allHoldersCompared reports whether this store has been compared with every other store that may
-// have the period's samples and is still readable, either as a member or as a copy that a member
-// keeps. If so, nothing more can be fetched.
-func (h *Healer) allHoldersCompared(st *state.State, written ring.Period, compared comparedStores) bool {
-	return h.everySpan(st, written, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool {
-		return !slices.ContainsFunc(s.Holders(), func(o ring.Store) bool {
-			_, ok := compared[o]
-			return !ok && o != h.self(st) && !st.Lost(o) && (st.Holder(o) != nil || len(st.Store(o).GetCustodians()) > 0)
-		})
-	})
+	return coverage.View{State: st, Copies: func(s ring.Store) []coverage.Copy { return known[s] }}
 }
 
 // everySpan reports whether f returns true for every span (slots that share an epoch) in which this
-// store was a replica during the period. It passes the span's other replicas to f.
-func (h *Healer) everySpan(st *state.State, written ring.Period, f func(of *state.Ring, s *ring.Span, others []ring.Store) bool) bool {
+// store was a replica during the period.
+func (h *Healer) everySpan(st *state.State, written ring.Period, f func(*ring.Span) bool) bool {
 	self := h.self(st)
 	for _, r := range st.AllRings() {
 		for s := range r.Table.Spans() {
-			if s.Written.Touches(written) && s.Replicas.Has(self) && !f(r, s, s.Replicas.Without(self).Append(nil)) {
+			if s.Written.Touches(written) && s.Replicas.Has(self) && !f(s) {
 				return false
 			}
 		}

@@ -33,3 +33,26 @@ func (v View) Refill(r *state.Ring, s *ring.Span, self ring.Store, written ring.
 	}
 	return left
 }
+
+// HasMissedWrites reports whether the view's copies together have every acknowledged sample of a period
+// of write times that never reached the replica self. Such a sample is on a write quorum of the other
+// replicas. The view has only the copies that self has fetched from.
+func (v View) HasMissedWrites(s *ring.Span, self ring.Store, written ring.Period) bool {
+	complete := 0
+	for _, other := range s.Replicas.Without(self).Append(nil) {
+		if slices.ContainsFunc(v.Copies(other), func(c Copy) bool { return c.Level(written) >= Fetched }) {
+			complete++
+		}
+	}
+	return complete >= max(ring.ReadQuorum(s.Replicas.Len(), s.Quorum)-1, 1)
+}
+
+// CaughtUp reports whether the replica self may end its repair of missed writes: no write could be
+// acknowledged without it, HasMissedWrites is true, or it has fetched from every holder that is still
+// readable.
+func (v View) CaughtUp(s *ring.Span, self ring.Store, written ring.Period) bool {
+	isUnread := func(o ring.Store) bool {
+		return o != self && len(v.Copies(o)) == 0 && !v.State.Lost(o) && (v.State.Holder(o) != nil || len(v.State.Store(o).GetCustodians()) > 0)
+	}
+	return s.Quorum >= s.Replicas.Len() || v.HasMissedWrites(s, self, written) || !slices.ContainsFunc(s.Holders(), isUnread)
+}
