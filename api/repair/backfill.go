@@ -188,6 +188,9 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 	if err := b.forgetExpired(st, assigned); err != nil {
 		return err
 	}
+	if len(assigned) > 0 {
+		h.cfg.Health() // updates EarliestTime; see holdExpiry
+	}
 	oldest, resets := b.oldestSample(st), marks.resets.Load()
 	windows := b.missingWindows(assigned, oldest)
 	if len(windows) == 0 || !state.Eligible(st.Holder(h.self(st))) {

@@ -17,18 +17,27 @@ import (
 // it does not advance past health.ExpiryTime. Samples are then repaired and backfilled until they
 // are in the bucket, even after their retention has passed.
 //
+// Only a current report shows that a member has no such samples. The clock therefore stops at a silent
+// member's last heartbeat, and goes back by maxLookback for a member that has not reported on all its
+// tenants. That costs only comparisons, because the sources have deleted the uploaded samples.
+//
 // EarliestTime cannot call Config.Health, because on the leader Health builds a heartbeat, which
 // calls EarliestTime. It uses the last result of Health instead; every repair round calls Health
 // before it compares anything.
 func (c *Config) holdExpiry() {
 	var held atomic.Int64
 	held.Store(math.MaxInt64)
-	healths, clock := c.Health, c.EarliestTime
+	healths, clock, current := c.Health, c.EarliestTime, c.State
 	c.clock = clock
 	c.Health = func() []*clusterpb.Health {
-		all, limit := healths(), int64(math.MaxInt64)
-		if slices.ContainsFunc(all, func(h *clusterpb.Health) bool { return h.GetLastContactMs() < 0 || h.GetReport().GetReplaying() }) {
-			limit = held.Load() // the unreachable or replaying member may hold the samples that are not uploaded yet
+		all, limit, now := healths(), int64(math.MaxInt64), clock().UnixMilli()
+		for _, m := range current().Members() {
+			switch h := health.Of(all, m.GetName()); {
+			case len(h.GetReport().GetStoreId()) == 0 || h.GetLastContactMs() < 0 || h.GetReport().GetReplaying() || len(h.GetReport().GetClosedTenants()) > 0:
+				limit = min(limit, held.Load(), now-maxLookback.Milliseconds())
+			case !health.HeardWithin(h, health.ContactTimeout(h)):
+				limit = min(limit, now-h.GetLastContactMs())
+			}
 		}
 		held.Store(health.ExpiryTime(all, limit))
 		return all

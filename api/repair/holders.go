@@ -118,7 +118,7 @@ func (h *Healer) sourcesOf(st *state.State, window ring.Period) []peer {
 // findFaults returns the tenants that are still incomplete given the stores fetched from so far,
 // and their incomplete time ranges.
 func (f *holderFetch) findFaults(tenants []*clusterpb.Tenant) (incomplete []*clusterpb.Tenant, faults []fault) {
-	now, expiry, healths := f.cfg.clock().UnixMilli(), f.cfg.EarliestTime().UnixMilli(), f.cfg.Health()
+	healths, now, expiry := f.cfg.Health(), f.cfg.clock().UnixMilli(), f.cfg.EarliestTime().UnixMilli()
 	for _, t := range tenants {
 		key, before, known := keyOf(t), len(faults), map[ring.Store][]coverage.Copy{}
 		view := coverage.View{State: f.st, Now: now, Tenant: key.Tenant, Copies: func(s ring.Store) []coverage.Copy {

@@ -72,7 +72,7 @@ func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []st
 // samples in this time window.
 func (f *holderFetch) strayFaults(t *clusterpb.Tenant, sources []coverage.Source, view coverage.View) (faults []fault) {
 	window, key := periodOf(f.minutes), keyOf(t)
-	if retention := f.st.TenantConfig(t).Retention; retention > 0 && window.End < view.Now-retention {
+	if retention := f.st.TenantConfig(t).Retention; retention > 0 && window.End < f.cfg.EarliestTime().UnixMilli()-retention {
 		return nil
 	}
 	for _, s := range f.strays {

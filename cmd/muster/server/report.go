@@ -64,6 +64,7 @@ const maxReportedTenants = 10
 
 // Report fills in this node's part of a heartbeat.
 func (r *localReport) Report(out *clusterpb.Report) {
+	out.Replaying = !r.ready.replayed.Load() // read first: during the replay, the other fields are incomplete
 	out.Announced = r.ingest.Announced()
 	out.Series = int64(r.db.HeadSeries())
 	if _, free, err := r.dir.DiskUsage(); err == nil {
@@ -87,7 +88,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	out.UnpromotedAttributes = r.ingest.Account.UnpromotedAttributes(maxReportedTenants)
 	out.Emptied, out.RemovalProgress = r.evacuator.Progress()
 	out.KeptStores = r.custodian.KeptStores()
-	out.Gaps, out.Replaying = r.healer.Gaps(), !r.ready.replayed.Load()
+	out.Gaps = r.healer.Gaps()
 	out.Repair, out.Watermarks = r.healer.Progress(), r.backfiller.Watermarks()
 	if backfill := r.backfiller.Progress(); backfill != nil {
 		out.Repair, backfill.Backfill = backfill, true
