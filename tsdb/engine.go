@@ -19,6 +19,7 @@ import (
 
 	"github.com/muster-metrics/muster/tsdb/catalog"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 // An engine is one instance of a tenant's Prometheus TSDB, from open to close.
@@ -114,6 +115,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 		opening: rand.Uint64(), offset: offsetOf(cfg.Store, s.Key), writing: make(chan struct{}, 1), loss: loss{done: make(chan struct{})}, reads: newOpenReads(),
 		boundary: math.MinInt64, synced: map[string]int{}, refs: newRefTable(),
 	}
+	e.events.beforeRepair = func() { _ = torn.Repairing.Set(dir) } // openRepaired reports a disk that refuses markers
 	e.settings.Store(&s)
 	e.unsynced.Store(true)
 	if err := durable.MakeDir(dir); err != nil {

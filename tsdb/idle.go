@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -139,7 +140,8 @@ func (t *tenant) removeLogs() error {
 			return fmt.Errorf("remove head files: %w", err)
 		}
 	}
-	if err := durable.Sync(t.dir); err != nil {
+	// New logs could match the sizes in an old idle marker.
+	if err := errors.Join(os.RemoveAll(filepath.Join(t.dir, idleNoteName)), durable.Sync(t.dir)); err != nil {
 		return fmt.Errorf("remove head files: %w", err)
 	}
 	return nil

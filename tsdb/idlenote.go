@@ -38,19 +38,19 @@ func (t *tenant) writeIdleNote() error {
 }
 
 // idleNoteIsValid reports whether the idle marker file exists and matches the head's files.
-func (t *tenant) idleNoteIsValid() bool {
+func idleNoteIsValid(dir string) bool {
 	var note idleNote
-	if err := durable.ReadJSON(filepath.Join(t.dir, idleNoteName), &note); err != nil {
+	if err := durable.ReadJSON(filepath.Join(dir, idleNoteName), &note); err != nil {
 		return false
 	}
-	logs, err := logFiles(t.dir, logDirs...)
+	logs, err := logFiles(dir, logDirs...)
 	return err == nil && maps.Equal(logs, note.Logs)
 }
 
 // readIdleNote marks the tenant as idle if its idle marker file is valid, and reports whether it
 // did.
 func (t *tenant) readIdleNote() bool {
-	if !t.idleNoteIsValid() || t.archive.load() != nil {
+	if !idleNoteIsValid(t.dir) || t.archive.load() != nil {
 		return false
 	}
 	left, err := spansIn(t.dir)

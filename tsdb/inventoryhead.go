@@ -9,13 +9,14 @@ import (
 
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/manifest"
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 // unlistedHead returns the initial manifest entry for the head of a tenant without a manifest, or
 // nil if all samples are in blocks. The head's samples are newer than the newest block compacted
 // from the head, which is never archived.
 func (t *tenant) unlistedHead() *manifest.Head {
-	if !exists(filepath.Join(t.dir, walName)) || t.idleNoteIsValid() {
+	if !exists(filepath.Join(t.dir, walName)) || idleNoteIsValid(t.dir) {
 		return nil
 	}
 	var since int64
@@ -266,21 +267,43 @@ func (v *inventory) unlistHead() error {
 	})
 }
 
-// salvage writes the samples that remain in an incomplete WAL or WBL to blocks, closes the engine,
-// and removes both logs. They must not be reused: the TSDB would assign the references of lost
-// series to new series, and the next replay would add old samples to the wrong series. After a
-// crash the manifest still records the loss, so the salvage is repeated when the tenant is next
-// opened.
-func (t *tenant) salvage(e *engine) error {
+// salvage writes the samples that remain in an incomplete WAL or WBL to blocks, and replaces the engine
+// with one that has new logs (see package torn). After a crash, the manifest or a marker still records
+// the loss, so the salvage is repeated when the tenant is next opened.
+func (t *tenant) salvage(e *engine) (*engine, error) {
 	e.giveUp = func(error) { e.release() }
-	_, err := e.cutAll(t.d.ctx)
+	active, err := limitedSeries(t.d.ctx, e)
+	if err == nil {
+		err = t.files.changeHead(func(h *manifest.Head) error {
+			h.WBL.First, h.Chunks = manifest.Truncating, manifest.Range{}
+			return t.files.saveRemoval()
+		})
+	}
+	if err == nil {
+		_, err = e.cutAll(t.d.ctx)
+	}
 	if !errors.Is(err, ErrGivenUp) {
 		err = errors.Join(err, e.close())
 	}
-	if err != nil {
-		return fmt.Errorf("salvage samples from incomplete WAL or WBL: %w", err)
+	if err == nil {
+		err = t.files.unlistHead()
 	}
-	return t.removeLogs()
+	if err == nil {
+		err = t.removeLogs()
+	}
+	if err == nil {
+		err = torn.Incomplete.Clear(t.dir)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("salvage samples from incomplete WAL or WBL: %w", err)
+	}
+	if e, err = openEngine(e.cfg, t.dir, *e.settings.Load(), t.archive, false); err != nil {
+		return nil, err
+	}
+	if err := admit(t.d.ctx, e, active); err != nil {
+		return nil, errors.Join(err, e.close())
+	}
+	return e, nil
 }
 
 // rescue replaces, in the background, an open engine whose WAL or WBL has lost files. The engine's

@@ -14,10 +14,12 @@ import (
 
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 const (
 	removingPrefix = ".removing-"     // name prefix of a tenant directory that is being removed
+	maxRepairs     = 2                // one repair of the WAL and one of the WBL
 	closeTimeout   = 30 * time.Second // how long Close waits for readers
 )
 
@@ -159,36 +161,56 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e, err = openEngine(&d.cfg, t.dir, s, t.archive, closed)
-	if err != nil {
+	var trimmed bool
+	if torn.Incomplete.IsSet(t.dir) {
+		if trimmed, err = torn.Trim(t.dir); err != nil {
+			return nil, err
+		}
+	}
+	if e, err = t.openRepaired(s, closed); err != nil {
 		return nil, err
 	}
-	if e.events.repaired.Load() {
-		gap := Interval{Mint: e.repairedFrom(d.state.lastSync()), Maxt: d.cfg.Now().UnixMilli()}
-		gap.PowerCut = d.state.powerCutSince(s.Key, gap.Mint)
-		if err := d.state.declareGap(s.Key, gap); err != nil {
-			return nil, errors.Join(err, e.close())
-		}
-		// The TSDB skips the WBL replay after a WAL repair, so open it again.
-		if err := e.close(); err != nil {
+	if lostLogs || torn.Incomplete.IsSet(t.dir) {
+		repaired := trimmed || e.events.repaired.Load()
+		if e, err = t.salvage(e); err != nil {
 			return nil, err
 		}
-		if e, err = openEngine(&d.cfg, t.dir, s, t.archive, false); err != nil {
-			return nil, err
-		}
-		e.events.repaired.Store(true)
-	}
-	if lostLogs {
-		if err := t.salvage(e); err != nil {
-			return nil, err
-		}
-		if e, err = openEngine(&d.cfg, t.dir, s, t.archive, false); err != nil {
-			return nil, err
-		}
+		e.events.repaired.Store(repaired)
+		t.mu.Lock()
+		t.lastUse = d.cfg.Now() // the head is empty, but the tenant's senders are about to return
+		t.mu.Unlock()
 	}
 	d.cfg.Log.Info("tenant opened", "tenant", s.Tenant, "incarnation", s.Incarnation,
 		"series", e.db.Head().NumSeries(), "blocks", blockCount(e), "took", time.Since(began))
 	return e, nil
+}
+
+// openRepaired opens the TSDB. If the TSDB repairs a log, now or in an attempt that was interrupted,
+// openRepaired records the loss and marks the logs as incomplete.
+func (t *tenant) openRepaired(s Settings, closed bool) (*engine, error) {
+	d := t.d
+	for repairs := 0; ; repairs++ {
+		e, err := openEngine(&d.cfg, t.dir, s, t.archive, closed && repairs == 0)
+		if err != nil {
+			return nil, err
+		}
+		if !e.events.repaired.Swap(repairs > 0) && !torn.Repairing.IsSet(t.dir) {
+			return e, nil
+		}
+		gap := Interval{Mint: e.repairedFrom(d.state.lastSync()), Maxt: d.cfg.Now().UnixMilli()}
+		gap.PowerCut = d.state.powerCutSince(s.Key, gap.Mint)
+		// The TSDB does not fsync a repaired segment. It also skips the WBL replay after a WAL repair, so
+		// open it again.
+		if err := errors.Join(syncLogs(t.dir, map[string]int{}, d.cfg.fsync), d.state.declareGap(s.Key, gap), torn.Incomplete.Set(t.dir), e.close()); err != nil {
+			return nil, err
+		}
+		if err := torn.Repairing.Clear(t.dir); err != nil {
+			return nil, err
+		}
+		if repairs == maxRepairs {
+			return nil, fmt.Errorf("WAL or WBL in %s is still corrupt after a repair: check the disk", t.dir)
+		}
+	}
 }
 
 // SetTenants applies the settings of new and changed tenants, and deletes the tenant incarnations

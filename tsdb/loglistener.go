@@ -17,8 +17,9 @@ const (
 
 // logEvents records the events detected in the TSDB's log messages.
 type logEvents struct {
-	repaired atomic.Bool // the WAL or WBL was repaired while opening
-	unlogged atomic.Bool // a commit succeeded without writing its out-of-order samples to the WBL
+	beforeRepair func()      // called before the TSDB changes a corrupt log
+	repaired     atomic.Bool // the WAL or WBL was repaired while opening
+	unlogged     atomic.Bool // a commit succeeded without writing its out-of-order samples to the WBL
 }
 
 // logListener is a slog.Handler that forwards the TSDB's warnings and errors, and records the
@@ -34,6 +35,7 @@ func (l logListener) Handle(ctx context.Context, r slog.Record) error {
 	switch r.Message {
 	case msgRepairWAL, msgRepairWBL:
 		l.events.repaired.Store(true)
+		l.events.beforeRepair()
 	case msgUnlogged:
 		l.events.unlogged.Store(true)
 	}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/index"
 )
 
 // A Quota limits a tenant's active series across the cluster. This store estimates the cluster-wide
@@ -160,6 +162,55 @@ func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 	}
 	if err := app.Rollback(); err != nil {
 		return errors.Join(errors.New("uncount"), err)
+	}
+	return nil
+}
+
+// limitedSeries returns the labels of all head series if the tenant has a series limit.
+func limitedSeries(ctx context.Context, e *engine) (series [][]byte, err error) {
+	if e.cfg.Quota(e.key).Series <= 0 {
+		return nil, nil
+	}
+	ix, err := e.db.Head().Index()
+	if err != nil {
+		return nil, err
+	}
+	defer ix.Close()
+	name, value := index.AllPostingsKey()
+	all, err := ix.Postings(ctx, name, value)
+	if err != nil {
+		return nil, err
+	}
+	var builder labels.ScratchBuilder
+	for all.Next() {
+		if err := ix.Series(all.At(), &builder, nil); err != nil {
+			return nil, err
+		}
+		series = append(series, builder.Labels().Bytes(nil))
+	}
+	return series, all.Err()
+}
+
+// admit creates head series without samples, regardless of the series limit. They count towards the
+// limit, and their samples are accepted. No append may run concurrently.
+func admit(ctx context.Context, e *engine, series [][]byte) error {
+	head := e.db.Head()
+	from, ok := head.AppendableMinValidTime()
+	if !ok || len(series) == 0 { // the first real sample must set the time of a new head
+		return nil
+	}
+	app := e.db.AppenderV2(ctx)
+	refs, _ := app.(storage.GetRef)
+	for _, raw := range series {
+		if ref, _ := refs.GetRef(viewLabels(raw), viewLabels(raw).Hash()); ref != 0 {
+			e.counter.recount(ref)
+		} else if ls, ok := keepLabels(string(raw)); ok {
+			_, _ = app.Append(0, ls, 0, max(from, head.MaxTime()), 0, nil, nil, storage.AOptions{}) // invalid labels are reported with their samples
+		}
+	}
+	if err := app.Rollback(); err != nil { // a rollback keeps and logs the series
+		e.torn = true
+		return fmt.Errorf("create series: %w", err)
 	}
 	return nil
 }

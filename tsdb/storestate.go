@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 const (
@@ -67,7 +68,8 @@ func newStoreState(cfg Config) *storeState {
 
 // open reads the state that the previous process left. If that process did not shut down cleanly
 // and the machine has rebooted since, each tenant is recorded as missing samples from the last
-// fsync until now. These records are durable before run.json is replaced.
+// fsync until now, and its logs are marked as incomplete. These records are
+// durable before run.json is replaced.
 func (s *storeState) open(keys []Key, now time.Time) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -93,6 +95,11 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 		gap := Interval{Mint: max(min(last.Synced, at), 0), Maxt: max(last.Synced, at), PowerCut: true}
 		for _, k := range keys {
 			s.add(k, gap)
+			if dir := filepath.Join(s.dir, k.String()); !idleNoteIsValid(dir) { // an idle TSDB was closed cleanly
+				if err := torn.Incomplete.Set(dir); err != nil {
+					return err
+				}
+			}
 		}
 		if len(keys) > 0 {
 			if err := s.saveGaps(); err != nil {

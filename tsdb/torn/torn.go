@@ -1,0 +1,107 @@
+// Package torn marks the directory of a TSDB whose WAL or WBL may have lost records, and prepares it
+// for replay. The TSDB must not append to such logs: it would assign the references of lost series to
+// new series, and the next replay would add old samples to the wrong series.
+package torn
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/prometheus/prometheus/tsdb/wlog"
+
+	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/manifest"
+)
+
+// A Marker is the name of an empty file in a TSDB's directory.
+type Marker string
+
+const (
+	// Repairing means that the TSDB has begun to repair a corrupt log, and that the time range of the
+	// lost samples has not been recorded yet.
+	Repairing Marker = "logs-repairing"
+	// Incomplete means that the logs may have lost records, and that the loss has been recorded.
+	Incomplete Marker = "logs-incomplete"
+)
+
+// Set durably creates the marker in dir.
+func (m Marker) Set(dir string) error {
+	if err := os.WriteFile(filepath.Join(dir, string(m)), nil, 0o600); err != nil {
+		return fmt.Errorf("mark incomplete WAL: %w", err)
+	}
+	return durable.Sync(dir)
+}
+
+// IsSet reports whether dir may have the marker.
+func (m Marker) IsSet(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, string(m)))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// Clear durably removes the marker from dir.
+func (m Marker) Clear(dir string) error {
+	if err := os.RemoveAll(filepath.Join(dir, string(m))); err != nil {
+		return fmt.Errorf("unmark incomplete WAL: %w", err)
+	}
+	return durable.Sync(dir)
+}
+
+// Trim removes the partly written record at the end of each log segment of the closed TSDB in dir, and
+// reports whether it found any. The TSDB's own repair rewrites the segment without an fsync, so a second
+// crash would lose durable samples. Trim leaves other corruption to that repair.
+//
+// Trim also removes the head chunk files, which may be unreadable. Replay rebuilds them from the logs.
+func Trim(dir string) (found bool, err error) {
+	for _, name := range []string{manifest.WALName, manifest.WBLName} {
+		log := filepath.Join(dir, name)
+		first, last, err := wlog.Segments(log)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		for n := max(first, 0); err == nil && n <= last; n++ {
+			var trimmed bool
+			trimmed, err = trimSegment(wlog.SegmentName(log, n))
+			found = found || trimmed
+		}
+		if err != nil {
+			return false, fmt.Errorf("trim %s: %w", log, err)
+		}
+	}
+	return found, os.RemoveAll(filepath.Join(dir, manifest.ChunksName))
+}
+
+func trimSegment(path string) (trimmed bool, err error) {
+	segment, err := wlog.OpenReadSegment(path)
+	if err != nil {
+		return false, err
+	}
+	defer segment.Close()
+	var valid int64
+	r := wlog.NewReader(wlog.NewSegmentBufReader(segment))
+	for r.Next() {
+		valid = r.Offset()
+	}
+	if r.Err() == nil {
+		return false, nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	for buf, at := make([]byte, 32<<10), r.Offset(); err == nil; at += int64(len(buf)) {
+		var n int
+		if n, err = f.ReadAt(buf, at); len(bytes.TrimLeft(buf[:n], "\x00")) > 0 {
+			return false, nil // data follows the invalid record
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return false, err
+	}
+	return true, os.Truncate(path, valid)
+}
