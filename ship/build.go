@@ -157,7 +157,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	}
 	sets := make([]merge.Input, len(inputs))
 	for i, in := range inputs {
-		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Samples: in.Samples}
+		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Fetched: in.Fetched, Samples: in.Samples}
 		if in.node != s.cfg.Node {
 			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID)
 			if sets[i].Series = series; err != nil {

@@ -67,6 +67,7 @@ type HeldBlock struct {
 	Samples uint64    `json:"samples"`
 	Bytes   int64     `json:"bytes"` // size of the chunk files
 	Shipped bool      `json:"shipped"`
+	Fetched bool      `json:"fetched,omitempty"` // see blockdir.Fetched
 }
 
 // Notice reports to a node that the bucket has all samples of some of its blocks.
@@ -126,7 +127,7 @@ func (s *Shipper) Holding(w Window) Holding {
 		wanted := shipped || b.Compaction.Level <= 1 && w.MinTime <= b.MinTime && b.MaxTime <= w.MaxTime
 		if wanted && b.Stats.NumSamples > 0 && listed[shipped] < maxHeld {
 			listed[shipped]++
-			out.Blocks = append(out.Blocks, HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped})
+			out.Blocks = append(out.Blocks, HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta)})
 		}
 	}
 	return out

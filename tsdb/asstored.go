@@ -2,10 +2,13 @@ package tsdb
 
 import (
 	"context"
+	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // AsStored is a value for SelectHints.Func that requests chunks exactly as they are stored. The
@@ -16,7 +19,8 @@ const AsStored = "muster_as_stored"
 
 func wantsStored(hints *storage.SelectHints) bool { return hints != nil && hints.Func == AsStored }
 
-// mergeChunks merges several queriers into one that deduplicates identical chunks.
+// mergeChunks merges several queriers into one that deduplicates identical chunks and hides
+// outvoted values.
 func mergeChunks(qs []storage.ChunkQuerier) storage.ChunkQuerier {
 	switch len(qs) {
 	case 0:
@@ -25,17 +29,41 @@ func mergeChunks(qs []storage.ChunkQuerier) storage.ChunkQuerier {
 		return qs[0]
 	}
 	merge := storage.NewCompactingChunkSeriesMergerWithFloatEncoding(storage.ChainedSeriesMerge, func() chunkenc.Encoding { return chunkenc.EncXOR })
-	return mergedQuerier{storage.NewMergeChunkQuerier(qs, nil, merge), qs}
+	concatenate := storage.NewConcatenatingChunkSeriesMerger()
+	if slices.ContainsFunc(qs, hasRulings) {
+		merge, concatenate = vote.Apply(merge), vote.Apply(concatenate)
+	}
+	return mergedQuerier{storage.NewMergeChunkQuerier(qs, nil, merge), qs, concatenate}
+}
+
+// rulingsQuerier is the querier of a block with the origin blockdir.Rulings.
+type rulingsQuerier struct{ storage.ChunkQuerier }
+
+func (q rulingsQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
+	set := q.ChunkQuerier.Select(ctx, sorted, hints, ms...)
+	if wantsStored(hints) {
+		return set
+	}
+	return vote.WithoutTies(set)
+}
+
+func hasRulings(q storage.ChunkQuerier) bool {
+	if cached, ok := q.(*querier); ok {
+		q = cached.ChunkQuerier
+	}
+	_, ok := q.(rulingsQuerier)
+	return ok
 }
 
 type mergedQuerier struct {
 	storage.ChunkQuerier
-	parts []storage.ChunkQuerier
+	parts       []storage.ChunkQuerier
+	concatenate storage.VerticalChunkSeriesMergeFunc
 }
 
 func (q mergedQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
 	if wantsStored(hints) {
-		return storage.NewMergeChunkQuerier(q.parts, nil, storage.NewConcatenatingChunkSeriesMerger()).Select(ctx, sorted, hints, ms...)
+		return storage.NewMergeChunkQuerier(q.parts, nil, q.concatenate).Select(ctx, sorted, hints, ms...)
 	}
 	return q.ChunkQuerier.Select(ctx, sorted, hints, ms...)
 }

@@ -14,12 +14,24 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // queryBlock returns a querier for a finished block. If the block's data cannot be decoded, the
 // query fails and the owner is notified. The TSDB verifies checksums only when it reads the data.
 func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
-	return promtsdb.NewBlockChunkQuerier(checkedBlock{b, owner, &c.hashes}, mint, maxt)
+	q, err := promtsdb.NewBlockChunkQuerier(checkedBlock{b, owner, &c.hashes}, mint, maxt)
+	switch {
+	case err != nil:
+		return nil, err
+	case blockdir.Rulings.Is(b.Meta()):
+		return rulingsQuerier{q}, nil
+	case blockdir.Fetched.Is(b.Meta()):
+		return vote.Copies{ChunkQuerier: q}, nil
+	}
+	return q, nil
 }
 
 type checkedBlock struct {

@@ -22,10 +22,20 @@ type Difference struct {
 	// differ instead.
 	Samples uint64   `json:"samples"`
 	Others  []string `json:"others"` // nodes that have the missing samples
+	// Series is a series whose values differ. NoMajority is true if a repair cannot decide between them.
+	Series     string `json:"series,omitempty"`
+	NoMajority bool   `json:"no_majority,omitempty"`
 }
 
 func (d Difference) String() string {
 	others := strings.Join(d.Others, " and ")
+	if d.Series != "" {
+		result := "the majority's value replaces the others"
+		if d.NoMajority {
+			result = "no value has a majority, so queries of it get a warning"
+		}
+		return fmt.Sprintf("%s and %s have different values of tenant %s from %s to %s, such as in %s: %s", d.Node, others, d.Tenant, d.From, d.To, d.Series, result)
+	}
 	if d.Samples == 0 {
 		return fmt.Sprintf("%s and %s have different samples of tenant %s from %s to %s", d.Node, others, d.Tenant, d.From, d.To)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // localSeries holds the result of a select on this node's own stores. The chunks point into the
@@ -57,6 +58,9 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	}
 	if req.Limit <= 0 {
 		ctx = tsdb.WithReadAhead(ctx, q.account, nil)
+	}
+	if req.MarkCopies {
+		ctx = vote.WithMarkedCopies(ctx)
 	}
 	lookups := q.account.Part()
 	defer lookups.Close()

@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // chunk is an encoded chunk received from a store.
@@ -45,7 +47,7 @@ func (r *replica) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 		m = &mergedIterator{}
 	}
 	m.reset(r.chunks, r.period)
-	m.votes = r.votes
+	m.votes, m.labels = r.votes, r.labels
 	return m
 }
 
@@ -107,6 +109,7 @@ type chunkRow struct {
 	err     error
 
 	fh     *histogram.FloatHistogram // histogram buffer, reused for comparisons
+	hasher *vote.Hasher              // nil until the first conflict
 	floats chunkenc.Iterator         // iterator reused for float chunks
 }
 
@@ -229,6 +232,7 @@ type mergedIterator struct {
 	exclusiveUntil int64     // time up to which only the current chunk sequence has samples, capped at the end of the queried range
 	ended          bool
 	votes          *votes
+	labels         labels.Labels
 
 	singleRow chunkRow     // avoids an allocation in the common case that no chunks overlap
 	rowsBuf   [1]*chunkRow // backing array for the rows field when no chunks overlap
@@ -309,7 +313,7 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 		return m.end()
 	}
 	if differ && m.votes != nil {
-		m.current = m.votes.choose(m.rows, m.current)
+		m.current = m.votes.choose(m.labels, m.rows, m.current)
 	}
 	m.sameChunk, m.exclusiveUntil = before == m.current && !m.current.skipped, m.period.maxt
 	for _, l := range m.rows {

@@ -89,7 +89,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template *peerpb.SelectRequest) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
-		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit,
+		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit, MarkCopies: q.votes.mode == countVotes,
 	}
 	read, nodes := q.startRead(t, req.MinTime, req.MaxTime)
 	set := &replicaSet{ctx: ctx, read: read, query: q.query, limit: int(req.Limit), kept: chunkStore{account: q.account}}

@@ -176,6 +176,7 @@ type completeness struct {
 	outdated     bool     // whether the cluster changed during the query, so that a retry may help
 	disputed     bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
 	undecided    bool     // whether the result may contain a value whose write was refused
+	tiedSeries   []string // some of the series that have such a value
 	lostVotes    int      // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
 	bucketFailed bool     // whether a read from the Store Gateways failed
 	bucketNotes  []string // warnings about samples that may be missing from the bucket's part of the result
@@ -204,7 +205,8 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	for _, i := range all {
 		i.check(&v, now)
 	}
-	v.undecided = q.votes.undecided(failedCount + v.lostVotes)
+	v.tiedSeries = q.votes.undecided(failedCount + v.lostVotes)
+	v.undecided = len(v.tiedSeries) > 0
 	if len(v.missing) > 0 {
 		v.missing = append(v.missing, q.memberErrors()...)
 		if len(v.damaged) > 0 {

@@ -20,6 +20,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // Data is the node's own storage. It is implemented by *tsdb.DB.
@@ -125,6 +126,9 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	}
 	if req.Limit <= 0 && req.Slots == nil { // read ahead only if every series that the TSDB finds will be used
 		ctx = tsdb.WithReadAhead(ctx, borrowed, fingerprintSet(req.Known).unwanted())
+	}
+	if req.MarkCopies {
+		ctx = vote.WithMarkedCopies(ctx)
 	}
 	if req.Slots != nil {
 		ctx = context.WithValue(ctx, forRepair{}, true)

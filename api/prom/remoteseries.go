@@ -82,7 +82,7 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 
 // MergeChunks returns an iterator that merges overlapping chunks in the same way as a query does.
 // Each chunk's Ref is either 0 or has one bit for each member that holds the chunk. Of conflicting
-// values for a timestamp, the value that most members hold wins, and the greatest in a tie. The
+// values for a timestamp, the majority's value wins (see vote.Poll), and the greatest in a tie. The
 // iterator has a method Tied() bool, which reports whether there was a tie.
 func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
 	series := replica{chunks: make([]chunk, len(all)), period: period{math.MinInt64, math.MaxInt64}, votes: &votes{mode: countVotes}}

@@ -118,12 +118,15 @@ func (s *replicaSet) addMissing() bool {
 	for i, from := range s.active {
 		if from.kept {
 			own = unpack(from.at.chunks, &s.unpacked)
+			if slices.ContainsFunc(own, chunk.isRuling) {
+				s.current.votes = &s.query.votes
+			}
 			continue
 		}
 		for k, c := range from.at.chunks {
 			isIn := func(all []chunk) bool { return k < len(all) && c.equal(all[k]) }
 			if !isIn(own) && !slices.ContainsFunc(s.active[:i], func(o cursor) bool { return isIn(o.at.chunks) }) {
-				if s.merged = append(s.merged, c); i > 0 { // the members have different chunks, so their values may conflict
+				if s.merged = append(s.merged, c); i > 0 || c.isRuling() { // the members have different chunks, so their values may conflict
 					s.current.votes = &s.query.votes
 				}
 			}

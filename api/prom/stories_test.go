@@ -180,8 +180,9 @@ func TestReplicasAreMergedIntoOneHistory(t *testing.T) {
 			want = append(want, fmt.Sprintf(`[%d,"%d"]`, at(i+1, 0).t/1000, v))
 		}
 		for _, m := range b.members {
-			require.JSONEq(t, `{"resultType":"matrix","result":[{"metric":{"__name__":"m"},"values":[`+strings.Join(want, ",")+`]}]}`,
-				m.query("a", "m[5m]").requireComplete(t))
+			got := m.query("a", "m[5m]")
+			require.JSONEq(t, `{"resultType":"matrix","result":[{"metric":{"__name__":"m"},"values":[`+strings.Join(want, ",")+`]}]}`, string(got.Data))
+			require.Equal(t, []string{undecidedText(ls.String())}, got.Warnings, "the fourth sample has no majority")
 		}
 	})
 }

@@ -1,20 +1,20 @@
 package prom
 
 import (
-	"math"
-	"math/bits"
+	"cmp"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
-// A replica that missed the newest sample of a series will store a different value for that
-// timestamp, even though the other replicas refuse the write. The replica cannot detect this, so
-// queries resolve the conflict: the acknowledged value is on a quorum, and the refused value is on
-// fewer members, none of which is in that quorum.
+// Queries resolve conflicting values for a timestamp with the polls of package vote.
 //
 // A query does not normally know which members have a chunk, because they omit the chunks that the
 // querying node has. A query that finds conflicting values therefore runs again and receives every
@@ -29,26 +29,58 @@ const (
 	skipVotes                      // third run, if the second failed: of conflicting values, choose the greatest and warn
 )
 
-const undecidedText = "replicas have different values for the same series and timestamp, and the result may contain a value that was refused: " +
-	"start the nodes that are not responding, or ask for a shorter range or fewer series"
+func undecidedText(series ...string) string {
+	return "replicas have different values for the same series and timestamp, and the result may contain a value that was refused: " +
+		"no majority is known for " + strings.Join(series, ", ") + "; start the nodes that are not responding, or ask for a shorter range or fewer series"
+}
+
+// maxTiedSeries is the number of series that a warning names.
+const maxTiedSeries = 5
 
 // votes records the conflicting values that one run of a query has encountered.
 type votes struct {
 	mode     voteMode
 	disputed atomic.Bool
-	// The leads field records by what margin conflicts were decided: bit n is set if some returned
-	// value is on exactly n more members than a conflicting value.
-	leads atomic.Uint64
+
+	mu      sync.Mutex
+	closest []seriesLead // the series with the smallest leads, in ascending order
 }
 
-// undecided reports whether the result might contain a value whose write was refused, given the
-// number of replicas that could not take part in the majority vote.
-func (v *votes) undecided(missing int) bool {
-	return v.mode == skipVotes && v.disputed.Load() || bits.TrailingZeros64(v.leads.Load()) < min(missing, 64)
+// seriesLead is the smallest vote.Value.Lead of the values that were returned for a series.
+type seriesLead struct {
+	labels labels.Labels
+	lead   int
 }
 
-// Tied reports whether the iterator has met conflicting values that equally many members hold.
-func (m *mergedIterator) Tied() bool { return m.votes != nil && m.votes.leads.Load()&1 != 0 }
+func (v *votes) record(ls labels.Labels, lead int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if i := slices.IndexFunc(v.closest, func(s seriesLead) bool { return labels.Equal(s.labels, ls) }); i >= 0 {
+		v.closest[i].lead = min(v.closest[i].lead, lead)
+	} else if n := len(v.closest); n < maxTiedSeries || lead < v.closest[n-1].lead {
+		v.closest = append(v.closest[:min(n, maxTiedSeries-1)], seriesLead{ls.Copy(), lead})
+	}
+	slices.SortStableFunc(v.closest, func(a, b seriesLead) int { return cmp.Compare(a.lead, b.lead) })
+}
+
+// undecided names some series for which the result might contain a value whose write was refused,
+// given the number of replicas that could not vote.
+func (v *votes) undecided(absent int) (series []string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, s := range v.closest {
+		if s.lead < absent {
+			series = append(series, vote.Name(s.labels))
+		}
+	}
+	return series
+}
+
+// Tied reports whether the iterator has met conflicting values without a majority.
+func (m *mergedIterator) Tied() bool { return m.votes != nil && len(m.votes.undecided(0)) > 0 }
+
+// isRuling reports whether the chunk records a poll, which applies even if all members have the same chunks.
+func (c chunk) isRuling() bool { return c.mint == c.maxt && vote.MarkOf(c.data) >= vote.Tied }
 
 // lostVotes returns the highest number of replicas of any slot and time range that have lost
 // samples or no longer exist. Like unresponsive replicas, they may have acknowledged a value other
@@ -61,74 +93,41 @@ func lostVotes(parts []coverage.Part) (most int) {
 	return most
 }
 
-// candidate is one of the conflicting values for a timestamp.
-type candidate struct {
-	row     *chunkRow
-	value   valueID
-	members uint32 // one bit per member that has the value, as in chunk.members
-}
-
-// valueID identifies a sample value. It ignores a histogram's buckets, because chunks pad them
-// differently.
-type valueID struct {
-	class      int
-	sum, count uint64
-}
-
-func (l *chunkRow) valueID() valueID {
-	switch class := l.class(); class {
-	case classStale:
-		return valueID{}
-	case classFloat:
-		_, v := l.it.At()
-		return valueID{class: class, sum: math.Float64bits(v)}
-	default:
-		return valueID{class, math.Float64bits(l.fh.Sum), math.Float64bits(l.fh.Count)}
-	}
-}
-
-// lead returns how many more members have the value c than the value o, and whether a majority vote
-// applies to the two values. No vote applies if some member has both, because replicas accept several
-// values for an out-of-order timestamp.
-func (c candidate) lead(o candidate) (n int, rivals bool) {
-	return bits.OnesCount32(c.members) - bits.OnesCount32(o.members), c.members&o.members == 0
-}
-
 // choose returns the chunk sequence whose value wins when replicas disagree at the current
 // timestamp. The greatest argument is the sequence with the greatest value at that timestamp.
-func (v *votes) choose(rows []*chunkRow, greatest *chunkRow) *chunkRow {
-	all := make([]candidate, 0, 4)
+func (v *votes) choose(ls labels.Labels, rows []*chunkRow, greatest *chunkRow) *chunkRow {
+	poll, byValue := vote.Poll{Values: make([]vote.Value, 0, 4)}, make([]*chunkRow, 0, 4)
 	for _, l := range rows {
 		if l.kind == chunkenc.ValNone || l.t != greatest.t {
 			continue
 		}
-		one := candidate{l, l.valueID(), l.chunks[0].members}
-		i := slices.IndexFunc(all, func(c candidate) bool { return c.value == one.value })
-		if i < 0 {
-			all = append(all, one)
-		} else if all[i].members |= one.members; l.compare(all[i].row) > 0 {
-			all[i].row = l
+		if l.hasher == nil {
+			l.hasher = &vote.Hasher{}
+		}
+		if i := poll.Add(l.hasher.At(l.it, l.kind), l.chunks[0].members, l.chunks[0].data); i == len(byValue) {
+			byValue = append(byValue, l)
+		} else if l.compare(byValue[i]) > 0 {
+			byValue[i] = l
 		}
 	}
-	if len(all) == 1 {
+	if len(byValue) == 1 {
 		return greatest
 	}
 	if v.disputed.Store(true); v.mode != countVotes {
+		if v.mode == skipVotes {
+			v.record(ls, -1)
+		}
 		return greatest
 	}
-	var best candidate
-	for _, c := range all {
-		outvoted := slices.ContainsFunc(all, func(o candidate) bool { n, rivals := c.lead(o); return rivals && n < 0 })
-		if !outvoted && (best.row == nil || c.row.compare(best.row) > 0) {
-			best = c
+	poll.Count()
+	best := -1
+	for i, value := range poll.Values {
+		if !value.Outvoted && (best < 0 || byValue[i].compare(byValue[best]) > 0) {
+			best = i
 		}
 	}
-	for _, c := range all {
-		if n, rivals := best.lead(c); rivals {
-			v.leads.Or(1 << n)
-		}
-	}
-	return best.row
+	v.record(ls, poll.Values[best].Lead)
+	return byValue[best]
 }
 
 // mergeWithMembers is used instead of replicaSet.addMissing when a query is rerun to resolve

@@ -76,7 +76,7 @@ func TestAnAnswerIsNotCompleteIfASilentReplicaDecidesAValue(t *testing.T) {
 			got := m.query("a", "m")
 			require.Equal(t, "success", got.Status, got.Error)
 			require.False(t, got.complete)
-			require.Equal(t, []string{undecidedText}, got.Warnings)
+			require.Equal(t, []string{undecidedText(`{__name__="m"}`)}, got.Warnings)
 		}
 		r[0].serve(r[0].reader)
 		r[2].Stop()
@@ -113,7 +113,7 @@ func TestOnlyDifferentValuesMakeAQueryRunTwice(t *testing.T) {
 		n1.query("a", "m[5m]").requireComplete(t)
 		require.EqualValues(t, 1, reads.Swap(0), "the chunks differ, and the values do not")
 		n1.write(key, disputedSeries, sample{ms(time.Second), 3})
-		n1.query("a", "m[5m]").requireComplete(t)
+		require.False(t, n1.query("a", "m[5m]").complete, "neither value has a majority")
 		require.EqualValues(t, 2, reads.Load())
 	})
 }
@@ -136,7 +136,7 @@ func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
 		got := b.members[0].query("a", "sum(m)")
 		require.Equal(t, "success", got.Status, got.Error)
 		require.False(t, got.complete)
-		require.Equal(t, []string{undecidedText}, got.Warnings)
+		require.Equal(t, []string{undecidedText(`{__name__="m"}`)}, got.Warnings)
 	})
 }
 
@@ -153,7 +153,7 @@ func TestAnAnswerIsNotCompleteIfAReplicaWithAGapDecidesAValue(t *testing.T) {
 			got := m.query("a", "m")
 			require.Equal(t, "success", got.Status, got.Error)
 			require.False(t, got.complete)
-			require.Equal(t, []string{undecidedText}, got.Warnings)
+			require.Equal(t, []string{undecidedText(`{__name__="m"}`)}, got.Warnings)
 		}
 		b.members[2].write(key, disputedSeries, sample{ms(time.Second), 5})
 		require.Contains(t, b.members[1].query("a", "m").requireComplete(t), `"5"`)

@@ -98,7 +98,7 @@ func (v completeness) warnings() (texts []string) {
 			timeText(l.period.Begin), timeText(l.period.End), storeNames(v.state, l.stores)))
 	}
 	if v.undecided {
-		texts = append(texts, undecidedText)
+		texts = append(texts, undecidedText(v.tiedSeries...))
 	}
 	return slices.Concat(texts, v.dropped.warnings(), v.bucketNotes)
 }

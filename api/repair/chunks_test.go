@@ -158,7 +158,7 @@ func (b *testCluster) fetchFromAll(from int64, visit func(chunkenc.Iterator)) {
 	q, err := n2.DB.ChunkQuerier(b.key, from, from+60_000)
 	require.NoError(b.t, err)
 	defer q.Close()
-	for set := diff.Series(b.t.Context(), q, in); set.Next(); {
+	for set := q.Select(b.t.Context(), true, nil, labels.MustNewMatcher(labels.MatchEqual, "", "")); set.Next(); {
 		for it := set.At().Iterator(nil); it.Next(); {
 			for samples := it.At().Chunk.Iterator(nil); samples.Next() != chunkenc.ValNone; {
 				visit(samples)

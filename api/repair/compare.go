@@ -185,6 +185,8 @@ type difference struct {
 	// surplus lists the minutes in which this store certainly has samples that are missing from the
 	// other replica.
 	surplus []int64
+	// disputed lists the minutes in which only values differ, or in which this store has recorded a tie.
+	disputed []int64
 	// The gaps field holds the time ranges for which the other replica reported that it may have
 	// lost samples of the tenant.
 	gaps []*peerpb.Interval
@@ -283,7 +285,7 @@ func (h *Healer) compareTenant(ctx context.Context, c comparison, key tsdb.Key, 
 // sample count and a checksum for each.
 func wellFormed(d *peerpb.TenantDigest, in diff.Minutes) bool {
 	n := len(d.GetMinutes())
-	return len(d.GetSamples()) == n && len(d.GetSums()) == n && slices.IsSorted(d.GetMinutes()) &&
+	return len(d.GetSamples()) == n && len(d.GetSums()) == n && (len(d.GetValueSums()) == 0 || len(d.GetValueSums()) == n) && slices.IsSorted(d.GetMinutes()) &&
 		!slices.ContainsFunc(d.GetMinutes(), func(n int64) bool { return !in.Has(n) })
 }
 
@@ -299,6 +301,8 @@ func diffDigests(key tsdb.Key, ours map[int64]diff.Digest, theirs *peerpb.Tenant
 			if theirs.Samples[i] <= own.Samples {
 				d.surplus = append(d.surplus, n)
 			}
+		} else if own.Tied || len(theirs.ValueSums) > 0 && own.Values != theirs.ValueSums[i] {
+			d.minutes, d.disputed = append(d.minutes, n), append(d.disputed, n)
 		}
 	}
 	for n := range ours {

@@ -18,6 +18,9 @@
 // comparison of closed windows finds the misses (windows.go). A store itself records the samples
 // that it refused (refusals.go).
 //
+// A fetch that meets different values for a timestamp polls all replicas, and stores the majority's
+// value or the record of a tie (values.go, package vote).
+//
 // If the fetching store crashes, the next start removes any incomplete block (tsdb.AddBlock).
 // Samples in complete blocks are not fetched again. The store receives the same list again, because
 // coordinators keep a list until it is acknowledged.

@@ -30,6 +30,7 @@ func TestExpiredSamplesAreCopiedOnceTheirSourcesReturn(t *testing.T) {
 					default:
 						b.missing("n3", "n3", from, 2)
 					}
+					time.Sleep(24 * time.Hour)
 					n3, away := b.nodes[2], true
 					cfg := n3.healer.cfg
 					cfg.Reg, cfg.EarliestTime = prometheus.NewRegistry(), time.Now

@@ -33,9 +33,10 @@ type windowFetch struct {
 	// timedOut holds the members that timed out and are not contacted again. The skipped map holds
 	// the tenants that were deleted during the fetch. Both maps are shared by the fetches of all
 	// time windows of one repair.
-	timedOut map[string]bool
-	skipped  map[tsdb.Key]bool
-	errs     []error
+	timedOut    map[string]bool
+	skipped     map[tsdb.Key]bool
+	errs        []error
+	forBackfill bool
 }
 
 // fetchAll fetches the missing samples of the given minutes, which must be in ascending order, from
@@ -160,7 +161,7 @@ func (f *windowFetch) fail(p peer, err error) {
 var errLostAfterCompare = errors.New("lost samples after its digests were compared")
 
 // fetch reads a tenant's series from the sources and writes the samples missing from this store to
-// new blocks.
+// new blocks. If it meets different values for a timestamp, it polls all replicas.
 func (f *windowFetch) fetch(ctx context.Context, key tsdb.Key, sources []source) error {
 	ctx, cancel := context.WithCancel(ctx) // canceling closes the gRPC streams
 	defer cancel()
@@ -186,10 +187,11 @@ func (f *windowFetch) fetch(ctx context.Context, key tsdb.Key, sources []source)
 		minutes, received, slots = slices.AppendSeq(minutes, s.minutes.All()), append(received, set), append(slots, inSlots)
 	}
 	slices.Sort(minutes)
-	ctx = tsdb.WithHashFilter(ctx, func(hash uint64) bool { // read only the local series in the slots that were requested from the other replicas
+	filtered := tsdb.WithHashFilter(ctx, func(hash uint64) bool { // read only the local series in the slots that were requested from the other replicas
 		return slices.ContainsFunc(slots, func(inSlots func(uint64) bool) bool { return inSlots(hash) })
 	})
-	err := f.write(ctx, key, diff.NewMinutes(minutes), received)
+	disputed := newDispute(key, sources)
+	err := f.write(filtered, key, diff.NewMinutes(minutes), received, disputed.add)
 	for i, s := range sources {
 		if errors.Is(received[i].Err(), errRecvTimeout) {
 			f.timedOut[s.peer.node] = true
@@ -197,6 +199,9 @@ func (f *windowFetch) fetch(ctx context.Context, key tsdb.Key, sources []source)
 		if err == nil && !s.unchanged(f.st.Store(s.peer.store).GetId(), received[i].Stores()) {
 			err = fmt.Errorf("%s %w", s.peer.node, errLostAfterCompare)
 		}
+	}
+	if err == nil && len(disputed.minutes) > 0 {
+		return f.resolve(ctx, disputed)
 	}
 	return err
 }
@@ -217,7 +222,7 @@ func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
 // write creates blocks from the received samples in the given minutes that are missing from this
 // store. A block is marked as uploaded if every source reported that its samples are already in the
 // bucket.
-func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, received []*prom.RemoteSeries) error {
+func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, received []*prom.RemoteSeries, onConflict func(series uint64, t int64)) error {
 	sets := make([]storage.ChunkSeriesSet, len(received))
 	for i, set := range received {
 		sets[i] = set
@@ -230,6 +235,7 @@ func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, recei
 	}
 	defer ours.Close()
 	missing, samples := diff.NewMissing(diff.Series(ctx, ours, in), theirs, in, prom.MergeChunks), uint64(0)
+	missing.OnConflict(onConflict)
 	for more := true; more; {
 		if h.checkSpace != nil {
 			if err := h.checkSpace(); err != nil {
@@ -239,6 +245,7 @@ func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, recei
 		err := h.cfg.Data.AddBlock(key, func(dir string) (meta promtsdb.BlockMeta, err error) {
 			meta, more, err = missing.WriteBlock(ctx, dir)
 			samples = meta.Stats.NumSamples
+			blockdir.Fetched.Mark(&meta)
 			blockdir.MarkShipped(&meta, prom.SharedBucket(received))
 			return meta, err
 		})

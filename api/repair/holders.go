@@ -57,24 +57,33 @@ type holderFetch struct {
 	copies map[peer]map[tsdb.Key]coverage.Copy
 }
 
+// disputedWindows is the number of recent windows that a backfill compares with every holder, not just a
+// read quorum. A holder may still have a refused value there, which must be outvoted before a voter leaves.
+const disputedWindows = 12
+
 // fetchFromHolders fetches the samples of one time window that the wanted callback selects,
 // including samples of deleted tenants that can be restored. It returns the ranges that remain
 // incomplete and the errors of failed source stores. It skips the nodes in timedOut, and adds any
 // node that times out.
 func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, timedOut map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
 	f := &holderFetch{
-		windowFetch: &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut},
+		windowFetch: &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut, forBackfill: true},
 		self:        h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
 	}
 	f.announced, f.strays = announcedNodes(st, h.cfg.Health()), straysOf(st, f.self, window)
 	var tenants []*clusterpb.Tenant
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) { tenants = append(tenants, t) })
 	tenants, faults = f.findFaults(tenants)
+	all, isRecent := faults, time.Since(time.UnixMilli(window.End)) < disputedWindows*h.cfg.Window
 	for _, p := range f.sources {
-		if !slices.ContainsFunc(faults, func(one fault) bool { return one.span.Holds(p.store) }) {
+		compared := faults
+		if isRecent {
+			compared = all
+		}
+		if !slices.ContainsFunc(compared, func(one fault) bool { return one.span.Holds(p.store) }) {
 			continue
 		}
-		if err := f.fetchFrom(ctx, p, faults); errors.Is(err, errLowDiskSpace) {
+		if err := f.fetchFrom(ctx, p, compared); errors.Is(err, errLowDiskSpace) {
 			return faults, err
 		} else if err != nil {
 			f.fail(p, err)

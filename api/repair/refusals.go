@@ -18,7 +18,8 @@ import (
 // queue a repair: usually no replica stored the series, and a tenant at its limit would be compared
 // constantly. The periodic comparison of replicas checks only some slots, so it could overlook the
 // difference. Each replica therefore records the minutes in which it refused samples, and compares
-// them once they have been compacted into a block.
+// them once they have been compacted into a block. The same comparison finds the replica that stored a
+// value which this replica refused as a conflict.
 
 // refusal records the tenants and minutes for which this store refused samples in one window.
 type refusal struct {
@@ -113,7 +114,7 @@ func (h *Healer) fetchRefused(ctx context.Context) error {
 		if window >= open {
 			continue
 		}
-		sc := scope{written: r.Written.Widen(clockSlack.Milliseconds()), tenants: r.Tenants, acknowledged: true}
+		sc := scope{written: r.Written.Widen(clockSlack.Milliseconds()), tenants: r.Tenants} // compare with all replicas, because any of them may have a refused value
 		if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(r.Minutes)), sc, h.missedProof(st, sc.written)); err != nil {
 			errs = append(errs, err)
 			continue

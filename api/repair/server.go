@@ -153,6 +153,9 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 		out.Minutes = slices.Sorted(maps.Keys(all))
 		for _, n := range out.Minutes {
 			out.Samples, out.Sums = append(out.Samples, all[n].Samples), append(out.Sums, all[n].Sum)
+			if !out.OfChunks {
+				out.ValueSums = append(out.ValueSums, all[n].Values)
+			}
 		}
 		if err := stream.Send(out); err != nil {
 			return err

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb/diff"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // Period is the time range to compare, in Unix milliseconds.
@@ -15,7 +18,7 @@ type Period struct {
 }
 
 // Difference is a range of minutes in which another replica has samples that are missing from this
-// store.
+// store, or other values.
 type Difference struct {
 	Tenant string `json:"tenant"`
 	Other  string `json:"other"` // node that has the samples
@@ -23,8 +26,11 @@ type Difference struct {
 	// milliseconds.
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
-	// Samples is a lower bound on the number of missing samples.
+	// Samples is a lower bound on the number of missing samples. It is 0 if values differ instead.
 	Samples uint64 `json:"samples"`
+	// Series is a series whose values differ. NoMajority is true if a repair cannot decide between them.
+	Series     string `json:"series,omitempty"`
+	NoMajority bool   `json:"no_majority,omitempty"`
 }
 
 // maxDifferences is the maximum number of differences that Compare returns.
@@ -40,7 +46,7 @@ func (h *Healer) Compare(ctx context.Context, p Period) (found []Difference, err
 	for _, window := range h.windows(minutes) {
 		for _, other := range h.peers(st) {
 			in := diff.NewMinutes(window)
-			_, err := h.compareWith(ctx, st, other, in, scope{written: periodOf(in), stableSlotsOnly: true}, func(_ comparison, d difference) error {
+			_, err := h.compareWith(ctx, st, other, in, scope{written: periodOf(in), stableSlotsOnly: true}, func(c comparison, d difference) error {
 				for i, l := range d.shortfalls {
 					if i == 0 || d.shortfalls[i-1].minute != l.minute-1 {
 						found = append(found, Difference{Tenant: d.key.Tenant, Other: other.node, From: l.minute * ms})
@@ -48,7 +54,9 @@ func (h *Healer) Compare(ctx context.Context, p Period) (found []Difference, err
 					last := &found[len(found)-1]
 					last.To, last.Samples = (l.minute+1)*ms, last.Samples+l.samples
 				}
-				return nil
+				values, err := h.describeValues(ctx, st, other, c.slots, d)
+				found = append(found, values...)
+				return err
 			})
 			errs = append(errs, err)
 			if len(found) >= maxDifferences {
@@ -57,4 +65,25 @@ func (h *Healer) Compare(ctx context.Context, p Period) (found []Difference, err
 		}
 	}
 	return found, errors.Join(errs...)
+}
+
+// describeValues returns one Difference for the minutes of d in which only values differ, if there are
+// any. It names a series without a majority, or else the first series that differs.
+func (h *Healer) describeValues(ctx context.Context, st *state.State, other peer, slots ring.SlotSet, d difference) ([]Difference, error) {
+	if len(d.disputed) == 0 {
+		return nil, nil
+	}
+	period, disputed := periodOf(diff.NewMinutes(d.disputed)), dispute{d.key, slots, map[int64]bool{}, []string{other.node}}
+	for _, n := range d.disputed {
+		disputed.minutes[n] = true
+	}
+	found := Difference{Tenant: d.key.Tenant, Other: other.node, From: period.Begin, To: period.End + 1}
+	f := &windowFetch{Healer: h, st: st, timedOut: map[string]bool{}}
+	err := f.poll(ctx, disputed, func(c conflict) error {
+		if tied := !c.Decided(c.absent); found.Series == "" || tied && !found.NoMajority {
+			found.Series, found.NoMajority = vote.Name(c.Labels), tied
+		}
+		return nil
+	})
+	return []Difference{found}, err
 }

@@ -140,7 +140,7 @@ func (h *Healer) incompleteStores(ctx context.Context, st *state.State, p peer, 
 			for _, n := range slices.Concat(d.minutes, d.surplus) {
 				minutes[n] = true
 			}
-			if len(d.shortfalls) > 0 {
+			if len(d.shortfalls)+len(d.disputed) > 0 { // this store's repair polls all replicas, and notifies the outvoted ones
 				incomplete[h.self(st)] = true
 			}
 			if len(d.surplus) > 0 {

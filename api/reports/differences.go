@@ -129,12 +129,12 @@ func mergeDifferences(answers []members.Answer[memberDifferences], missing []str
 			out.Incomplete = append(out.Incomplete, fmt.Sprintf("%s did not finish the comparison: %s", a.Node, a.Body.Error))
 		}
 		type key struct {
-			tenant   string
-			from, to int64
+			tenant, series string
+			from, to       int64
 		}
 		known := map[key]int{}
 		for _, f := range a.Body.Found {
-			k := key{f.Tenant, f.From, f.To}
+			k := key{f.Tenant, f.Series, f.From, f.To}
 			if i, same := known[k]; same {
 				one := &out.Differences[i]
 				one.Others, one.Samples = append(one.Others, f.Other), max(one.Samples, f.Samples)
@@ -143,6 +143,7 @@ func mergeDifferences(answers []members.Answer[memberDifferences], missing []str
 			known[k] = len(out.Differences)
 			out.Differences = append(out.Differences, admin.Difference{
 				Node: a.Node, Tenant: f.Tenant, From: rfc3339(f.From), To: rfc3339(f.To), Samples: f.Samples, Others: []string{f.Other},
+				Series: f.Series, NoMajority: f.NoMajority,
 			})
 		}
 	}

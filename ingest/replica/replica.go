@@ -173,14 +173,14 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 
 // noteRefused reports the timestamps of refused samples, as Unix minutes, to Config.Refused, so that
 // this node can later fetch the samples from other replicas that stored them. It covers samples
-// refused for outdated routing or the series limit. The out argument is nil if the whole share was
-// refused for outdated routing.
+// refused for outdated routing or the series limit, and conflicting values, which another replica may
+// have stored. The out argument is nil if the whole share was refused for outdated routing.
 func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 	var minutes []int64
 	r := wire.NewReader(s.Frames)
 	for at := 0; r.Next(); at += r.Samples() {
 		if out != nil && !slices.ContainsFunc(out[at:at+r.Samples()], func(o peerpb.Outcome) bool {
-			return o == peerpb.Outcome_STALE_SERIES || o == peerpb.Outcome_SERIES_LIMIT
+			return o == peerpb.Outcome_STALE_SERIES || o == peerpb.Outcome_SERIES_LIMIT || o == peerpb.Outcome_CONFLICT && r.Kind() != wire.Exemplars
 		}) {
 			continue
 		}

@@ -692,7 +692,10 @@ type SelectRequest struct {
 	// The ULID of a block, 16 bytes. If it is set, the response has all series of that block, with the
 	// labels that they have in the bucket, and only tenant and incarnation apply. Older releases ignore
 	// the field, but they also list no blocks to read.
-	Block         []byte `protobuf:"bytes,10,opt,name=block,proto3" json:"block,omitempty"`
+	Block []byte `protobuf:"bytes,10,opt,name=block,proto3" json:"block,omitempty"`
+	// Requests a mark on each chunk that the store fetched from another node (see tsdb/vote). Older
+	// releases ignore the field.
+	MarkCopies    bool `protobuf:"varint,11,opt,name=mark_copies,json=markCopies,proto3" json:"mark_copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -795,6 +798,13 @@ func (x *SelectRequest) GetBlock() []byte {
 		return x.Block
 	}
 	return nil
+}
+
+func (x *SelectRequest) GetMarkCopies() bool {
+	if x != nil {
+		return x.MarkCopies
+	}
+	return false
 }
 
 // Slots is a set of slots of a ring.
@@ -2008,7 +2018,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x02EQ\x10\x00\x12\a\n" +
 	"\x03NEQ\x10\x01\x12\x06\n" +
 	"\x02RE\x10\x02\x12\a\n" +
-	"\x03NRE\x10\x03\"\xc4\x02\n" +
+	"\x03NRE\x10\x03\"\xe5\x02\n" +
 	"\rSelectRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -2021,7 +2031,9 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x05slots\x18\b \x01(\v2\x15.muster.peer.v1.SlotsR\x05slots\x12\x14\n" +
 	"\x05known\x18\t \x01(\fR\x05known\x12\x14\n" +
 	"\x05block\x18\n" +
-	" \x01(\fR\x05block\"/\n" +
+	" \x01(\fR\x05block\x12\x1f\n" +
+	"\vmark_copies\x18\v \x01(\bR\n" +
+	"markCopies\"/\n" +
 	"\x05Slots\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\rR\x05total\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\fR\x03set\"\x9b\x01\n" +

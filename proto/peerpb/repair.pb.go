@@ -304,7 +304,9 @@ type TenantDigest struct {
 	// The store and its gaps.
 	Store *StoreAnswer `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
 	// Whether the digests cover chunks rather than samples.
-	OfChunks      bool `protobuf:"varint,6,opt,name=of_chunks,json=ofChunks,proto3" json:"of_chunks,omitempty"`
+	OfChunks bool `protobuf:"varint,6,opt,name=of_chunks,json=ofChunks,proto3" json:"of_chunks,omitempty"`
+	// Like sums, but over the values too. Empty for digests of chunks, and from older releases.
+	ValueSums     []uint64 `protobuf:"fixed64,7,rep,packed,name=value_sums,json=valueSums,proto3" json:"value_sums,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +383,13 @@ func (x *TenantDigest) GetOfChunks() bool {
 	return false
 }
 
+func (x *TenantDigest) GetValueSums() []uint64 {
+	if x != nil {
+		return x.ValueSums
+	}
+	return nil
+}
+
 var File_peerpb_repair_proto protoreflect.FileDescriptor
 
 const file_peerpb_repair_proto_rawDesc = "" +
@@ -404,14 +413,16 @@ const file_peerpb_repair_proto_rawDesc = "" +
 	"\tof_chunks\x18\x05 \x01(\bR\bofChunks\"E\n" +
 	"\tTenantKey\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xbc\x01\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xdb\x01\n" +
 	"\fTenantDigest\x12\x18\n" +
 	"\aminutes\x18\x01 \x03(\x03R\aminutes\x12\x18\n" +
 	"\asamples\x18\x02 \x03(\x04R\asamples\x12\x12\n" +
 	"\x04sums\x18\x03 \x03(\x06R\x04sums\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x121\n" +
 	"\x05store\x18\x05 \x01(\v2\x1b.muster.peer.v1.StoreAnswerR\x05store\x12\x1b\n" +
-	"\tof_chunks\x18\x06 \x01(\bR\bofChunks2\x9c\x01\n" +
+	"\tof_chunks\x18\x06 \x01(\bR\bofChunks\x12\x1d\n" +
+	"\n" +
+	"value_sums\x18\a \x03(\x06R\tvalueSums2\x9c\x01\n" +
 	"\x06Repair\x12G\n" +
 	"\x06Missed\x12\x1d.muster.peer.v1.MissedRequest\x1a\x1e.muster.peer.v1.MissedResponse\x12I\n" +
 	"\aDigests\x12\x1e.muster.peer.v1.DigestsRequest\x1a\x1c.muster.peer.v1.TenantDigest0\x01B/Z-github.com/muster-metrics/muster/proto/peerpbb\x06proto3"

@@ -288,6 +288,15 @@ func (m *TenantDigest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ValueSums) > 0 {
+		for iNdEx := len(m.ValueSums) - 1; iNdEx >= 0; iNdEx-- {
+			i -= 8
+			binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.ValueSums[iNdEx]))
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ValueSums)*8))
+		i--
+		dAtA[i] = 0x3a
+	}
 	if m.OfChunks {
 		i--
 		if m.OfChunks {
@@ -496,6 +505,9 @@ func (m *TenantDigest) SizeVT() (n int) {
 	}
 	if m.OfChunks {
 		n += 2
+	}
+	if len(m.ValueSums) > 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.ValueSums)*8)) + len(m.ValueSums)*8
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1398,6 +1410,58 @@ func (m *TenantDigest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.OfChunks = bool(v != 0)
+		case 7:
+			if wireType == 1 {
+				var v uint64
+				if (iNdEx + 8) > l {
+					return io.ErrUnexpectedEOF
+				}
+				v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+				iNdEx += 8
+				m.ValueSums = append(m.ValueSums, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				elementCount = packedLen / 8
+				if elementCount != 0 && len(m.ValueSums) == 0 {
+					m.ValueSums = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					if (iNdEx + 8) > l {
+						return io.ErrUnexpectedEOF
+					}
+					v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+					iNdEx += 8
+					m.ValueSums = append(m.ValueSums, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field ValueSums", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

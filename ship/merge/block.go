@@ -26,6 +26,8 @@ type Input struct {
 	// Node is the node that holds the block. Each node has one vote if values conflict.
 	Node    string
 	Shipped bool
+	// Fetched is true for a copy of other nodes' samples, which has no vote.
+	Fetched bool
 	// Samples is the number of samples according to the block's meta.json.
 	Samples uint64
 }
@@ -41,7 +43,7 @@ func (e *InputError) Unwrap() error { return e.Err }
 
 // Samples returns an iterator over possibly overlapping chunks that yields one sample per timestamp.
 // Each chunk's Ref has one bit for each node that holds the chunk. If the iterator has a method
-// Tied() bool, that reports whether it met conflicting values that equally many nodes hold.
+// Tied() bool, that reports whether it met conflicting values without a majority.
 type Samples func([]chunks.Meta) chunkenc.Iterator
 
 // ErrTie indicates that the inputs cannot be merged without possibly dropping an acknowledged value.
@@ -157,7 +159,7 @@ func (c *cursor) readSeries(ls labels.Labels, into *series) error {
 		for c.it = c.at.Iterator(c.it); c.it.Next(); {
 			m := c.it.At()
 			c.samples += uint64(m.Chunk.NumSamples())
-			into.add(m, c.Node, c.Shipped)
+			into.add(m, &c.Input)
 		}
 		if err := c.it.Err(); err != nil {
 			return &InputError{c.index, err}

@@ -242,3 +242,11 @@ func TestABlockWithOtherChunksThanWereWrittenFailsTheVerification(t *testing.T) 
 	require.NoError(t, os.Rename(filepath.Join(results[1].Dir, "chunks", "000001"), filepath.Join(results[0].Dir, "chunks", "000001")))
 	require.ErrorIs(t, results[0].readBack(t.Context(), options().SegmentBytes), errMismatch)
 }
+
+func TestAFetchedBlockDoesNotDecideATie(t *testing.T) {
+	inputs := []Input{input("n1", false, point{t: 1, f: 5}), input("n2", false, point{t: 1, f: 9}), input("n3", false, point{t: 1, f: 9})}
+	inputs[2].Fetched = true
+	_, err := Write(t.Context(), filepath.Join(t.TempDir(), "block"), ulid.Make(), inputs, options())
+	require.ErrorIs(t, err, ErrTie)
+	require.ErrorContains(t, err, `{__name__="m"}`)
+}

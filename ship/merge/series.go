@@ -8,13 +8,15 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // chunk is an input chunk. The waiting and shipped fields have one bit for each node that has the
-// chunk in a block of that kind.
+// chunk in a block of that kind, and voters for each node that did not fetch it.
 type chunk struct {
 	chunks.Meta
-	waiting, shipped uint32
+	waiting, shipped, voters uint32
 }
 
 func compareChunks(a, b chunk) int {
@@ -39,19 +41,24 @@ type series struct {
 
 func (s *series) reset() { s.nodes, s.in, s.out = s.nodes[:0], s.in[:0], s.out[:0] }
 
-func (s *series) add(m chunks.Meta, node string, shipped bool) {
+func (s *series) add(m chunks.Meta, from *Input) {
 	if m.Chunk.NumSamples() == 0 {
 		return
 	}
-	i := slices.Index(s.nodes, node)
+	i := slices.Index(s.nodes, from.Node)
 	if i < 0 {
-		i, s.nodes = len(s.nodes), append(s.nodes, node)
+		i, s.nodes = len(s.nodes), append(s.nodes, from.Node)
 	}
-	if bit := uint32(1) << (i % 32); shipped {
-		s.in = append(s.in, chunk{Meta: m, shipped: bit})
+	c, bit := chunk{Meta: m}, uint32(1)<<(i%32)
+	if from.Shipped {
+		c.shipped = bit
 	} else {
-		s.in = append(s.in, chunk{Meta: m, waiting: bit})
+		c.waiting = bit
 	}
+	if !from.Fetched {
+		c.voters = bit
+	}
+	s.in = append(s.in, c)
 }
 
 // unshipped returns the samples that the bucket lacks, as sorted chunks that do not overlap. The
@@ -85,6 +92,7 @@ func distinct(all []chunk) []chunk {
 	for _, c := range all {
 		if n := len(out) - 1; n >= 0 && compareChunks(out[n], c) == 0 {
 			out[n].waiting, out[n].shipped = out[n].waiting|c.waiting, out[n].shipped|c.shipped
+			out[n].voters |= c.voters
 		} else {
 			out = append(out, c)
 		}
@@ -108,10 +116,11 @@ func overlapping(all []chunk) int {
 func (s *series) mergeGroup(group []chunk) (_ []chunks.Meta, err error) {
 	var all, shipped []chunks.Meta
 	for _, c := range group {
-		c.Ref = chunks.ChunkRef(c.waiting | c.shipped)
-		if all = append(all, c.Meta); c.shipped != 0 {
-			c.Ref = chunks.ChunkRef(c.shipped)
-			shipped = append(shipped, c.Meta)
+		if all, err = c.appendHeld(all, c.waiting|c.shipped); err != nil {
+			return nil, err
+		}
+		if shipped, err = c.appendHeld(shipped, c.shipped); err != nil {
+			return nil, err
 		}
 	}
 	winners := s.merge(all)
@@ -128,6 +137,19 @@ func (s *series) mergeGroup(group []chunk) (_ []chunks.Meta, err error) {
 		return nil, ErrTie
 	}
 	return merged, err
+}
+
+// appendHeld appends the chunk as the given nodes hold it, in the form that Samples takes.
+func (c chunk) appendHeld(to []chunks.Meta, nodes uint32) ([]chunks.Meta, error) {
+	if c.Ref = chunks.ChunkRef(nodes & c.voters); c.Ref != 0 {
+		to = append(to, c.Meta)
+	}
+	if nodes &^= c.voters; nodes == 0 {
+		return to, nil
+	}
+	fetched, err := vote.AsCopy(c.Meta)
+	fetched.Ref = chunks.ChunkRef(nodes)
+	return append(to, fetched), err
 }
 
 // without is an iterator that skips the given samples. Only Next skips them, because the chunk

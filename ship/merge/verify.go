@@ -2,17 +2,14 @@ package merge
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
-	"github.com/cespare/xxhash/v2"
-	"github.com/prometheus/prometheus/model/histogram"
-	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 var errMismatch = errors.New("the merged block does not match its inputs")
@@ -24,36 +21,10 @@ type sample struct {
 }
 
 // sampleReader decodes samples, reusing its buffers.
-type sampleReader struct {
-	histogram histogram.FloatHistogram
-	buf       []byte
-}
+type sampleReader struct{ hasher vote.Hasher }
 
-// at returns the iterator's current sample. Stale markers of all types are equal. Empty histogram
-// buckets are ignored, because chunks pad histograms differently.
 func (r *sampleReader) at(it chunkenc.Iterator, kind chunkenc.ValueType) sample {
-	if kind == chunkenc.ValFloat {
-		t, v := it.At()
-		return sample{t, math.Float64bits(v)}
-	}
-	t, h := it.AtFloatHistogram(&r.histogram)
-	if value.IsStaleNaN(h.Sum) {
-		return sample{t, value.StaleNaN}
-	}
-	h = h.Compact(0)
-	r.buf = binary.AppendVarint(append(r.buf[:0], byte(kind)), int64(h.Schema))
-	for _, spans := range [...][]histogram.Span{h.PositiveSpans, h.NegativeSpans} {
-		r.buf = binary.AppendUvarint(r.buf, uint64(len(spans)))
-		for _, s := range spans {
-			r.buf = binary.AppendUvarint(binary.AppendVarint(r.buf, int64(s.Offset)), uint64(s.Length))
-		}
-	}
-	for _, list := range [...][]float64{{h.Count, h.Sum, h.ZeroCount, h.ZeroThreshold}, h.PositiveBuckets, h.NegativeBuckets, h.CustomValues} {
-		for _, v := range list {
-			r.buf = binary.LittleEndian.AppendUint64(r.buf, math.Float64bits(v))
-		}
-	}
-	return sample{t, xxhash.Sum64(r.buf)}
+	return sample{it.AtT(), r.hasher.At(it, kind)}
 }
 
 func (r *sampleReader) appendAll(to []sample, it chunkenc.Iterator) ([]sample, error) {

@@ -10,12 +10,17 @@ import (
 
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/pace"
+	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // A Digest summarizes the samples of one minute, so that replicas can compare them.
 type Digest struct {
 	Samples uint64
-	Sum     uint64 // sum of the samples' hashes
+	Sum     uint64 // sum of the hashes of the samples' series and timestamps
+	// Values is like Sum, but also covers each distinct value. Tied reports whether a poll found no
+	// majority for a value. ChunkDigestOf does not set Values.
+	Values uint64
+	Tied   bool
 }
 
 // everySeries matches all series.
@@ -31,15 +36,20 @@ func Series(ctx context.Context, q storage.ChunkQuerier, in Minutes) storage.Chu
 // DigestOf returns a digest of the samples in each of the given one-minute intervals, keyed by minutes
 // since the Unix epoch. It includes only the series whose label hash the given function accepts.
 func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
-	var samples points
+	var samples values
 	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
 		if err := samples.read(series, in); err != nil {
 			return err
 		}
-		for _, t := range samples.all {
-			d := &all[MinuteOf(t)-in.first]
-			d.Samples++
-			d.Sum += hashOf(hash, t)
+		for i, s := range samples.all {
+			d, sum := &all[MinuteOf(s.t)-in.first], hashOf(hash, s.t)
+			if i == 0 || samples.all[i-1].t != s.t {
+				d.Samples++
+				d.Sum += sum
+			} else if samples.all[i-1].value == s.value {
+				continue
+			}
+			d.Values += hashOf(sum, int64(s.value))
 		}
 		return nil
 	})
@@ -87,6 +97,11 @@ func sumSeries(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chos
 		}
 		if series, err = appendChunks(series[:0], s, in); err != nil {
 			return nil, err
+		}
+		for _, c := range series {
+			if c.MinTime == c.MaxTime && vote.MarkOf(c.Chunk.Bytes()) == vote.Tied {
+				all[MinuteOf(c.MinTime)-in.first].Tied = true
+			}
 		}
 		if err := add(all, hash, series); err != nil {
 			return nil, err

@@ -36,6 +36,10 @@ func NewMissing(ours, theirs storage.ChunkSeriesSet, in Minutes, merge Merge) *M
 	return &Missing{ours: ours, theirs: theirs, series: subtraction{in: in, merge: merge}}
 }
 
+// OnConflict makes WriteBlock call f with the label hash and the timestamp of each sample for which the
+// two sets have several values. WriteBlock itself never replaces a value.
+func (m *Missing) OnConflict(f func(series uint64, t int64)) { m.series.onConflict = f }
+
 // WriteBlock writes missing samples as a block in dir, and returns the block's metadata instead of
 // writing meta.json. If there are no samples, the content of dir should be discarded. The caller
 // must call WriteBlock again as long as the boolean result is true.

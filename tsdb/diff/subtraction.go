@@ -17,11 +17,13 @@ type Merge func([]chunks.Meta) chunkenc.Iterator
 // A subtraction finds the samples that another replica has and this replica does not, one series at
 // a time, reusing its buffers.
 type subtraction struct {
-	in    Minutes
-	merge Merge
+	in         Minutes
+	merge      Merge
+	onConflict func(series uint64, t int64) // see Missing.OnConflict; may be nil
+	both       []chunks.Meta                // scratch space for findConflicts
 
 	ours, theirs []chunks.Meta
-	held         points // timestamps of this replica's samples; read only if another replica's chunk must be decoded
+	held         values // this replica's samples; read only if another replica's chunk must be decoded
 	heldRead     bool
 }
 
@@ -62,11 +64,26 @@ func (s *subtraction) load(ours, theirs storage.ChunkSeries) (err error) {
 	if s.ours, s.heldRead = s.ours[:0], false; ours != nil && len(s.theirs) > 0 {
 		s.ours, err = appendChunks(s.ours, ours, s.in)
 	}
+	if err == nil && s.onConflict != nil {
+		err = s.findConflicts(theirs)
+	}
 	s.theirs = slices.DeleteFunc(s.theirs, func(c chunks.Meta) bool {
 		_, held := slices.BinarySearchFunc(s.ours, c, compareChunks)
 		return held
 	})
 	return err
+}
+
+// findConflicts reports the timestamps that have several values in the loaded chunks.
+func (s *subtraction) findConflicts(series storage.ChunkSeries) error {
+	s.both = append(append(s.both[:0], s.ours...), s.theirs...)
+	if err := s.held.read(overlapping(s.both), s.in); err != nil {
+		return err
+	}
+	for group := range s.held.conflicts {
+		s.onConflict(series.Labels().Hash(), group[0].t)
+	}
+	return nil
 }
 
 // appendChunks appends a series' chunks that overlap the given one-minute intervals, sorted and
@@ -113,7 +130,7 @@ func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, er
 type missingIterator struct {
 	chunkenc.Iterator
 	in   Minutes
-	held []int64 // timestamps of the samples that this replica already has, in ascending order
+	held []sample // the samples that this replica already has, in ascending order
 }
 
 func (l *missingIterator) Next() chunkenc.ValueType {
@@ -123,10 +140,10 @@ func (l *missingIterator) Next() chunkenc.ValueType {
 			return kind
 		}
 		t := l.AtT()
-		for len(l.held) > 0 && l.held[0] < t {
+		for len(l.held) > 0 && l.held[0].t < t {
 			l.held = l.held[1:]
 		}
-		if l.in.Has(MinuteOf(t)) && (len(l.held) == 0 || l.held[0] != t) {
+		if l.in.Has(MinuteOf(t)) && (len(l.held) == 0 || l.held[0].t != t) {
 			return kind
 		}
 	}

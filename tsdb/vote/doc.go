@@ -1,0 +1,12 @@
+// Package vote decides between different values that replicas have for one series and timestamp.
+// Queries, repairs and uploads all use Poll, so they cannot disagree.
+//
+// A replica that missed the newest sample of a series stores a second value for that timestamp, even
+// though the other replicas refuse the write. The acknowledged value is on a quorum, and the refused
+// value is on fewer nodes. A node votes only for values that it received from a sender: if fetched
+// samples counted, a repair could give the refused value a majority.
+//
+// A repair stores the result of a poll as rulings: chunks with one sample and a Mark, in a block of
+// their own. No existing file changes, so a crash leaves either the ruling or the difference that
+// caused the poll. Reads apply the rulings (Apply), which expire like other samples.
+package vote

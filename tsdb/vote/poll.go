@@ -1,0 +1,135 @@
+package vote
+
+import (
+	"fmt"
+	"math"
+	"math/bits"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+)
+
+// Poll holds the values of one series and timestamp. Its sets of nodes have one bit per node.
+type Poll struct {
+	Values   []Value
+	outvoted []uint64 // values that lost an earlier poll
+	tied     uint32   // nodes that have a Tied ruling
+}
+
+// Value is one of the values in a poll.
+type Value struct {
+	Hash uint64 // see Hasher
+	// Voters received the value from a sender, or have a ruling that it won. Holders also includes
+	// the nodes with a Copy.
+	Voters, Holders uint32
+	// Tied and Won report whether any node has such a ruling for the value.
+	Tied, Won bool
+
+	// Outvoted is set by Count if the value must not be returned.
+	Outvoted bool
+	// Lead is set by Count to the number of replicas that may be absent without putting the value in
+	// doubt. It is negative if the value has no majority.
+	Lead int
+}
+
+// Add records that some nodes have a value in the given encoded chunk, and returns its index in Values.
+func (p *Poll) Add(hash uint64, nodes uint32, chunk []byte) int {
+	i := slices.IndexFunc(p.Values, func(v Value) bool { return v.Hash == hash })
+	if i < 0 {
+		i, p.Values = len(p.Values), append(p.Values, Value{Hash: hash})
+	}
+	switch mark, outvoted := parseMark(chunk); mark {
+	case Won:
+		p.Values[i].Won, p.outvoted = true, append(p.outvoted, outvoted...)
+		fallthrough
+	case Original:
+		p.Values[i].Voters |= nodes
+		fallthrough
+	case Copy:
+		p.Values[i].Holders |= nodes
+	case Tied:
+		p.Values[i].Tied, p.tied = true, p.tied|nodes
+	}
+	return i
+}
+
+// Voters returns the nodes that vote for any value.
+func (p *Poll) Voters() (nodes uint32) {
+	for _, v := range p.Values {
+		nodes |= v.Voters
+	}
+	return nodes
+}
+
+// Abstainers returns the nodes that have only the record of a tie. Such a node may have lost its vote
+// in a gap that is now closed, so Count deducts it from the lead.
+func (p *Poll) Abstainers() uint32 { return p.tied &^ p.Voters() }
+
+// Count sets Outvoted and Lead of each value. At least one value is not outvoted. Several remain if
+// they are tied, or if replicas have accepted all of them, as they do for an out-of-order timestamp.
+func (p *Poll) Count() {
+	hasLost := func(v Value) bool { return !v.Won && slices.Contains(p.outvoted, v.Hash) }
+	for i := range p.Values {
+		v := &p.Values[i]
+		if v.Outvoted, v.Lead = hasLost(*v), math.MaxInt; v.Outvoted {
+			continue
+		}
+		for _, o := range p.Values {
+			if o.Hash != v.Hash && !hasLost(o) && (!v.Won || slices.Contains(p.outvoted, v.Hash)) {
+				lead, outvoted := p.compare(*v, o)
+				v.Lead, v.Outvoted = min(v.Lead, lead), v.Outvoted || outvoted && !v.Won
+			}
+		}
+		if v.Tied && !v.Won && size(v.Voters) < 2 {
+			v.Lead = -1
+		}
+	}
+}
+
+// compare returns the lead of v over o, and whether o outvotes v.
+func (p *Poll) compare(v, o Value) (lead int, outvoted bool) {
+	switch {
+	case v.Holders&o.Holders != 0: // a node has both values, so both may have been acknowledged
+		lead = margin(v, o)
+		if other := margin(o, v); other < 0 {
+			return min(lead, -other), false
+		}
+		return lead, lead < 0
+	case v.isOnlyInBucket() || o.isOnlyInBucket():
+		lead = size(v.Holders) - size(o.Holders)
+		return lead, lead < 0
+	}
+	if lead = size(v.Voters) - size(o.Voters); lead <= 0 || size(v.Voters) < 2 {
+		return -1, lead < 0
+	}
+	return lead - size(p.Abstainers()), false
+}
+
+// margin returns how many more nodes vote for v than have only o. A stale marker or a series' initial
+// zero is expected to be followed by a real value, and does not count against it.
+func margin(v, o Value) int {
+	against := size(o.Voters &^ v.Holders)
+	if against == 0 || o.Hash == 0 || o.Hash == value.StaleNaN {
+		return math.MaxInt
+	}
+	return size(v.Voters) - against
+}
+
+func (v Value) isOnlyInBucket() bool { return v.Holders == 0 && !v.Tied }
+
+func size(nodes uint32) int { return bits.OnesCount32(nodes) }
+
+// Outdated returns, after Count, the nodes that have an outvoted value or the record of a tie.
+func (p *Poll) Outdated() uint32 {
+	nodes := p.tied
+	for _, v := range p.Values {
+		if v.Outvoted {
+			nodes |= v.Holders
+		}
+	}
+	return nodes
+}
+
+// Name returns a series' labels for a warning, truncated to 1,000 characters.
+func Name(ls labels.Labels) string { return fmt.Sprintf("%.1000s", ls) }
