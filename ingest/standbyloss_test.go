@@ -3,6 +3,7 @@ package ingest
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,6 +20,21 @@ func TestAGapBetweenStoredSamplesIsNotTakenForTheInterval(t *testing.T) {
 			p.backlog("b", t0, every(15, 7, 500))
 			values, _ := p.held(t0)
 			require.LessOrEqual(t, widest(values), int64(22), "%v", values)
+		})
+	}
+}
+
+func TestCoveredSamplesAreFsyncedIfTheTenantAsksForIt(t *testing.T) {
+	for from := range uint64(2) {
+		onThreeNodes(t, fmt.Sprint("from revision ", from), func(t *testing.T, p *pairBed) {
+			t0 := now() - 10*time.Minute.Milliseconds()
+			p.backlog("a", t0, every(15, 0, 500))
+			p.change(func() { p.tenant.FsyncFrom = from })
+			p.backlog("b", t0, every(15, 7, 400))
+			synctest.Wait()
+			for _, n := range p.nodes {
+				require.Equal(t, from != 0, n.storage.syncs > 0)
+			}
 		})
 	}
 }

@@ -40,6 +40,7 @@ type promStorage struct {
 	// repeats is the number of shares that were marked as retries.
 	repeats int
 	shares  int
+	syncs   int
 	// starts holds the received start timestamps, by series.
 	starts   map[string][]int64
 	sideData sideData
@@ -238,4 +239,11 @@ func (s *promStorage) count(tenant string) int {
 		n += len(points)
 	}
 	return n
+}
+
+func (s *promStorage) Sync(context.Context, string, uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.syncs++
+	return nil
 }

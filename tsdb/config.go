@@ -128,6 +128,8 @@ type Settings struct {
 	// ZeroSamples enables appending a zero sample at each start timestamp. Such a sample does not
 	// conflict with a different value that arrives later for the same timestamp.
 	ZeroSamples bool
+	// Fsync makes appends wait until their samples are fsynced.
+	Fsync bool
 	// Exemplars is how many of the tenant's newest exemplars this node keeps. Zero means about one
 	// million.
 	Exemplars int64

@@ -142,8 +142,8 @@ func (d *DB) Keys() []Key {
 // the current instance of the tenant's TSDB, and the created result is the number of new head
 // series.
 //
-// ctx limits how long the share waits for other writes, and how long its out-of-order samples wait
-// for a running compaction.
+// ctx limits how long the share waits for other writes and for an fsync, and how long its
+// out-of-order samples wait for a running compaction.
 func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicated bool, out []Outcome) (opening uint64, created int, err error) {
 	var late lateSamples
 	err = d.appendWith(ctx, key, func(ctx context.Context, e *engine) (err error) {
@@ -151,7 +151,7 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 		opening, created = e.opening, e.newSeries
 		return err
 	})
-	if errors.Is(err, errNotStarted) || errors.Is(err, ErrGivenUp) {
+	if errors.Is(err, errNotStarted) || errors.Is(err, ErrGivenUp) || errors.Is(err, errNotSynced) {
 		setAll(out, Failed)
 	}
 	for err == nil && late.cut != nil {
@@ -176,17 +176,26 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 // errNotStarted indicates that an append failed before any sample was appended.
 var errNotStarted = errors.New("nothing appended")
 
-// appendWith calls f while holding the tenant's write lock.
+// appendWith calls f while holding the tenant's write lock. With Settings.Fsync it then waits for an
+// fsync, even if f found only duplicates, because their first copies may be unsynced.
 func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *engine) error) error {
 	t, e, err := d.lockEngine(ctx, key)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNotStarted, err)
 	}
-	defer t.unlockEngine(e)
+	defer t.release(e)
+	if err := d.appendAndUnlock(ctx, e, f); err != nil || !e.settings.Load().Fsync {
+		return err
+	}
+	return e.logs.await(ctx)
+}
+
+func (d *DB) appendAndUnlock(ctx context.Context, e *engine, f func(context.Context, *engine) error) error {
+	defer func() { <-e.writing }()
 	e.zeroSamples = 0
 	// An append is never canceled once started, because the caller needs the outcome of every
 	// sample.
-	err = e.recoverWrite(func() error { return f(context.WithoutCancel(ctx), e) })
+	err := e.recoverWrite(func() error { return f(context.WithoutCancel(ctx), e) })
 	if e.zeroSamples > 0 {
 		d.met.zeroSamples.Add(float64(e.zeroSamples))
 	}
@@ -233,7 +242,7 @@ func (t *tenant) checkEngine(e *engine) error {
 	if err := e.cfg.checkDisk(e.dir, e.cfg.MinFree); err != nil {
 		return err
 	}
-	if e.torn {
+	if e.torn || e.logs.failed.Load() {
 		t.reopen(e)
 		return fmt.Errorf("WAL is being reopened after a failed write: %w", ErrNotReady)
 	}

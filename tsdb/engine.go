@@ -71,7 +71,7 @@ type engine struct {
 	archive   *archive // older blocks, which are hidden from the TSDB
 	archiving bool     // whether the next block reload archives old blocks
 
-	syncing  sync.Mutex     // guards the synced map
+	logs     logSyncer      // fsyncs the WAL and WBL, and guards the synced map
 	synced   map[string]int // progress of fsyncing the WAL and WBL segments (see syncLogs)
 	unsynced atomic.Bool    // whether samples were appended since the last fsync
 	unmapped atomic.Bool    // whether samples were appended since full chunks were last m-mapped
@@ -116,6 +116,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 		boundary: math.MinInt64, synced: map[string]int{}, refs: newRefTable(),
 	}
 	e.events.beforeRepair = func() { _ = torn.Repairing.Set(dir) } // openRepaired reports a disk that refuses markers
+	e.logs.e, e.logs.turn = e, make(chan struct{}, 1)
 	e.settings.Store(&s)
 	e.unsynced.Store(true)
 	if err := durable.MakeDir(dir); err != nil {

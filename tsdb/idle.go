@@ -104,7 +104,7 @@ func allExpired(all []promtsdb.BlockMeta, expired func(blockSpan) bool) bool {
 // allInBlocks reports whether every sample appended to the TSDB has been compacted into a block.
 func (e *engine) allInBlocks() bool {
 	head := e.db.Head()
-	return !e.torn && head.NumSeries() == 0 && head.MinTime() >= head.MaxTime()
+	return !e.torn && !e.logs.failed.Load() && head.NumSeries() == 0 && head.MinTime() >= head.MaxTime()
 }
 
 // logDirs are the directories of the TSDB's head: the WAL, the WBL and the m-mapped chunks.

@@ -161,6 +161,11 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if t.syncFailed.Load() { // the first record may have failed, or a repair from the old head may have removed it
+		if err := t.declareUnsynced(); err != nil {
+			return nil, err
+		}
+	}
 	var trimmed bool
 	if torn.Incomplete.IsSet(t.dir) {
 		if trimmed, err = torn.Trim(t.dir); err != nil {
@@ -180,6 +185,7 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 		t.lastUse = d.cfg.Now() // the head is empty, but the tenant's senders are about to return
 		t.mu.Unlock()
 	}
+	t.syncFailed.Store(false)
 	d.cfg.Log.Info("tenant opened", "tenant", s.Tenant, "incarnation", s.Incarnation,
 		"series", e.db.Head().NumSeries(), "blocks", blockCount(e), "took", time.Since(began))
 	return e, nil
@@ -198,7 +204,8 @@ func (t *tenant) openRepaired(s Settings, closed bool) (*engine, error) {
 			return e, nil
 		}
 		gap := Interval{Mint: e.repairedFrom(d.state.lastSync()), Maxt: d.cfg.Now().UnixMilli()}
-		gap.PowerCut = d.state.powerCutSince(s.Key, gap.Mint)
+		// The corruption is not at the end of a log (see torn.Trim), so it may have hit fsynced samples.
+		gap.PowerCut = !s.Fsync && d.state.powerCutSince(s.Key, gap.Mint)
 		// The TSDB does not fsync a repaired segment. It also skips the WBL replay after a WAL repair, so
 		// open it again.
 		if err := errors.Join(syncLogs(t.dir, map[string]int{}, d.cfg.fsync), d.state.declareGap(s.Key, gap), torn.Incomplete.Set(t.dir), e.close()); err != nil {

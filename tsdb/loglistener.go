@@ -12,6 +12,7 @@ const (
 	msgRepairWAL = "Encountered WAL read error, attempting repair"
 	msgRepairWBL = "Encountered WBL read error, attempting repair"
 	msgUnlogged  = "Failed to log out of order samples into the WAL"
+	msgUnsynced  = "sync previous segment"
 	minLogLevel  = slog.LevelWarn // lower levels are dropped because the TSDB logs dozens of Info messages per tenant
 )
 
@@ -19,6 +20,7 @@ const (
 type logEvents struct {
 	beforeRepair func()      // called before the TSDB changes a corrupt log
 	repaired     atomic.Bool // the WAL or WBL was repaired while opening
+	unsynced     atomic.Bool // the fsync of a full segment failed; Linux reports that to only one caller
 	unlogged     atomic.Bool // a commit succeeded without writing its out-of-order samples to the WBL
 }
 
@@ -36,6 +38,8 @@ func (l logListener) Handle(ctx context.Context, r slog.Record) error {
 	case msgRepairWAL, msgRepairWBL:
 		l.events.repaired.Store(true)
 		l.events.beforeRepair()
+	case msgUnsynced:
+		l.events.unsynced.Store(true)
 	case msgUnlogged:
 		l.events.unlogged.Store(true)
 	}

@@ -1,16 +1,19 @@
 package tsdb
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 // syncAll fsyncs every modified WAL and WBL. All tenants share one last-fsync time, so it advances
@@ -45,6 +48,9 @@ func (d *DB) SyncLogs() error {
 // syncClosed fsyncs the WAL and WBL of a tenant that has no usable engine, because the last engine
 // was abandoned or the next is still being opened.
 func (t *tenant) syncClosed() error {
+	if t.syncFailed.Load() && !t.isIdle() {
+		return errSyncFailed
+	}
 	t.mu.Lock()
 	left := !t.idle && (t.failed != nil || t.opening || t.draining)
 	t.mu.Unlock()
@@ -57,19 +63,111 @@ func (t *tenant) syncClosed() error {
 // sync fsyncs the engine's WAL, WBL and metadata file. The TSDB itself fsyncs only when it starts a
 // new segment, and does not report when that has finished.
 func (e *engine) sync() error {
-	e.syncing.Lock()
-	defer e.syncing.Unlock()
-	if err := e.catalog.Sync(); err != nil {
-		return err
+	return errors.Join(e.logs.await(context.Background()), e.catalog.Sync())
+}
+
+// Sync makes the tenant's samples that were committed before the call durable.
+func (d *DB) Sync(ctx context.Context, key Key) error {
+	t, err := d.find(key)
+	if err != nil {
+		return fmt.Errorf("fsync %s: %w", key, err)
+	}
+	e := t.peek()
+	if e == nil {
+		return t.syncClosed()
+	}
+	defer t.release(e)
+	return e.logs.await(ctx)
+}
+
+var (
+	errNotSynced  = errors.New("samples are not durable")
+	errSyncFailed = errors.New("an fsync of the WAL has failed: check the disk")
+)
+
+// A logSyncer fsyncs an engine's WAL and WBL. All callers that arrive during one fsync share the next.
+type logSyncer struct {
+	e    *engine
+	turn chan struct{} // held during an fsync
+	// The failed flag is never cleared. Linux may drop the data of a failed fsync and let a retry succeed.
+	failed atomic.Bool
+
+	mu   sync.Mutex
+	next *syncRound // the round that has not started yet, if any
+}
+
+type syncRound struct {
+	done chan struct{}
+	err  error
+}
+
+// await returns when the samples that were committed before the call are durable, or when ctx ends.
+func (s *logSyncer) await(ctx context.Context) error {
+	s.mu.Lock()
+	if s.next == nil {
+		s.next = &syncRound{done: make(chan struct{})}
+		t := s.e.owner.Load()
+		t.mu.Lock()
+		s.e.users++ // the round may outlast its callers
+		t.mu.Unlock()
+		go s.run(t, s.next)
+	}
+	r := s.next
+	s.mu.Unlock()
+	select {
+	case <-r.done:
+		return r.err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: wait for fsync: %w", errNotSynced, ctx.Err())
+	}
+}
+
+func (s *logSyncer) run(t *tenant, r *syncRound) {
+	defer close(r.done)
+	defer t.release(s.e)
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
+	s.mu.Lock()
+	s.next = nil
+	s.mu.Unlock()
+	if err := s.sync(t); err != nil {
+		r.err = fmt.Errorf("%w: %w", errNotSynced, err)
+	}
+	if s.failed.Load() {
+		t.reopen(s.e)
+	}
+}
+
+func (s *logSyncer) sync(t *tenant) error {
+	e := s.e
+	if s.failed.Load() {
+		return errSyncFailed
 	}
 	if !e.clearFlag(&e.unsynced) {
 		return nil
 	}
-	if err := syncLogs(e.dir, e.synced, e.cfg.fsync); err != nil {
-		e.unsynced.Store(true)
-		return err
+	err := syncLogs(e.dir, e.synced, e.cfg.fsync)
+	if e.events.unsynced.Load() {
+		err = errSyncFailed
 	}
-	return nil
+	if err == nil {
+		return nil
+	}
+	e.unsynced.Store(true)
+	if p, ok := errors.AsType[*fs.PathError](err); ok && p.Op == "open" {
+		return err // no fsync was attempted, so a retry is safe
+	}
+	t.syncFailed.Store(true)
+	s.failed.Store(true)
+	e.cfg.Log.Error("fsync failed, reopening tenant", "tenant", e.key.Tenant, "err", err)
+	return errors.Join(err, t.declareUnsynced())
+}
+
+// declareUnsynced records that the logs may have lost their unsynced records, as in a power cut.
+func (t *tenant) declareUnsynced() error {
+	synced, now := t.d.state.lastSync(), t.d.cfg.Now().UnixMilli()
+	gap := Interval{Mint: min(synced, now), Maxt: max(synced, now), PowerCut: true}
+	return errors.Join(t.d.state.declareGap(t.key, gap), torn.Incomplete.Set(t.dir))
 }
 
 // clearFlag clears a dirty flag that every commit sets, and reports whether it was set. The caller

@@ -28,6 +28,8 @@ type tenant struct {
 	dir string
 	// deleted mirrors Settings.Deleted for lock-free reads.
 	deleted atomic.Bool
+	// syncFailed is true from a failed fsync until the TSDB is reopened.
+	syncFailed atomic.Bool
 
 	archive *archive
 	disk    diskUse

@@ -21,6 +21,8 @@ type Tenant struct {
 	Ring    string `json:"ring"`
 	Version uint64 `json:"version"`
 	history
+	// FsyncSince is the time from which all members fsync the tenant's samples. A PUT ignores it.
+	FsyncSince string `json:"fsync_since,omitempty"`
 	// Placement is included by a GET on request, and ignored by a PUT.
 	Placement *Placement `json:"placement,omitempty"`
 	// EffectiveDefaults holds the values that apply to omitted fields. A GET includes them on
@@ -35,6 +37,7 @@ type specObject struct {
 	OutOfOrderWindow *duration         `json:"out_of_order_window,omitempty"`
 	FutureWindow     *duration         `json:"future_window,omitempty"`
 	StartTimestamps  *string           `json:"start_timestamps,omitempty"`
+	Durability       *string           `json:"durability,omitempty"`
 	Shards           *shardsText       `json:"shards,omitempty"`
 	Limits           *clusterpb.Limits `json:"limits,omitempty"`
 	// Query holds the tenant's query options.
@@ -53,6 +56,9 @@ func tenantOf(st *state.State, t *clusterpb.Tenant) object {
 	if ring := st.RingByID(t.GetRoute().GetRing()); ring != nil {
 		o.Ring = ring.Spec.GetName()
 	}
+	if since, ok := state.FsyncSince(st, t); ok {
+		o.FsyncSince = timeText(since)
+	}
 	return object{o, t.GetVersion()}
 }
 
@@ -62,8 +68,8 @@ func specOf(s *clusterpb.TenantSpec) specObject {
 	}
 	return specObject{
 		Retention: durationOrNil(s.RetentionMs), BucketRetention: durationOrNil(s.BucketRetentionMs),
-		OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)),
-		FutureWindow:     durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps), Shards: shardsOf(s.Shards),
+		OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)), Durability: s.Durability,
+		FutureWindow: durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps), Shards: shardsOf(s.Shards),
 		Limits: s.GetLimits(), Query: s.GetQuery(), HA: haOf(s.GetHa()), OTLP: otlpOf(s.GetOtlp()), Relabel: relabelOf(s.GetRelabel()),
 	}
 }
@@ -98,7 +104,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 		o.Query = nil // omit empty query options, because older cluster versions do not support the field
 	}
 	spec := &clusterpb.TenantSpec{
-		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,
+		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future, Durability: o.Durability,
 		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha, Shards: shards, Otlp: o.OTLP.options(),
 	}
 	if r := state.CheckSpecLimits(prefix, spec); r != nil {

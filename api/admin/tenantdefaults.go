@@ -27,7 +27,7 @@ func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
 	l := &c.Limits
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: &c.Retention, BucketRetentionMs: &c.BucketRetention, OutOfOrderWindowMs: &c.OutOfOrderWindow, FutureWindowMs: &c.FutureWindow,
-		StartTimestamps: clusterpb.StartTimestamps_START_IGNORE.Enum(), Relabel: c.Relabel, Shards: &c.Shards,
+		StartTimestamps: clusterpb.StartTimestamps_START_IGNORE.Enum(), Relabel: c.Relabel, Shards: &c.Shards, Durability: &c.Durability,
 		Query: &clusterpb.QueryOptions{ExperimentalFunctions: &c.ExperimentalFunctions},
 		Ha:    &clusterpb.HAOptions{Enabled: new(false)},
 		Otlp:  &clusterpb.OTLPOptions{PromoteResourceAttributes: c.PromotedAttributes},

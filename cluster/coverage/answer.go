@@ -29,6 +29,7 @@ func CopyOf(node ring.Store, a *peerpb.StoreAnswer, reach ring.Reach) Copy {
 // timestamps the missing samples may have.
 func GapOf(g *peerpb.Interval, reach ring.Reach) Gap {
 	gap := Gap{Period: reach(PeriodOf(g.GetMinTime(), g.GetMaxTime())), Refetched: g.GetRefetched(), Noticed: g.GetNoticedMs()}
+	gap.WrittenFrom = g.GetMinTime()
 	switch {
 	case g.GetFetched():
 		gap.Level = Fetched

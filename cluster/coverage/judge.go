@@ -42,6 +42,8 @@ type Gap struct {
 	// Noticed is when the loss of samples was detected, and orders a store's losses. An operator's
 	// acceptance of a loss does not cover losses detected later.
 	Noticed int64
+	// WrittenFrom is the earliest time at which the missing samples were written, or 0 if unknown.
+	WrittenFrom int64
 }
 
 // Copy describes a store's data on one node: either the store's own node, or a node that keeps the
@@ -135,7 +137,7 @@ func (v View) Judge(s Source) []Part { return v.judge(s, false) }
 // Faults is like Judge, but returns only the slots and time ranges that cannot be read completely.
 // It is faster than Judge.
 func (v View) Faults(s Source) []Part {
-	return slices.DeleteFunc(v.judge(s, true), func(p Part) bool { return p.Verdict == Complete })
+	return slices.DeleteFunc(v.judge(s, true), func(p Part) bool { return p.Verdict == Complete || v.survivedPowerCuts(p) })
 }
 
 // The judge method implements Judge and Faults. If onlyFaults is set, it skips epochs that have a

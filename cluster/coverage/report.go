@@ -73,7 +73,7 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 // ReportedGap converts a time range that a heartbeat reports as incomplete to a Gap that covers all
 // timestamps the missing samples may have.
 func ReportedGap(g *clusterpb.Gap, reach ring.Reach) Gap {
-	return Gap{reach(PeriodOf(g.GetBeginMs(), g.GetEndMs())), reportedLevel(g), g.GetRefetched(), g.GetNoticedMs()}
+	return Gap{reach(PeriodOf(g.GetBeginMs(), g.GetEndMs())), reportedLevel(g), g.GetRefetched(), g.GetNoticedMs(), 0}
 }
 
 // mergeKey classifies a reported range of missing samples by its cause. Two ranges of one ring may

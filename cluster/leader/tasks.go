@@ -62,6 +62,7 @@ type Term struct {
 	// retentionSearched is when the tenants were last scanned for shortened retentions that are due
 	// to take effect.
 	retentionSearched time.Time
+	fsyncChecked      uint64 // revision up to which no durability setting awaits confirmation
 }
 
 // NewTerm returns a Term for a new period of leadership.
@@ -199,6 +200,7 @@ func (l *Term) round(ctx context.Context) {
 		{"close epochs", l.closeEpochs},
 		{"fit automatic shards", l.fitShards},
 		{"close routes", l.closeRoutes},
+		{"confirm fsync", l.confirmFsync},
 		{"complete delayed deletions", l.endDeletions},
 		{"move slots", l.moves.run},
 		{"assign backfill targets", l.assignTargets},

@@ -89,6 +89,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return fitShards(e, c.FitShards)
 	case *clusterpb.Command_DropBlocks:
 		return dropBlocks(e, c.DropBlocks)
+	case *clusterpb.Command_ConfirmFsync:
+		return confirmFsync(e, c.ConfirmFsync)
 	case *clusterpb.Command_ChooseSenders:
 		return chooseSenders(e, c.ChooseSenders)
 	case *clusterpb.Command_RaiseVersion:

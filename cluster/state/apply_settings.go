@@ -50,6 +50,9 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 			return 0, r
 		}
 	}
+	if was.Durability != is.Durability {
+		applyDefaultDurability(e)
+	}
 	e.changed.Settings = true
 	e.setEvent("settings changed", "", "")
 	return e.rev, nil

@@ -139,6 +139,7 @@ func (e *edit) setTenant(t *clusterpb.Tenant) {
 	if t.GetIncarnation() == e.rev {
 		t.CreatedMs, t.CreatedBy = t.GetChangedMs(), t.GetChangedBy()
 	}
+	t.Fsync = fsyncOf(e, t)
 	e.addFieldChanges("tenant", t.GetId(), tenantEventFields(e.next.Tenant(t.GetId())), tenantEventFields(t))
 	e.next.tenants = insert(e, e.next.tenants, []byte(t.GetId()), kindTenant, t)
 	e.changed.touch(t.GetId())
@@ -161,6 +162,44 @@ func (e *edit) replaceTenants(f func(*clusterpb.Tenant) *clusterpb.Tenant) int {
 	e.next.tenants = tenants.CommitOnly()
 	e.changed.touch(replaced...)
 	return len(replaced)
+}
+
+// fsyncOf returns the record that matches a tenant's durability setting. A new tenant needs no
+// confirmation, because no member can have stored its samples without the setting.
+func fsyncOf(e *edit, t *clusterpb.Tenant) *clusterpb.Fsync {
+	switch {
+	case e.next.TenantConfig(t).Durability != DurabilityFsync:
+		return nil
+	case t.GetFsync() != nil:
+		return t.GetFsync()
+	case t.GetIncarnation() == e.rev:
+		return &clusterpb.Fsync{Revision: e.rev, Confirmed: e.rev, SinceMs: e.timeMs}
+	}
+	return &clusterpb.Fsync{Revision: e.rev}
+}
+
+// applyDefaultDurability applies a changed default to the tenants without their own setting.
+func applyDefaultDurability(e *edit) {
+	e.replaceTenants(func(t *clusterpb.Tenant) (next *clusterpb.Tenant) {
+		if f := fsyncOf(e, t); f != t.GetFsync() {
+			next = copyOf(t)
+			next.Fsync = f
+		}
+		return next
+	})
+}
+
+// confirmFsync records the time from which all members fsync the tenants' samples. It keeps the
+// tenants' versions, because their settings do not change.
+func confirmFsync(e *edit, c *clusterpb.ConfirmFsync) (uint64, *clusterpb.Refusal) {
+	e.replaceTenants(func(t *clusterpb.Tenant) (next *clusterpb.Tenant) {
+		if CanConfirmFsync(&e.next, t, c.GetThrough()) {
+			next = copyOf(t)
+			next.Fsync.Confirmed, next.Fsync.SinceMs = e.rev, e.timeMs
+		}
+		return next
+	})
+	return 0, nil
 }
 
 func checkTenantState(s clusterpb.TenantState) *clusterpb.Refusal {
@@ -207,6 +246,9 @@ func checkSpec(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	}
 	if starts := s.GetStartTimestamps(); StartTimestampsText(starts) == "" {
 		return Invalid(prefix+"start_timestamps", "%sstart_timestamps %d: want %s or %s", prefix, starts, StartTimestampsIgnore, StartTimestampsZeroSamples)
+	}
+	if d := s.GetDurability(); s != nil && s.Durability != nil && d != DurabilityWrite && d != DurabilityFsync {
+		return Invalid(prefix+"durability", "%sdurability %s: want %s or %s", prefix, Quote(d), DurabilityWrite, DurabilityFsync)
 	}
 	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()), checkShards(prefix, s), checkOTLP(prefix, s.GetOtlp()))
 }

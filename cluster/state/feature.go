@@ -74,6 +74,8 @@ const (
 	// PromotedAttributes enables the setting that promotes OTLP resource attributes to labels. An
 	// older node would write the same data points to other series.
 	PromotedAttributes Feature = 6
+	// Durability enables the setting that makes replicas fsync samples before they acknowledge them.
+	Durability Feature = 6
 	// DroppedBlocks lets nodes delete blocks for disk space before their retention ends. An older node
 	// would mark query results without these blocks as complete.
 	DroppedBlocks Feature = 6
@@ -117,6 +119,7 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(SenderGroups, prefix+"ha", s.GetHa() != nil)
 		needs(BucketRetention, prefix+"bucket_retention", s != nil && s.BucketRetentionMs != nil)
 		needs(Shards, prefix+"shards", s != nil && s.Shards != nil)
+		needs(Durability, prefix+"durability", s != nil && s.Durability != nil)
 		needs(PromotedAttributes, prefix+"otlp.promote_resource_attributes", s.GetOtlp() != nil)
 	}
 	settings := func(s *clusterpb.Settings) {
@@ -144,6 +147,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(AcceptedLosses, "accept-loss", true)
 	case *clusterpb.Command_AssignTargets:
 		needs(Backfill, "targets", true)
+	case *clusterpb.Command_ConfirmFsync:
+		needs(Durability, "durability", true)
 	case *clusterpb.Command_DropBlocks:
 		needs(DroppedBlocks, "dropping blocks", true)
 	case *clusterpb.Command_FitShards:

@@ -340,6 +340,7 @@ func everyChange() []proto.Message {
 		&clusterpb.AssignTargets{Ring: 11, Epochs: []*clusterpb.Assignment{{Slot: 1, To: 20, Stores: []uint32{2}}}},
 		&clusterpb.AcceptLoss{Losses: []*clusterpb.AcceptedLoss{{Store: 1, EndMs: Day}}},
 		&clusterpb.DropBlocks{Tenants: []*clusterpb.TenantDrops{{Tenant: "a", Incarnation: 20, Drops: &clusterpb.Drops{BeforeMs: Day}}}},
+		&clusterpb.ConfirmFsync{Through: 20},
 		&clusterpb.FitShards{Tenants: []*clusterpb.ShardCount{{Tenant: "a", Route: 20, Shards: 2}}},
 		&clusterpb.ChooseSenders{Choices: []*clusterpb.SenderChoice{{Tenant: "a", Group: "eu", Preferred: "one"}}},
 		&clusterpb.PutRings{Source: "hashrings.json", Rings: []*clusterpb.RestoredRing{{Ring: &clusterpb.PutRing{Name: "imported", Tenants: []string{"i"}, ReplicationFactor: 1}}}},

@@ -33,6 +33,8 @@ type TenantConfig struct {
 	// Shards is the number of slots that the tenant's series use, or ShardsAll or ShardsAuto. The
 	// tenant's route has the number in force.
 	Shards int64
+	// Durability is DurabilityWrite or DurabilityFsync.
+	Durability string
 	// ZeroSamples is true if start timestamps are stored as zero-valued samples.
 	ZeroSamples bool
 	// ExperimentalFunctions is true if queries may use experimental PromQL functions.
@@ -148,6 +150,7 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 		c.Relabel = defaults.GetRelabel()
 	}
 	c.PromotedAttributes = cmp.Or(spec.GetOtlp(), defaults.GetOtlp()).GetPromoteResourceAttributes()
+	c.Durability = cmp.Or(spec.GetDurability(), defaults.GetDurability(), DurabilityWrite)
 	starts := spec.StartTimestamps
 	if starts == nil {
 		starts = defaults.StartTimestamps
@@ -184,6 +187,45 @@ func TenantStateText(s clusterpb.TenantState) string {
 		return "suspended"
 	}
 	return "active"
+}
+
+// The values of the durability setting: a replica acknowledges samples after it has written them to
+// its WAL, or after it has also fsynced the WAL.
+const (
+	DurabilityWrite = "write"
+	DurabilityFsync = "fsync"
+)
+
+// fsyncRevision returns the revision that all members must use before a tenant's samples count as
+// fsynced. The changes that a cluster recovery lost may have turned the setting off.
+func fsyncRevision(st *State, t *clusterpb.Tenant) uint64 {
+	revision := t.GetFsync().GetRevision()
+	if lost := st.Cluster().GetLostHistory(); len(lost) > 0 {
+		revision = max(revision, lost[len(lost)-1].GetBefore())
+	}
+	return revision
+}
+
+// FsyncSince returns the time, in Unix milliseconds, from which every replica has fsynced the tenant's
+// samples before acknowledging them. It returns false if there is no such time.
+func FsyncSince(st *State, t *clusterpb.Tenant) (ms int64, ok bool) {
+	if f := t.GetFsync(); f != nil && f.GetConfirmed() >= fsyncRevision(st, t) {
+		return f.GetSinceMs(), true
+	}
+	return 0, false
+}
+
+// CanConfirmFsync reports whether a ConfirmFsync command for a revision would change the tenant.
+func CanConfirmFsync(st *State, t *clusterpb.Tenant, through uint64) bool {
+	_, confirmed := FsyncSince(st, t)
+	return t.GetFsync() != nil && !confirmed && fsyncRevision(st, t) <= through
+}
+
+// SurvivesPowerCut reports whether a store kept all of the tenant's acknowledged samples in a power cut,
+// given the time of the store's last periodic fsync in Unix milliseconds.
+func SurvivesPowerCut(st *State, t *clusterpb.Tenant, syncedMs int64) bool {
+	since, ok := FsyncSince(st, t)
+	return ok && (since < syncedMs || t.GetFsync().GetConfirmed() == t.GetIncarnation())
 }
 
 // The values of the start_timestamps setting.

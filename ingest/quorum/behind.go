@@ -18,7 +18,7 @@ func (r *shareReply) behind() bool { return r.err == nil && r.res.Status == peer
 // for the revision once more, because a busy machine or an election can delay it.
 func (w *write) sendInParts(ctx context.Context, r shareReply) {
 	s := r.share
-	need := max(s.tenant.Incarnation, s.tenant.Routed)
+	need := s.tenant.Need()
 	table, hash := s.view.RingOf(w.ID, s.tenant).Table, ring.TenantHash(w.ID)
 	var p plan
 	stayed, moved := target{store: s.store, open: -1}, target{store: s.store, open: -1}

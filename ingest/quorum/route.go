@@ -60,8 +60,7 @@ type plan struct {
 
 // route finds the replicas of a batch's series and builds their shares. The which argument lists
 // the indexes of the series to route; nil means all. The frames buffer holds the batch's encoded
-// series. The need argument is the later of the revisions at which the tenant was created and last
-// assigned to a ring.
+// series. The need argument is the result of view.Tenant.Need.
 func route(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which []uint32, frames *pool.Buffer) plan {
 	if which == nil && r.Whole.Len() > 0 {
 		return routeWhole(r, need, b, frames)

@@ -93,7 +93,7 @@ func (w *write) uncountRefused(ctx context.Context, v *view.View) {
 		return
 	}
 	tenant := ring.TenantHash(w.ID)
-	frames, need := map[ring.Store][]byte{}, max(t.Incarnation, t.Routed)
+	frames, need := map[ring.Store][]byte{}, t.Need()
 	for _, n := range series {
 		s := w.Batch.Series[n]
 		slot := r.Table.At(ring.KeyOf(tenant, s.Hash).Slot(r.Table.Slots()))

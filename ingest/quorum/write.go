@@ -148,7 +148,7 @@ func (w *write) send(ctx context.Context, v *view.View, t view.Tenant, which []u
 		w.quorum.deferUndecided(which)
 		return
 	}
-	p := route(r, ring.TenantHash(w.ID), max(t.Incarnation, t.Routed), w.Batch, which, w.Frames)
+	p := route(r, ring.TenantHash(w.ID), t.Need(), w.Batch, which, w.Frames)
 	w.quorum.openVotes(&p, round)
 	if len(p.short) > 0 {
 		w.failures[fmt.Sprintf("ring %s has fewer replicas than its quorum", r.Name)]++

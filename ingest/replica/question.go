@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/proto/sendergroup"
@@ -48,14 +49,16 @@ func (q *question) isDue(last, interval int64) bool {
 // answer handles a share that only asks which of its samples are HA duplicates, and sets an outcome
 // in res for each timestamp.
 func (rep *Replica) answer(ctx context.Context, s *peerpb.Share, res *peerpb.ShareResult) {
-	var options *sendergroup.Options
+	var t view.Tenant
 	if v := rep.cfg.Views.Latest(); v != nil {
-		t, _ := v.Tenant(s.Tenant)
-		options = t.HA
+		t, _ = v.Tenant(s.Tenant)
 	}
-	out, unsure, err := rep.senders.answer(s, options)
+	out, unsure, err := rep.senders.answer(s, t.HA)
 	if err == nil && len(unsure) > 0 {
 		err = rep.consultStored(ctx, s, unsure, out)
+	}
+	if err == nil && t.FsyncFrom != 0 && slices.Contains(out, peerpb.Outcome_STORED) { // the standby's samples are acknowledged because of the stored samples
+		err = rep.cfg.Storage.Sync(ctx, s.Tenant, s.Incarnation)
 	}
 	if err != nil {
 		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()

@@ -22,6 +22,8 @@ type Storage interface {
 	// If a series has a start timestamp and no stored sample between that time and the appended
 	// sample, Append stores a zero sample at the start timestamp. This never changes an outcome.
 	Append(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader, repeat, replicated bool, out []peerpb.Outcome) (opening uint64, born int, err error)
+	// Sync waits until the tenant's stored samples are as durable as Append would make them.
+	Sync(ctx context.Context, tenant string, incarnation uint64) error
 	// Uncount stops counting series against the series limit, because the write has refused them
 	// although this node may have stored them. They count as new series when their next sample
 	// arrives.

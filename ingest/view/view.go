@@ -80,6 +80,8 @@ type Tenant struct {
 	Shards int
 	// Routed is the revision at which the tenant's ring or its shards last changed.
 	Routed uint64
+	// FsyncFrom is the revision from which replicas fsync the tenant's samples; 0 if they do not.
+	FsyncFrom uint64
 	// FormerRoutes lists the rings and shards that the tenant used before, oldest first.
 	FormerRoutes []*clusterpb.Route
 	// Suspended is true if the tenant's writes are refused.
@@ -116,6 +118,9 @@ func (v *View) Knows(tenant string) bool {
 
 // Relabels reports whether the series of a request may change their labels or their tenant.
 func (v *View) Relabels(t Tenant) bool { return v.SplitLabel != "" || len(t.Relabel) > 0 }
+
+// Need returns the revision that a replica must have seen to store the tenant's samples.
+func (t Tenant) Need() uint64 { return max(t.Incarnation, t.Routed, t.FsyncFrom) }
 
 // IsNew reports whether the tenant does not exist yet.
 func (t Tenant) IsNew() bool { return t.Incarnation == 0 }

@@ -83,6 +83,7 @@ type Command struct {
 	//	*Command_EndDeletionDelays
 	//	*Command_ReportPurge
 	//	*Command_ChooseSenders
+	//	*Command_ConfirmFsync
 	//	*Command_AcceptLoss
 	//	*Command_AssignTargets
 	//	*Command_FitShards
@@ -549,6 +550,15 @@ func (x *Command) GetChooseSenders() *ChooseSenders {
 	return nil
 }
 
+func (x *Command) GetConfirmFsync() *ConfirmFsync {
+	if x != nil {
+		if x, ok := x.Change.(*Command_ConfirmFsync); ok {
+			return x.ConfirmFsync
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAcceptLoss() *AcceptLoss {
 	if x != nil {
 		if x, ok := x.Change.(*Command_AcceptLoss); ok {
@@ -757,6 +767,10 @@ type Command_ChooseSenders struct {
 	ChooseSenders *ChooseSenders `protobuf:"bytes,73,opt,name=choose_senders,json=chooseSenders,proto3,oneof"`
 }
 
+type Command_ConfirmFsync struct {
+	ConfirmFsync *ConfirmFsync `protobuf:"bytes,78,opt,name=confirm_fsync,json=confirmFsync,proto3,oneof"`
+}
+
 type Command_AcceptLoss struct {
 	AcceptLoss *AcceptLoss `protobuf:"bytes,74,opt,name=accept_loss,json=acceptLoss,proto3,oneof"`
 }
@@ -856,6 +870,8 @@ func (*Command_EndDeletionDelays) isCommand_Change() {}
 func (*Command_ReportPurge) isCommand_Change() {}
 
 func (*Command_ChooseSenders) isCommand_Change() {}
+
+func (*Command_ConfirmFsync) isCommand_Change() {}
 
 func (*Command_AcceptLoss) isCommand_Change() {}
 
@@ -3933,6 +3949,52 @@ func (x *FitShards) GetTenants() []*ShardCount {
 	return nil
 }
 
+// ConfirmFsync records that all members use the tenants' durability settings of a revision. Requires
+// cluster version 6.
+type ConfirmFsync struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Through       uint64                 `protobuf:"varint,1,opt,name=through,proto3" json:"through,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmFsync) Reset() {
+	*x = ConfirmFsync{}
+	mi := &file_clusterpb_command_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmFsync) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmFsync) ProtoMessage() {}
+
+func (x *ConfirmFsync) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmFsync.ProtoReflect.Descriptor instead.
+func (*ConfirmFsync) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *ConfirmFsync) GetThrough() uint64 {
+	if x != nil {
+		return x.Through
+	}
+	return 0
+}
+
 // DropBlocks announces that a node is about to delete blocks for disk space. Requires cluster
 // version 6.
 type DropBlocks struct {
@@ -3944,7 +4006,7 @@ type DropBlocks struct {
 
 func (x *DropBlocks) Reset() {
 	*x = DropBlocks{}
-	mi := &file_clusterpb_command_proto_msgTypes[50]
+	mi := &file_clusterpb_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3956,7 +4018,7 @@ func (x *DropBlocks) String() string {
 func (*DropBlocks) ProtoMessage() {}
 
 func (x *DropBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[50]
+	mi := &file_clusterpb_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3969,7 +4031,7 @@ func (x *DropBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropBlocks.ProtoReflect.Descriptor instead.
 func (*DropBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DropBlocks) GetTenants() []*TenantDrops {
@@ -3991,7 +4053,7 @@ type TenantDrops struct {
 
 func (x *TenantDrops) Reset() {
 	*x = TenantDrops{}
-	mi := &file_clusterpb_command_proto_msgTypes[51]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4003,7 +4065,7 @@ func (x *TenantDrops) String() string {
 func (*TenantDrops) ProtoMessage() {}
 
 func (x *TenantDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[51]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4016,7 +4078,7 @@ func (x *TenantDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDrops.ProtoReflect.Descriptor instead.
 func (*TenantDrops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TenantDrops) GetTenant() string {
@@ -4053,7 +4115,7 @@ type ShardCount struct {
 
 func (x *ShardCount) Reset() {
 	*x = ShardCount{}
-	mi := &file_clusterpb_command_proto_msgTypes[52]
+	mi := &file_clusterpb_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4127,7 @@ func (x *ShardCount) String() string {
 func (*ShardCount) ProtoMessage() {}
 
 func (x *ShardCount) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[52]
+	mi := &file_clusterpb_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4140,7 @@ func (x *ShardCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardCount.ProtoReflect.Descriptor instead.
 func (*ShardCount) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ShardCount) GetTenant() string {
@@ -4113,7 +4175,7 @@ type AssignTargets struct {
 
 func (x *AssignTargets) Reset() {
 	*x = AssignTargets{}
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4125,7 +4187,7 @@ func (x *AssignTargets) String() string {
 func (*AssignTargets) ProtoMessage() {}
 
 func (x *AssignTargets) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4138,7 +4200,7 @@ func (x *AssignTargets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignTargets.ProtoReflect.Descriptor instead.
 func (*AssignTargets) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AssignTargets) GetRing() uint64 {
@@ -4167,7 +4229,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4179,7 +4241,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4192,7 +4254,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Assignment) GetSlot() uint32 {
@@ -4220,7 +4282,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xe8\x1a\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xb0\x1b\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -4281,7 +4343,8 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x0fundelete_tenant\x18F \x01(\v2!.muster.cluster.v1.UndeleteTenantH\x00R\x0eundeleteTenant\x12V\n" +
 	"\x13end_deletion_delays\x18G \x01(\v2$.muster.cluster.v1.EndDeletionDelaysH\x00R\x11endDeletionDelays\x12C\n" +
 	"\freport_purge\x18H \x01(\v2\x1e.muster.cluster.v1.ReportPurgeH\x00R\vreportPurge\x12I\n" +
-	"\x0echoose_senders\x18I \x01(\v2 .muster.cluster.v1.ChooseSendersH\x00R\rchooseSenders\x12@\n" +
+	"\x0echoose_senders\x18I \x01(\v2 .muster.cluster.v1.ChooseSendersH\x00R\rchooseSenders\x12F\n" +
+	"\rconfirm_fsync\x18N \x01(\v2\x1f.muster.cluster.v1.ConfirmFsyncH\x00R\fconfirmFsync\x12@\n" +
 	"\vaccept_loss\x18J \x01(\v2\x1d.muster.cluster.v1.AcceptLossH\x00R\n" +
 	"acceptLoss\x12I\n" +
 	"\x0eassign_targets\x18K \x01(\v2 .muster.cluster.v1.AssignTargetsH\x00R\rassignTargets\x12=\n" +
@@ -4508,7 +4571,9 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"AcceptLoss\x127\n" +
 	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06losses\"D\n" +
 	"\tFitShards\x127\n" +
-	"\atenants\x18\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\atenants\"F\n" +
+	"\atenants\x18\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\atenants\"(\n" +
+	"\fConfirmFsync\x12\x18\n" +
+	"\athrough\x18\x01 \x01(\x04R\athrough\"F\n" +
 	"\n" +
 	"DropBlocks\x128\n" +
 	"\atenants\x18\x01 \x03(\v2\x1e.muster.cluster.v1.TenantDropsR\atenants\"w\n" +
@@ -4542,7 +4607,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_clusterpb_command_proto_goTypes = []any{
 	(*Command)(nil),           // 0: muster.cluster.v1.Command
 	(*InitCluster)(nil),       // 1: muster.cluster.v1.InitCluster
@@ -4594,24 +4659,25 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*AcceptLate)(nil),        // 47: muster.cluster.v1.AcceptLate
 	(*AcceptLoss)(nil),        // 48: muster.cluster.v1.AcceptLoss
 	(*FitShards)(nil),         // 49: muster.cluster.v1.FitShards
-	(*DropBlocks)(nil),        // 50: muster.cluster.v1.DropBlocks
-	(*TenantDrops)(nil),       // 51: muster.cluster.v1.TenantDrops
-	(*ShardCount)(nil),        // 52: muster.cluster.v1.ShardCount
-	(*AssignTargets)(nil),     // 53: muster.cluster.v1.AssignTargets
-	(*Assignment)(nil),        // 54: muster.cluster.v1.Assignment
-	(*Member)(nil),            // 55: muster.cluster.v1.Member
-	(*Settings)(nil),          // 56: muster.cluster.v1.Settings
-	(*Token)(nil),             // 57: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil), // 58: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),          // 59: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),            // 60: muster.cluster.v1.MoveCause
-	(TenantState)(0),          // 61: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),        // 62: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),       // 63: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),       // 64: muster.cluster.v1.TenantToken
-	(ChoiceReason)(0),         // 65: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),      // 66: muster.cluster.v1.AcceptedLoss
-	(*Drops)(nil),             // 67: muster.cluster.v1.Drops
+	(*ConfirmFsync)(nil),      // 50: muster.cluster.v1.ConfirmFsync
+	(*DropBlocks)(nil),        // 51: muster.cluster.v1.DropBlocks
+	(*TenantDrops)(nil),       // 52: muster.cluster.v1.TenantDrops
+	(*ShardCount)(nil),        // 53: muster.cluster.v1.ShardCount
+	(*AssignTargets)(nil),     // 54: muster.cluster.v1.AssignTargets
+	(*Assignment)(nil),        // 55: muster.cluster.v1.Assignment
+	(*Member)(nil),            // 56: muster.cluster.v1.Member
+	(*Settings)(nil),          // 57: muster.cluster.v1.Settings
+	(*Token)(nil),             // 58: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil), // 59: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),          // 60: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),            // 61: muster.cluster.v1.MoveCause
+	(TenantState)(0),          // 62: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),        // 63: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),       // 64: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),       // 65: muster.cluster.v1.TenantToken
+	(ChoiceReason)(0),         // 66: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),      // 67: muster.cluster.v1.AcceptedLoss
+	(*Drops)(nil),             // 68: muster.cluster.v1.Drops
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -4656,49 +4722,50 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	31, // 39: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
 	32, // 40: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
 	45, // 41: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
-	48, // 42: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
-	53, // 43: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
-	49, // 44: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
-	50, // 45: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
-	55, // 46: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	56, // 47: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	57, // 48: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	55, // 49: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	57, // 50: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	58, // 51: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	59, // 52: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 53: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 54: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 55: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	60, // 56: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 57: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	61, // 58: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	62, // 59: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	63, // 60: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	64, // 61: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	56, // 62: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	56, // 63: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 64: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 65: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	57, // 66: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 67: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	61, // 68: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	62, // 69: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	64, // 70: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	55, // 71: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	57, // 72: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	46, // 73: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	65, // 74: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	66, // 75: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	52, // 76: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	51, // 77: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
-	67, // 78: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
-	54, // 79: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	80, // [80:80] is the sub-list for method output_type
-	80, // [80:80] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	50, // 42: muster.cluster.v1.Command.confirm_fsync:type_name -> muster.cluster.v1.ConfirmFsync
+	48, // 43: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
+	54, // 44: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
+	49, // 45: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
+	51, // 46: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
+	56, // 47: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	57, // 48: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	58, // 49: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	56, // 50: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	58, // 51: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	59, // 52: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	60, // 53: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	23, // 54: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	39, // 55: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	23, // 56: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	61, // 57: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	26, // 58: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	62, // 59: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	63, // 60: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	64, // 61: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	65, // 62: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	57, // 63: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	57, // 64: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	39, // 65: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	40, // 66: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	58, // 67: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	15, // 68: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	62, // 69: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	63, // 70: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	65, // 71: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	56, // 72: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	58, // 73: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	46, // 74: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	66, // 75: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	67, // 76: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	53, // 77: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	52, // 78: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	68, // 79: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	55, // 80: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	81, // [81:81] is the sub-list for method output_type
+	81, // [81:81] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -4750,6 +4817,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_EndDeletionDelays)(nil),
 		(*Command_ReportPurge)(nil),
 		(*Command_ChooseSenders)(nil),
+		(*Command_ConfirmFsync)(nil),
 		(*Command_AcceptLoss)(nil),
 		(*Command_AssignTargets)(nil),
 		(*Command_FitShards)(nil),
@@ -4763,7 +4831,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

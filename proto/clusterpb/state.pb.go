@@ -1642,6 +1642,8 @@ type Tenant struct {
 	ShardsFitted bool `protobuf:"varint,92,opt,name=shards_fitted,json=shardsFitted,proto3" json:"shards_fitted,omitempty"`
 	// Omitted unless a node has dropped blocks for disk space. Requires cluster version 6.
 	Drops *Drops `protobuf:"bytes,100,opt,name=drops,proto3" json:"drops,omitempty"`
+	// Omitted unless the tenant's durability is fsync. Requires cluster version 6.
+	Fsync *Fsync `protobuf:"bytes,101,opt,name=fsync,proto3" json:"fsync,omitempty"`
 	// Groups of identical senders, sorted by name. Requires cluster version 4.
 	SenderGroups          []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
 	FormerRetention       *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
@@ -1795,6 +1797,13 @@ func (x *Tenant) GetShardsFitted() bool {
 func (x *Tenant) GetDrops() *Drops {
 	if x != nil {
 		return x.Drops
+	}
+	return nil
+}
+
+func (x *Tenant) GetFsync() *Fsync {
+	if x != nil {
+		return x.Fsync
 	}
 	return nil
 }
@@ -2059,7 +2068,9 @@ type TenantSpec struct {
 	// Requires cluster version 5.
 	Shards *int64 `protobuf:"varint,114,opt,name=shards,proto3,oneof" json:"shards,omitempty"`
 	// If absent, the default options apply. Requires cluster version 6.
-	Otlp          *OTLPOptions `protobuf:"bytes,115,opt,name=otlp,proto3" json:"otlp,omitempty"`
+	Otlp *OTLPOptions `protobuf:"bytes,115,opt,name=otlp,proto3" json:"otlp,omitempty"`
+	// "write" or "fsync": what a replica does before it acknowledges samples. Requires cluster version 6.
+	Durability    *string `protobuf:"bytes,116,opt,name=durability,proto3,oneof" json:"durability,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2171,6 +2182,76 @@ func (x *TenantSpec) GetOtlp() *OTLPOptions {
 	return nil
 }
 
+func (x *TenantSpec) GetDurability() string {
+	if x != nil && x.Durability != nil {
+		return *x.Durability
+	}
+	return ""
+}
+
+// Fsync records since when all replicas fsync a tenant's samples before they acknowledge them.
+type Fsync struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Revision at which the setting was turned on.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Revision and time at which all members were known to use the setting; 0 until then.
+	Confirmed     uint64 `protobuf:"varint,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	SinceMs       int64  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fsync) Reset() {
+	*x = Fsync{}
+	mi := &file_clusterpb_state_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fsync) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fsync) ProtoMessage() {}
+
+func (x *Fsync) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fsync.ProtoReflect.Descriptor instead.
+func (*Fsync) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Fsync) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Fsync) GetConfirmed() uint64 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
+}
+
+func (x *Fsync) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
 // OTLPOptions configures the conversion of OTLP metrics to series.
 type OTLPOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2182,7 +2263,7 @@ type OTLPOptions struct {
 
 func (x *OTLPOptions) Reset() {
 	*x = OTLPOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2275,7 @@ func (x *OTLPOptions) String() string {
 func (*OTLPOptions) ProtoMessage() {}
 
 func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2288,7 @@ func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OTLPOptions.ProtoReflect.Descriptor instead.
 func (*OTLPOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
@@ -2233,7 +2314,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2326,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2339,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -2308,7 +2389,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2401,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2414,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -2354,7 +2435,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2447,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2460,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -2405,7 +2486,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2498,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2511,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -2502,7 +2583,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2514,7 +2595,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2527,7 +2608,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -2628,7 +2709,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2640,7 +2721,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2653,7 +2734,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -2729,7 +2810,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2741,7 +2822,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2754,7 +2835,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TenantToken) GetId() string {
@@ -2818,7 +2899,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2830,7 +2911,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2843,7 +2924,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -2921,7 +3002,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2933,7 +3014,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2946,7 +3027,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Purge) GetTenant() string {
@@ -3017,7 +3098,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3110,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3123,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -3093,7 +3174,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3186,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3199,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -3293,7 +3374,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3305,7 +3386,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3318,7 +3399,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Token) GetId() string {
@@ -3409,7 +3490,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3421,7 +3502,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3434,7 +3515,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TokenUse) GetName() string {
@@ -3470,7 +3551,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +3563,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3495,7 +3576,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -3566,7 +3647,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3578,7 +3659,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3672,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FieldChange) GetField() string {
@@ -3635,7 +3716,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3647,7 +3728,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3660,7 +3741,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Request) GetId() []byte {
@@ -3761,7 +3842,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3773,7 +3854,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3786,7 +3867,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Cluster) GetName() string {
@@ -3913,7 +3994,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4006,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4019,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -3977,7 +4058,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3989,7 +4070,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4002,7 +4083,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -4068,7 +4149,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4161,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4174,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -4132,7 +4213,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4225,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4238,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -4202,7 +4283,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4214,7 +4295,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4227,7 +4308,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -4275,7 +4356,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4287,7 +4368,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4300,7 +4381,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -4393,7 +4474,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4486,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4499,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -4653,7 +4734,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4746,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4759,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4706,7 +4787,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4799,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4812,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -4867,7 +4948,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	" \x03(\v2\x19.muster.cluster.v1.TargetR\atargets\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x91\a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc1\a\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -4891,7 +4972,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\vname_reused\x18[ \x01(\bR\n" +
 	"nameReused\x12#\n" +
 	"\rshards_fitted\x18\\ \x01(\bR\fshardsFitted\x12.\n" +
-	"\x05drops\x18d \x01(\v2\x18.muster.cluster.v1.DropsR\x05drops\x12C\n" +
+	"\x05drops\x18d \x01(\v2\x18.muster.cluster.v1.DropsR\x05drops\x12.\n" +
+	"\x05fsync\x18e \x01(\v2\x18.muster.cluster.v1.FsyncR\x05fsync\x12C\n" +
 	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\x12M\n" +
 	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
 	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\"o\n" +
@@ -4909,7 +4991,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12\x1a\n" +
 	"\bprevious\x18\x05 \x01(\tR\bprevious\x12\x17\n" +
 	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\x12&\n" +
-	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xc2\x05\n" +
+	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xf6\x05\n" +
 	"\n" +
 	"TenantSpec\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x127\n" +
@@ -4922,13 +5004,21 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x02ha\x18p \x01(\v2\x1c.muster.cluster.v1.HAOptionsR\x02ha\x123\n" +
 	"\x13bucket_retention_ms\x18q \x01(\x03H\x04R\x11bucketRetentionMs\x88\x01\x01\x12\x1b\n" +
 	"\x06shards\x18r \x01(\x03H\x05R\x06shards\x88\x01\x01\x122\n" +
-	"\x04otlp\x18s \x01(\v2\x1e.muster.cluster.v1.OTLPOptionsR\x04otlpB\x0f\n" +
+	"\x04otlp\x18s \x01(\v2\x1e.muster.cluster.v1.OTLPOptionsR\x04otlp\x12#\n" +
+	"\n" +
+	"durability\x18t \x01(\tH\x06R\n" +
+	"durability\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x19\n" +
 	"\x17_out_of_order_window_msB\x13\n" +
 	"\x11_future_window_msB\x13\n" +
 	"\x11_start_timestampsB\x16\n" +
 	"\x14_bucket_retention_msB\t\n" +
-	"\a_shards\"M\n" +
+	"\a_shardsB\r\n" +
+	"\v_durability\"\\\n" +
+	"\x05Fsync\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
+	"\tconfirmed\x18\x02 \x01(\x04R\tconfirmed\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"M\n" +
 	"\vOTLPOptions\x12>\n" +
 	"\x1bpromote_resource_attributes\x18\x01 \x03(\tR\x19promoteResourceAttributes\"\x82\x02\n" +
 	"\tHAOptions\x12\x1d\n" +
@@ -5243,7 +5333,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -5268,33 +5358,34 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*FormerRetention)(nil),   // 20: muster.cluster.v1.FormerRetention
 	(*SenderGroup)(nil),       // 21: muster.cluster.v1.SenderGroup
 	(*TenantSpec)(nil),        // 22: muster.cluster.v1.TenantSpec
-	(*OTLPOptions)(nil),       // 23: muster.cluster.v1.OTLPOptions
-	(*HAOptions)(nil),         // 24: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 25: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 26: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 27: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 28: muster.cluster.v1.Limits
-	(*Route)(nil),             // 29: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 30: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 31: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 32: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 33: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 34: muster.cluster.v1.Settings
-	(*Token)(nil),             // 35: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 36: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 37: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 38: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 39: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 40: muster.cluster.v1.Cluster
-	(*RetentionRaise)(nil),    // 41: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 42: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 43: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 44: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 45: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 46: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 47: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 48: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 49: muster.cluster.v1.SnapshotFooter
+	(*Fsync)(nil),             // 23: muster.cluster.v1.Fsync
+	(*OTLPOptions)(nil),       // 24: muster.cluster.v1.OTLPOptions
+	(*HAOptions)(nil),         // 25: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 26: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 27: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 28: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 29: muster.cluster.v1.Limits
+	(*Route)(nil),             // 30: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 31: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 32: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 33: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 34: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 35: muster.cluster.v1.Settings
+	(*Token)(nil),             // 36: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 37: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 38: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 39: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 40: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 41: muster.cluster.v1.Cluster
+	(*RetentionRaise)(nil),    // 42: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 43: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 44: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 45: muster.cluster.v1.LostHistory
+	(*CARotation)(nil),        // 46: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 47: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 48: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 49: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 50: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -5307,56 +5398,57 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	17, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
 	22, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	29, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	29, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	30, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	30, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	30, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	31, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
 	19, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
-	21, // 14: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
-	20, // 15: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	20, // 16: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	3,  // 17: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	28, // 18: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	26, // 19: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	5,  // 20: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	25, // 21: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	24, // 22: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	23, // 23: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
-	27, // 24: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	6,  // 25: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	18, // 26: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	33, // 27: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 28: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	22, // 29: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	20, // 30: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	20, // 31: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	8,  // 32: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	36, // 33: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	38, // 34: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	44, // 35: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	45, // 36: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	46, // 37: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	43, // 38: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	42, // 39: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	41, // 40: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	48, // 41: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	40, // 42: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	34, // 43: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	9,  // 44: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	11, // 45: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	12, // 46: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	13, // 47: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	18, // 48: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	31, // 49: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	35, // 50: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	37, // 51: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	39, // 52: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	49, // 53: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	32, // 54: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	23, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
+	21, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	20, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	20, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	3,  // 18: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	29, // 19: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	27, // 20: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 21: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	26, // 22: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	25, // 23: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	24, // 24: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
+	28, // 25: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 26: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	18, // 27: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	34, // 28: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 29: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	22, // 30: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	20, // 31: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	20, // 32: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	8,  // 33: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	37, // 34: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	39, // 35: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	45, // 36: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	46, // 37: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	47, // 38: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	44, // 39: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	43, // 40: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	42, // 41: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	49, // 42: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	41, // 43: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	35, // 44: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	9,  // 45: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	11, // 46: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	12, // 47: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	13, // 48: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	18, // 49: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	32, // 50: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	36, // 51: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	38, // 52: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	40, // 53: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	50, // 54: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	33, // 55: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -5365,12 +5457,12 @@ func file_clusterpb_state_proto_init() {
 		return
 	}
 	file_clusterpb_state_proto_msgTypes[13].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[15].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[16].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[18].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[17].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[19].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[25].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[38].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[20].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[26].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[39].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -5392,7 +5484,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -29,6 +29,7 @@ type comparison struct {
 	start    int64 // timestamp of the first samples
 	clusters [2]*fleet.Fleet
 	loads    [2]*load.Load
+	writes   [2]load.Answers // responses to the measured writes
 	table    io.Writer
 }
 
@@ -85,7 +86,14 @@ func (c *comparison) run(ctx context.Context, nodes int) (err error) {
 		return err
 	}
 	fmt.Fprintf(c.table, "work\tCPU time\tbaseline\tchange\t%.0f %% confidence interval\n", 100*confidence)
-	for _, q := range reads[1:] {
+	queries := reads[1:]
+	if c.fsync > 0 {
+		queries = nil
+		if _, err := c.clusters[0].Nodes[0].CLI(ctx, "settings", "set", "tenant_defaults.durability=fsync"); err != nil {
+			return err
+		}
+	}
+	for _, q := range queries {
 		if err := c.compareQuery(ctx, q); err != nil {
 			return fmt.Errorf("%s: %w", q.name, err)
 		}
@@ -156,7 +164,9 @@ func (c *comparison) compareWrites(ctx context.Context, rounds int) error {
 		if err := c.write(ctx, side, first, first+rounds); err != nil {
 			return err
 		}
-		if refused := c.loads[side].Take().Refused(); len(refused) > 0 {
+		answers := c.loads[side].Take()
+		c.writes[side] = append(c.writes[side], answers...)
+		if refused := answers.Refused(); len(refused) > 0 {
 			return fmt.Errorf("%s refused a write, so the clusters did different work: %d %.200s",
 				[]string{c.binary, c.baseline}[side], refused[0].Status, refused[0].Says)
 		}

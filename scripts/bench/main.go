@@ -43,6 +43,7 @@ type options struct {
 	dashboard       bool
 	pairs           bool
 	scaling         string
+	fsync           int
 	bursts          string
 	baseline        string
 	times           int
@@ -71,6 +72,7 @@ func main() {
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
 	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
+	flag.IntVar(&o.fsync, "fsync", 0, "compare the writes of this many tenants with and without durability: fsync, by alternating bursts")
 	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts or --scaling")
 	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts")
 	installed, _ := exec.LookPath("prometheus")
@@ -108,6 +110,9 @@ func run(ctx context.Context, o options) (err error) {
 		defer os.RemoveAll(o.dir)
 	}
 	fmt.Printf("machine: %s; %s; servers and generator share it\n", machine(), runtime.Version())
+	if o.fsync > 0 {
+		return measureFsync(ctx, o)
+	}
 	if o.bursts != "" {
 		return measureBursts(ctx, o)
 	}

@@ -34,6 +34,10 @@ func (s storage) Append(ctx context.Context, tenant string, incarnation uint64, 
 	return opening, born, err
 }
 
+func (s storage) Sync(ctx context.Context, tenant string, incarnation uint64) error {
+	return s.db.Sync(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation})
+}
+
 func (s storage) Uncount(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader) error {
 	return s.db.Uncount(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, share)
 }

@@ -84,6 +84,7 @@ func tenantOf(st *state.State, rules *relabelCache, t *clusterpb.Tenant) view.Te
 		Ring:             t.GetRoute().GetRing(),
 		Shards:           int(t.GetRoute().GetShards()),
 		Routed:           t.GetRoute().GetFrom(),
+		FsyncFrom:        t.GetFsync().GetRevision(),
 		FormerRoutes:     t.GetPastRoutes(),
 		Suspended:        t.GetState() == clusterpb.TenantState_TENANT_SUSPENDED,
 		OutOfOrderWindow: time.Duration(c.OutOfOrderWindow) * time.Millisecond,

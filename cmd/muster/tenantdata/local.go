@@ -78,6 +78,7 @@ func settingsOf(st *state.State, t *clusterpb.Tenant) tsdb.Settings {
 		Key:         tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()},
 		Retention:   time.Duration(c.Retention) * time.Millisecond,
 		ZeroSamples: c.ZeroSamples,
+		Fsync:       t.GetFsync() != nil,
 		Exemplars:   c.Limits.Exemplars,
 		Deleted:     st.Tenant(t.GetId()) == nil,
 	}

@@ -71,7 +71,7 @@ function ChangeLimits({ tenant, defaults, onClose }) {
   const [limits, setLimits] = useState(tenant.limits || {}), [ready, setReady] = useState(false), next = useRef(false)
   const path = '/tenants/' + encodeURIComponent(tenant.id)
   if (ready) {
-    const { ring, version, created, created_by, changed, changed_by, effective_defaults, ...spec } = tenant
+    const { ring, version, created, created_by, changed, changed_by, fsync_since, effective_defaults, ...spec } = tenant
     const flags = Object.keys(defaults).filter((name) => limits[name] !== tenant.limits?.[name]).map((name) => ` --${name.replaceAll('_', '-')} ${limits[name] ?? 'default'}`).join('')
     return html`
       <${Change} title=${'Change the limits of ' + tenant.id} verb="Apply" change=${{ method: 'PUT', path, body: { ...spec, limits }, ifVersion: version }}
@@ -108,6 +108,7 @@ function Settings({ of, id }) {
           ${row('local retention', 'retention', retention)}
           ${row('bucket retention', 'bucket_retention', retention)}
           ${row('out-of-order window', 'out_of_order_window')}
+          ${row('durability', 'durability', (d) => d !== 'fsync' ? d : t.fsync_since ? `fsync since ${t.fsync_since}` : 'fsync, waiting for all members')}
           ${row('identical senders', 'ha', (ha) => ha.enabled ? 'deduplicated' : 'not deduplicated')}
           ${row('promoted OTLP attributes', 'otlp', (otlp) => otlp.promote_resource_attributes?.join(', ') || 'none')}
           ${row('relabel rules', 'relabel', (rules) => rules.length || 'none')}
