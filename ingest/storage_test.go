@@ -16,12 +16,15 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/muster-metrics/muster/ingest/replica"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
 // promStorage is a Storage backed by one Prometheus TSDB per tenant.
 type promStorage struct {
+	replica.Storage // nil; supplies the methods that only a change of shards uses
+
 	t   testing.TB
 	dir string
 

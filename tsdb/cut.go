@@ -51,6 +51,7 @@ func (d *DB) cutDue(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		t.evicted.expire(d.cfg.Now())
 		e := t.peek()
 		if e == nil {
 			t.retryOpen()

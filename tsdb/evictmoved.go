@@ -96,6 +96,9 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 	if done.Found <= max(threshold, 0) {
 		return done, nil
 	}
+	if e.cfg.Quota(e.key).Series > 0 {
+		e.owner.Load().evicted.add(sel.hashes, e.cfg.Now())
+	}
 	// New blocks need disk space, and the WAL is not truncated until the next regular compaction.
 	if err := e.cfg.probeDisk(e.dir, max(e.cfg.MinFree, 0)+2*blockSegment); err != nil {
 		return done, err
@@ -128,7 +131,8 @@ const msgBlockFailed = "persist head portion: "
 
 // selection is a set of head series.
 type selection struct {
-	refs []storage.SeriesRef
+	hashes []uint64
+	refs   []storage.SeriesRef
 	// The newest field is the start time of the newest chunk of the selected series. That time
 	// falls into the last block that the eviction writes.
 	newest int64
@@ -152,7 +156,7 @@ func selectSeries(ctx context.Context, head *promtsdb.Head, moved func(hash uint
 		if len(metas) > 0 {
 			sel.newest = max(sel.newest, metas[len(metas)-1].MinTime)
 		}
-		sel.refs = append(sel.refs, ref)
+		sel.refs, sel.hashes = append(sel.refs, ref), append(sel.hashes, hash)
 	})
 	return sel, err
 }

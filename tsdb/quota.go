@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"sync"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -164,6 +167,86 @@ func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 		return errors.Join(errors.New("uncount"), err)
 	}
 	return nil
+}
+
+// FindActive reports for each series, given by its canonical labels, whether it counts towards the
+// tenant's series limit, or did so until it was recently evicted.
+func (u Usage) FindActive(ctx context.Context, key Key, series [][]byte) ([]bool, error) {
+	active := make([]bool, len(series))
+	t, err := u.d.find(key)
+	if err != nil {
+		return nil, fmt.Errorf("find active series: %w", err)
+	}
+	for i, raw := range series {
+		active[i] = t.evicted.has(viewLabels(raw).Hash())
+	}
+	if t.isIdle() {
+		return active, nil
+	}
+	e, err := t.enter(ctx, false)
+	if e == nil {
+		return active, err
+	}
+	defer t.release(e)
+	select {
+	case e.writing <- struct{}{}:
+	case <-ctx.Done():
+		return nil, fmt.Errorf("find active series: wait for the tenant's writes: %w", ctx.Err())
+	}
+	defer func() { <-e.writing }()
+	app := e.db.AppenderV2(ctx)
+	refs, _ := app.(storage.GetRef)
+	for i, raw := range series {
+		if ref, _ := refs.GetRef(viewLabels(raw), viewLabels(raw).Hash()); ref != 0 {
+			active[i] = !e.counter.isUncounted(ref)
+		}
+	}
+	return active, app.Rollback()
+}
+
+// evictedFor is how long an evicted series still counts as active.
+const evictedFor = time.Hour
+
+// evictedSeries remembers the series of a tenant with a series limit that EvictMoved has selected.
+type evictedSeries struct {
+	mu    sync.Mutex
+	until map[uint64]int64 // expiry in Unix milliseconds, by series hash
+}
+
+func (s *evictedSeries) add(hashes []uint64, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.until == nil {
+		s.until = make(map[uint64]int64, len(hashes))
+	}
+	for _, hash := range hashes {
+		s.until[hash] = now.Add(evictedFor).UnixMilli()
+	}
+}
+
+func (s *evictedSeries) has(hash uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.until[hash] != 0
+}
+
+func (s *evictedSeries) expire(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if maps.DeleteFunc(s.until, func(_ uint64, until int64) bool { return until < now.UnixMilli() }); len(s.until) == 0 {
+		s.until = nil
+	}
+}
+
+// Admit makes series, given by their canonical labels, count towards the tenant's series limit even if
+// they exceed it. Append then accepts their samples.
+func (d *DB) Admit(ctx context.Context, key Key, series [][]byte) error {
+	t, e, err := d.lockEngine(ctx, key)
+	if err != nil {
+		return fmt.Errorf("admit series of %s: %w", key, err)
+	}
+	defer t.unlockEngine(e)
+	return admit(ctx, e, series)
 }
 
 // limitedSeries returns the labels of all head series if the tenant has a series limit.

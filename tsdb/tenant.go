@@ -35,6 +35,7 @@ type tenant struct {
 	disk    diskUse
 	damage  damageChecks
 	files   *inventory
+	evicted evictedSeries
 
 	mu         sync.Mutex
 	settings   Settings

@@ -74,6 +74,9 @@ const (
 	// PromotedAttributes enables the setting that promotes OTLP resource attributes to labels. An
 	// older node would write the same data points to other series.
 	PromotedAttributes Feature = 6
+	// MovedSeries lets members ask each other which series are active, so that the series limit does not
+	// refuse them after a change of shards.
+	MovedSeries Feature = 6
 	// Durability enables the setting that makes replicas fsync samples before they acknowledge them.
 	Durability Feature = 6
 	// DroppedBlocks lets nodes delete blocks for disk space before their retention ends. An older node

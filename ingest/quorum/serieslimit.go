@@ -35,6 +35,12 @@ func (w *write) resolveLimitConflicts(ctx context.Context) bool {
 	}
 	w.replicated = true
 	w.writer.metrics.limitConflicts.Add(float64(len(series)))
+	w.resend(ctx, v, t, series)
+	return true
+}
+
+// resend sends each series in its next round.
+func (w *write) resend(ctx context.Context, v *view.View, t view.Tenant, series []uint32) {
 	rounds := map[uint8][]uint32{}
 	for _, n := range series {
 		rounds[w.quorum.series[n].round+1] = append(rounds[w.quorum.series[n].round+1], n)
@@ -42,7 +48,6 @@ func (w *write) resolveLimitConflicts(ctx context.Context) bool {
 	for round, list := range rounds {
 		w.send(ctx, v, t, list, round)
 	}
-	return true
 }
 
 // limitConflicts returns the series that have no quorum yet because one replica has stored them and

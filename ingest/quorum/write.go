@@ -48,6 +48,8 @@ type write struct {
 	replicated bool
 	question   bool // whether this only queries for HA duplicates; see Writer.Ask, which also explains dueBefore
 	dueBefore  int64
+	findActive bool   // whether the question asks for active series instead
+	active     []bool // by series, whether it is known to be active; nil until the former replicas are asked
 	quorum     *tracker
 	replies    *replyQueue
 	packer     peer.Packer
@@ -79,8 +81,11 @@ func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 		w.quorum.deferUndecided(nil)
 		return w.result()
 	}
-	w.send(ctx, r.View, r.Tenant, nil, 0)
+	w.send(ctx, r.View, r.Tenant, w.refuseNewIfFull(ctx), 0)
 	w.await(ctx, q.cfg.QuorumTimeout)
+	if w.resendMoved(ctx) {
+		w.await(ctx, q.cfg.QuorumTimeout)
+	}
 	if w.resolveLimitConflicts(ctx) {
 		w.await(ctx, limitConflictWait)
 	}
@@ -175,6 +180,7 @@ func (w *write) shareMessage(v *view.View, t view.Tenant, s *share) *peerpb.Shar
 		Tenant: w.ID, Incarnation: t.Incarnation, Ring: t.Ring,
 		Seen: v.Revision, Need: s.need, Repeat: w.MayBeStored || s.round > 0,
 		Replicated: w.replicated, Senders: w.sendersOf(s), Question: w.question, DueBefore: w.dueBefore,
+		FindActive: w.findActive, Active: w.activeIn(s),
 		// This timeout lets a slow replica store the share after the write has completed, but makes
 		// it respond before the stream is considered dead.
 		TimeoutMs: uint32((w.writer.cfg.Peers.MaxAge / 2).Milliseconds()),

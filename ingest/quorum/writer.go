@@ -47,6 +47,7 @@ type Writer struct {
 	ownBytes atomic.Int64 // size of the shares of completed writes that still wait for the local storage
 	// Starts caches the start timestamps that all replicas have stored.
 	Starts StartCache
+	full   fullTenants
 
 	life context.Context // cancelled by Close
 	end  context.CancelFunc

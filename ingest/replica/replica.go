@@ -88,6 +88,13 @@ func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerp
 	if end != nil {
 		defer func() { end(res) }()
 	}
+	if s.FindActive {
+		var err error
+		if res.Outcomes, err = rep.findInactive(ctx, s); err != nil {
+			res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
+		}
+		return res
+	}
 	if s.Question {
 		rep.answer(ctx, s, res)
 		return res
@@ -138,6 +145,9 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 		return
 	}
 	scan, err := checkShare(s, own, h)
+	if err == nil && len(s.Active) > 0 {
+		err = rep.admitActive(ctx, s)
+	}
 	if err != nil {
 		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
 		return

@@ -28,6 +28,11 @@ type Storage interface {
 	// although this node may have stored them. They count as new series when their next sample
 	// arrives.
 	Uncount(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader) error
+	// FindActive reports for each series, given by its encoded labels, whether it counts against the
+	// series limit, or did so until it recently moved away.
+	FindActive(ctx context.Context, tenant string, incarnation uint64, series [][]byte) ([]bool, error)
+	// Admit counts series against the series limit even if they exceed it, so that Append accepts them.
+	Admit(ctx context.Context, tenant string, incarnation uint64, series [][]byte) error
 	// ReadSeries calls the visit callback with iterators that together cover each series' samples
 	// in [mint, maxt]. Series are identified by their encoded labels. An iterator is valid only
 	// during the call.

@@ -47,6 +47,8 @@ type View struct {
 	// RecordsFills is true if the releases of all members support recording in the control state that an
 	// HA standby's samples were stored in place of the preferred sender's.
 	RecordsFills bool
+	// FindsActive is true if all members can report which series are active on them.
+	FindsActive bool
 	// SplitLabel is the label that names the tenant of a series; "" if all series of a request
 	// belong to one tenant.
 	SplitLabel string

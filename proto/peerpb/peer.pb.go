@@ -277,6 +277,12 @@ type Share struct {
 	// In a coverage check: the sender counts as lagging if it has missed a scrape due before this
 	// time, in Unix milliseconds.
 	DueBefore int64 `protobuf:"varint,95,opt,name=due_before,json=dueBefore,proto3" json:"due_before,omitempty"`
+	// With `question`: the share asks which series count towards the tenant's series limit on the store.
+	// The first sample of every other series gets SERIES_LIMIT. Requires cluster version 6.
+	FindActive bool `protobuf:"varint,110,opt,name=find_active,json=findActive,proto3" json:"find_active,omitempty"`
+	// One entry per frame, or none. True if the series is active on its former replicas, so that the
+	// series limit does not apply. Requires cluster version 6.
+	Active []bool `protobuf:"varint,111,rep,packed,name=active,proto3" json:"active,omitempty"`
 	// Concatenated canonical series frames. See ingest/wire/frame.go for the layout.
 	Frames []byte `protobuf:"bytes,15,opt,name=frames,proto3" json:"frames,omitempty"`
 	// The frames compressed as one S2 block, sent instead of `frames`. Used only if the receiver
@@ -428,6 +434,20 @@ func (x *Share) GetDueBefore() int64 {
 		return x.DueBefore
 	}
 	return 0
+}
+
+func (x *Share) GetFindActive() bool {
+	if x != nil {
+		return x.FindActive
+	}
+	return false
+}
+
+func (x *Share) GetActive() []bool {
+	if x != nil {
+		return x.Active
+	}
+	return nil
 }
 
 func (x *Share) GetFrames() []byte {
@@ -1972,7 +1992,7 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\xf1\x03\n" +
+	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\xaa\x04\n" +
 	"\x05Share\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12 \n" +
@@ -1994,7 +2014,10 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\asenders\x18] \x03(\aR\asenders\x12\x1a\n" +
 	"\bquestion\x18^ \x01(\bR\bquestion\x12\x1d\n" +
 	"\n" +
-	"due_before\x18_ \x01(\x03R\tdueBefore\x12\x16\n" +
+	"due_before\x18_ \x01(\x03R\tdueBefore\x12\x1f\n" +
+	"\vfind_active\x18n \x01(\bR\n" +
+	"findActive\x12\x16\n" +
+	"\x06active\x18o \x03(\bR\x06active\x12\x16\n" +
 	"\x06frames\x18\x0f \x01(\fR\x06frames\x12\x16\n" +
 	"\x06packed\x18\x10 \x01(\fR\x06packed\x12 \n" +
 	"\vtraceparent\x18d \x01(\tR\vtraceparent\"\x91\x02\n" +

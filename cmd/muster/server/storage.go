@@ -42,6 +42,14 @@ func (s storage) Uncount(ctx context.Context, tenant string, incarnation uint64,
 	return s.db.Uncount(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, share)
 }
 
+func (s storage) FindActive(ctx context.Context, tenant string, incarnation uint64, series [][]byte) ([]bool, error) {
+	return s.db.Usage().FindActive(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, series)
+}
+
+func (s storage) Admit(ctx context.Context, tenant string, incarnation uint64, series [][]byte) error {
+	return s.db.Admit(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, series)
+}
+
 func (s storage) ReadSeries(ctx context.Context, tenant string, incarnation uint64, series [][]byte, mint, maxt int64, visit func(int, chunkenc.Iterator)) error {
 	err := s.db.ReadSeries(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, series, mint, maxt, visit)
 	if errors.Is(err, tsdb.ErrUnknownTenant) { // the tenant was just created and has no samples on this node

@@ -48,6 +48,7 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 		AutoCreate:   st.Settings().GetAutoCreateTenants(),
 		FloatsOnly:   !st.Supports(state.NonFloatSamples),
 		RecordsFills: st.Supports(state.RecordedFills),
+		FindsActive:  st.Supports(state.MovedSeries),
 		SplitLabel:   st.Settings().GetSplitTenantLabel(),
 		Admit:        v.admit,
 		Tenant: func(id string) (view.Tenant, bool) {
