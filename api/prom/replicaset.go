@@ -123,10 +123,11 @@ func (s *replicaSet) addMissing() bool {
 			}
 			continue
 		}
+		_, isBucket := from.from.(*bucketSeries) // its blocks may come from different members
 		for k, c := range from.at.chunks {
 			isIn := func(all []chunk) bool { return k < len(all) && c.equal(all[k]) }
 			if !isIn(own) && !slices.ContainsFunc(s.active[:i], func(o cursor) bool { return isIn(o.at.chunks) }) {
-				if s.merged = append(s.merged, c); i > 0 || c.isRuling() { // the members have different chunks, so their values may conflict
+				if s.merged = append(s.merged, c); i > 0 || isBucket || c.isRuling() { // the members have different chunks, so their values may conflict
 					s.current.votes = &s.query.votes
 				}
 			}

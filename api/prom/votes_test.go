@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -157,5 +158,19 @@ func TestAnAnswerIsNotCompleteIfAReplicaWithAGapDecidesAValue(t *testing.T) {
 		}
 		b.members[2].write(key, disputedSeries, sample{ms(time.Second), 5})
 		require.Contains(t, b.members[1].query("a", "m").requireComplete(t), `"5"`)
+	})
+}
+
+func TestATieInTheBucketGetsAWarningAfterTheReplicasHaveExpired(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		other := seriesAt("", 20*oneDay)
+		other.Chunk.Chunk = chunkenc.NewXORChunk()
+		app, _ := other.Chunk.Chunk.Appender()
+		app.Append(0, ms(20*oneDay), 9)
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("", 20*oneDay)), blockOf("a", "n2", other)).Address)
+		b.AddTenant("a")
+		got := b.members[0].query("a", "m[30d]")
+		require.False(t, got.complete)
+		require.Equal(t, []string{undecidedText(disputedSeries.String())}, got.Warnings)
 	})
 }

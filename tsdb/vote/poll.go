@@ -96,6 +96,8 @@ func (p *Poll) compare(v, o Value) (lead int, outvoted bool) {
 			return min(lead, -other), false
 		}
 		return lead, lead < 0
+	case v.isOnlyInBucket() && o.isOnlyInBucket() && !o.isPlaceholder(): // an upload found no majority
+		return -1, false
 	case v.isOnlyInBucket() || o.isOnlyInBucket():
 		lead = size(v.Holders) - size(o.Holders)
 		return lead, lead < 0
@@ -106,15 +108,18 @@ func (p *Poll) compare(v, o Value) (lead int, outvoted bool) {
 	return lead - size(p.Abstainers()), false
 }
 
-// margin returns how many more nodes vote for v than have only o. A stale marker or a series' initial
-// zero is expected to be followed by a real value, and does not count against it.
+// margin returns how many more nodes vote for v than have only o.
 func margin(v, o Value) int {
 	against := size(o.Voters &^ v.Holders)
-	if against == 0 || o.Hash == 0 || o.Hash == value.StaleNaN {
+	if against == 0 || o.isPlaceholder() {
 		return math.MaxInt
 	}
 	return size(v.Voters) - against
 }
+
+// isPlaceholder reports whether v may be a stale marker or a series' initial zero, after which replicas
+// accept a real value.
+func (v Value) isPlaceholder() bool { return v.Hash == 0 || v.Hash == value.StaleNaN }
 
 func (v Value) isOnlyInBucket() bool { return v.Holders == 0 && !v.Tied }
 
