@@ -190,7 +190,7 @@ func (i *Ingester) limits(v *view.View, tenant string, t view.Tenant) wire.Limit
 		FloatsOnly:  v.FloatsOnly,
 		SamplesOnly: v.FloatsOnly,
 		MinTime:     now.Add(-t.MaxAge()).UnixMilli(),
-		LateTime:    v.LateTime(now),
+		LateTime:    min(v.LateTime(now), now.Add(-t.OutOfOrderWindow).UnixMilli()),
 		MaxTime:     now.Add(t.FutureWindow).UnixMilli(),
 		Starts:      i.wantedStarts(v, tenant, t, now),
 		Grouping:    ha.Grouping(t, now),

@@ -93,6 +93,13 @@ func (t *Table) Open() []Epoch {
 	return open
 }
 
+// LastClosed returns the newest revision, up to the given one, at which epochs were closed, or 0.
+func (t *Table) LastClosed(revision uint64) uint64 {
+	all := t.closings()
+	n, _ := slices.BinarySearch(all, revision+1)
+	return all[n-1]
+}
+
 // Settled reports whether all ended epochs of a slot are closed, which allows the slot to change
 // again.
 func (t *Table) Settled(slot int) bool {

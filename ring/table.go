@@ -42,6 +42,8 @@ type Table struct {
 	// The spans function groups the table's epochs lazily, on the first read. While slots are
 	// moving, a table may be replaced after half a second without ever being read.
 	spans func() []Span
+	// closings returns the distinct values of Span.Closed in ascending order, starting with 0.
+	closings func() []uint64
 	// The parts map caches the results of For and Since by partKey.
 	parts sync.Map
 	// Only results of For and Since have the following fields.
@@ -70,6 +72,13 @@ func New(slots []Slot, ended []Epoch) (*Table, error) {
 func newTable(slots []Slot, p past, sum uint64) *Table {
 	t := &Table{slots: slots, past: p, sum: sum}
 	t.spans = sync.OnceValue(func() []Span { return spansOf(t) })
+	t.closings = sync.OnceValue(func() (all []uint64) {
+		for s := range t.Spans() {
+			all = append(all, s.Closed)
+		}
+		slices.Sort(all)
+		return slices.Compact(all)
+	})
 	return t
 }
 

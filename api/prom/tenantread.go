@@ -108,7 +108,7 @@ func (i *tenantRead) check(v *completeness, now int64) {
 		v.outdated = true
 		return
 	}
-	reach, known := st.Reach(), map[ring.Store][]coverage.Copy{}
+	reach, known := st.ReachOf(t), map[ring.Store][]coverage.Copy{}
 	view := coverage.View{State: st, Now: now, Tenant: i.tenant, Copies: func(s ring.Store) []coverage.Copy {
 		if known[s] == nil {
 			known[s] = i.copies(st, s, reach)
@@ -211,7 +211,7 @@ func (i *tenantRead) addWarnings(v *completeness, p coverage.Part) {
 	for _, s := range p.Stores(coverage.Cut, coverage.Fetched) {
 		for _, a := range i.answers[s] {
 			for _, g := range a.GetGaps() {
-				if gap := coverage.GapOf(g, v.state.Reach()); gap.Level != coverage.Damaged && gap.Touches(p.Period) {
+				if gap := coverage.GapOf(g, v.state.ReachOf(v.state.Tenant(i.tenant))); gap.Level != coverage.Damaged && gap.Touches(p.Period) {
 					v.powerCuts[powerCut{s, g.GetMinTime(), g.GetMaxTime()}] = true
 				}
 			}

@@ -178,7 +178,7 @@ func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.
 	if s == f.self {
 		answer := prom.StoreAnswer(nil, f.cfg.Data.Status(key))
 		answer.Watermarks = f.cfg.Watermarks.Answer(key)
-		own := coverage.CopyOf(s, answer, f.st.Reach())
+		own := coverage.CopyOf(s, answer, f.st.ReachOf(f.st.TenantWithData(key.Tenant)))
 		own.Silent = own.Silent || !f.announced[f.cfg.Node]
 		return []coverage.Copy{own}
 	}
@@ -249,7 +249,7 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 	f.copies[p] = map[tsdb.Key]coverage.Copy{}
 	for key, all := range responses {
 		if len(all) == requests[key] {
-			f.copies[p][key] = worstOf(node, all, f.st.Reach())
+			f.copies[p][key] = worstOf(node, all, f.st.ReachOf(f.st.TenantWithData(key.Tenant)))
 		}
 	}
 	return cmp.Or(context.Cause(ctx), errors.Join(errs...))

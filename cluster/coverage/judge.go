@@ -121,14 +121,17 @@ type View struct {
 	State *state.State
 	// Now is the cluster time in Unix milliseconds.
 	Now int64
-	// Tenant selects which operator-accepted data losses apply. The empty string selects only the
-	// losses accepted for all tenants.
+	// Tenant selects the windows and the operator-accepted data losses that apply. The empty string
+	// selects the default windows, and the losses accepted for all tenants.
 	Tenant string
 	// Copies returns the copies of a store, or nil if no member has its data.
 	Copies func(of ring.Store) []Copy
 	// Skip, if not nil, excludes from the check the groups of epochs for which it returns true.
 	Skip func(*ring.Span) bool
 }
+
+// Reach returns the mapping from write times to the timestamps of the tenant's samples.
+func (v View) Reach() ring.Reach { return v.State.ReachOf(v.State.TenantWithData(v.Tenant)) }
 
 // Judge divides the source's slots and time range into parts in which the replicas' state is
 // constant, and reports for each whether it can be read completely.
@@ -152,8 +155,8 @@ func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 	switch s.Kind {
 	case Epochs:
 		replica := func(of ring.Store, p ring.Period) bool { return whole(ring.Target{Store: of}, p) }
-		for _, m := range s.Table().Complete(s.Period, sinceAny(v.State.Reach(), v.Now), replica) {
-			if v.Skip != nil && v.Skip(m.Span) {
+		for _, m := range s.Table().Complete(s.Period, sinceAny(v.Reach(), v.Now), replica) {
+			if m.Span.Closed != 0 && m.Span.Closed <= s.After || v.Skip != nil && v.Skip(m.Span) {
 				continue
 			}
 			if !slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return whole(t, m.Period) }) {

@@ -42,6 +42,9 @@ type Source struct {
 	Period ring.Period
 	// Shards holds the tenant's slots of the ring (see ring.Table.For). It is nil for all slots.
 	Shards *ring.Table
+	// After excludes the epochs that were closed at or before this revision, which precedes the
+	// tenant's route. Tenants for which it excludes the same epochs have the same value.
+	After uint64
 }
 
 // Table returns the slots that may have the samples. The source must be of the kind Epochs.
@@ -69,7 +72,7 @@ func UnexpiredSources(st *state.State, t *clusterpb.Tenant, p ring.Period, now, 
 	if p.Begin > p.End {
 		return nil
 	}
-	reach := st.Reach()
+	reach := st.ReachOf(t)
 	out := recoveries(st, p, reach)
 	forgotten := func(r *state.Ring, p ring.Period, ms int64) {
 		until := reach(ring.Period{Begin: ms, End: ms}).End
@@ -137,6 +140,8 @@ func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reac
 			source := Source{Kind: Epochs, Ring: rg, Period: common}
 			if table := st.TableOf(t, r); table != rg.Table {
 				source.Shards = table
+			} else {
+				source.After = table.LastClosed(r.GetFrom())
 			}
 			out = append(out, source)
 		}

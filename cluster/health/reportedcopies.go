@@ -1,6 +1,8 @@
 package health
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
@@ -12,11 +14,13 @@ import (
 // allCopies records which nodes have a copy of each store's data and which time ranges each copy is
 // missing, for all tenants, as reported in the members' heartbeats.
 type allCopies struct {
-	reach   ring.Reach
+	st      *state.State
 	byStore map[ring.Store][]reportedCopy
 	// The named field holds the ID hashes of the tenants whose replication must be checked
 	// individually, because a report or an accepted loss refers to them.
 	named map[uint32]bool
+	// byWindows maps encoded window periods to the first unnamed tenant that has them.
+	byWindows map[string]string
 }
 
 type reportedCopy struct {
@@ -34,7 +38,7 @@ type reportedCopy struct {
 const anyRing = 0
 
 func newAllCopies(s *state.State) *allCopies {
-	c := &allCopies{reach: s.Reach(), byStore: make(map[ring.Store][]reportedCopy, len(s.Members())), named: map[uint32]bool{}}
+	c := &allCopies{st: s, byWindows: map[string]string{}, byStore: make(map[ring.Store][]reportedCopy, len(s.Members())), named: map[uint32]bool{}}
 	for _, l := range s.Cluster().GetAcceptedLosses() {
 		if l.GetTenant() != "" {
 			c.named[coverage.ShortName(l.GetTenant())] = true
@@ -133,9 +137,25 @@ func (c *allCopies) add(of ring.Store, one reportedCopy) {
 	}
 }
 
-// classOf returns the tenant's ID if its replication must be checked individually, and "" if the
-// result for all tenants applies to it.
+// classOf returns the ID of the tenant whose result applies to t. That is t itself if it is named,
+// "" if it has the default windows, and otherwise the first tenant with the same windows.
 func (c *allCopies) classOf(t *clusterpb.Tenant) string {
+	switch {
+	case c.nameOf(t) != "":
+		return t.GetId()
+	case len(t.GetWindows()) == 0:
+		return ""
+	}
+	var key []byte
+	for _, p := range t.GetWindows() {
+		key = fmt.Appendln(key, p.GetPastMs(), p.GetFutureMs(), p.GetBeginMs(), p.GetEndMs())
+	}
+	c.byWindows[string(key)] = cmp.Or(c.byWindows[string(key)], t.GetId())
+	return c.byWindows[string(key)]
+}
+
+// nameOf returns the tenant's ID if a report or an accepted loss refers to it, and "" otherwise.
+func (c *allCopies) nameOf(t *clusterpb.Tenant) string {
 	if c.named[coverage.ShortName(t.GetId())] {
 		return t.GetId()
 	}
@@ -145,7 +165,7 @@ func (c *allCopies) classOf(t *clusterpb.Tenant) string {
 // The of method returns a function that looks up a store's copies for one tenant and ring. For the
 // tenant "", the copies list only the missing time ranges that apply to all tenants.
 func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage.Copy {
-	known := map[ring.Store][]coverage.Copy{}
+	known, reach := map[ring.Store][]coverage.Copy{}, c.st.ReachOf(c.st.TenantWithData(tenant))
 	return func(of ring.Store) []coverage.Copy {
 		out, ok := known[of]
 		if ok {
@@ -153,7 +173,7 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 		}
 		for _, one := range c.byStore[of] {
 			closed := one.closed.truncated || one.closed.has(tenant)
-			next := coverage.Copy{Node: one.node, Silent: one.silent || closed, Gaps: gapsOf(one.gaps, tenant, ringID, c.reach)}
+			next := coverage.Copy{Node: one.node, Silent: one.silent || closed, Gaps: gapsOf(one.gaps, tenant, ringID, reach)}
 			if len(one.watermarks) > 0 {
 				next.Backfills = map[uint64][]coverage.Gap{}
 			}

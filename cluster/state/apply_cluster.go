@@ -46,6 +46,7 @@ func initCluster(e *edit, c *clusterpb.InitCluster) (uint64, *clusterpb.Refusal)
 	addHash(e, kindCluster, e.next.cluster)
 	e.next.settings = settings
 	addHash(e, kindSettings, settings)
+	e.recordAllWindows()
 
 	m := e.newMember(c.GetMember(), c.GetStoreId())
 	m.State, m.Activated = clusterpb.MemberState_ACTIVE, e.rev
@@ -83,14 +84,6 @@ func (e *edit) setCluster(f func(*clusterpb.Cluster)) {
 	e.next.cluster = next
 }
 
-// widenWindow updates the cluster's record of the widest range of sample timestamps (out-of-order
-// window plus future window) that any tenant has ever accepted.
-func (e *edit) widenWindow(window int64) {
-	if window > e.next.cluster.GetWidestWindowMs() {
-		e.setCluster(func(c *clusterpb.Cluster) { c.WidestWindowMs = window })
-	}
-}
-
 // raiseVersion raises the cluster version.
 func raiseVersion(e *edit, c *clusterpb.RaiseVersion) (uint64, *clusterpb.Refusal) {
 	from := e.next.Version()
@@ -98,6 +91,13 @@ func raiseVersion(e *edit, c *clusterpb.RaiseVersion) (uint64, *clusterpb.Refusa
 		return 0, Invalid("version", "the cluster speaks version %d already: its version never falls", from)
 	}
 	e.setCluster(func(cl *clusterpb.Cluster) { cl.Version = c.GetVersion() })
+	if e.next.Supports(TenantWindows) && len(e.next.cluster.GetWindows()) == 0 {
+		widest := e.next.WidestWindow()
+		e.setCluster(func(cl *clusterpb.Cluster) {
+			cl.Windows = []*clusterpb.WindowPeriod{{PastMs: widest, FutureMs: widest}}
+		})
+		e.recordAllWindows()
+	}
 	e.changed.Settings = true
 	e.setEvent("cluster version raised", fmt.Sprint(c.GetVersion()), fmt.Sprintf("from %d: every member speaks it", from))
 	return e.rev, nil

@@ -130,8 +130,8 @@ func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Re
 	next.Version = e.rev
 	// The index of token hashes needs no change: the tombstone had the same tokens.
 	e.next.tombstones = remove(e, e.next.tombstones, []byte(c.GetId()), kindTombstone)
+	next.Windows = e.recordWindows(next)
 	e.setTenant(next)
-	e.widenWindow(e.next.TenantConfig(next).window())
 	e.setEvent("tenant undeleted", next.GetId(), fmt.Sprintf("incarnation %d", next.GetIncarnation()))
 	return e.rev, nil
 }

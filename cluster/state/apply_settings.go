@@ -43,7 +43,7 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	next.FormerBucketRetention = e.delayRetention(was.bucket(), is.bucket(), old.GetFormerBucketRetention(), c.GetNow())
 	subtractHash(e, kindSettings, old)
 	addHash(e, kindSettings, next)
-	recomputeWidestWindow(e)
+	e.recordAllWindows()
 	e.keepDefaultExpiry(was.ConfiguredRetention)
 	if was.Shards != is.Shards {
 		if r := e.applyDefaultShards(); r != nil {
@@ -63,20 +63,6 @@ func checkUnchanged(field, was, is string) *clusterpb.Refusal {
 		return nil
 	}
 	return Invalid(field, "%s is %q for as long as the cluster lives: blocks in the bucket carry it", field, was)
-}
-
-// recomputeWidestWindow updates the cluster's record of the widest range of accepted sample
-// timestamps. It checks every tenant, because new defaults can widen the range of a tenant that
-// overrides only one of the out-of-order and future windows.
-func recomputeWidestWindow(e *edit) {
-	widest := resolveConfig(nil, e.next.settings.GetTenantDefaults()).window()
-	e.next.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		if t.GetSpec() != nil {
-			widest = max(widest, e.next.TenantConfig(t).window())
-		}
-		return true
-	})
-	e.widenWindow(widest)
 }
 
 // fillSettings returns a new cluster's settings with defaults for the required fields.

@@ -44,8 +44,8 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	if r != nil {
 		return 0, r
 	}
+	next.Windows = e.recordWindows(next)
 	e.setTenant(next)
-	e.widenWindow(e.next.TenantConfig(next).window())
 	e.setEvent("tenant changed", next.GetId(), "")
 	return e.rev, nil
 }
@@ -70,8 +70,8 @@ func createTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) 
 	e.setFirstShards(t)
 	e.noteReusedName(t)
 	e.dropTombstone(e.next.Tombstone(c.GetId()))
+	t.Windows = e.recordWindows(t)
 	e.setTenant(t)
-	e.widenWindow(e.next.TenantConfig(t).window())
 	e.setEvent("tenant created", t.GetId(), detail)
 	return e.rev, nil
 }

@@ -79,6 +79,9 @@ const (
 	MovedSeries Feature = 6
 	// Durability enables the setting that makes replicas fsync samples before they acknowledge them.
 	Durability Feature = 6
+	// TenantWindows records when each tenant had which out-of-order and future windows. An older node
+	// would acknowledge any tenant's late samples within the widest window of all tenants.
+	TenantWindows Feature = 6
 	// DroppedBlocks lets nodes delete blocks for disk space before their retention ends. An older node
 	// would mark query results without these blocks as complete.
 	DroppedBlocks Feature = 6

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ring"
 )
 
 // Durations in milliseconds.
@@ -42,43 +41,6 @@ func DefaultSettings() *clusterpb.Settings {
 		},
 		DeadAfterMs:         30 * minute,
 		MoveSeriesPerSecond: 20_000,
-	}
-}
-
-// Lateness returns the maximum age, in milliseconds, that samples can have had on arrival if they
-// were written in the given time range. Reads must query the stores that received writes up to that
-// long after the queried time. A node must commit AcceptLate before it accepts older samples.
-func (s *clusterFacts) Lateness(begin, end int64) int64 {
-	late := s.WidestWindow()
-	for _, p := range s.cluster.GetLatePeriods() {
-		if p.GetBeginMs() <= end && begin <= p.GetEndMs() {
-			late = max(late, p.GetLatenessMs())
-		}
-	}
-	// A cluster recovery may have lost an AcceptLate command, so assume that late samples were accepted
-	// during the period whose changes were lost.
-	if s.Supports(LateSamples) {
-		for _, l := range s.cluster.GetLostHistory() {
-			if l.GetSinceMs() <= end && begin <= l.GetTimeMs() {
-				late = max(late, OutageBacklog)
-			}
-		}
-	}
-	return late
-}
-
-// clockSlack is the allowance for clock skew and latency between a sample's timestamp and its write
-// time, on top of the tenant's windows, in milliseconds.
-const clockSlack = 2 * 60 * 1000
-
-// Reach returns a function that maps a range of write times to the range of timestamps that the
-// written samples can have. Samples can be older than every tenant's out-of-order window only if
-// they were written while the cluster accepted late samples.
-func (s *clusterFacts) Reach() ring.Reach {
-	usual := s.WidestWindow()
-	return func(written ring.Period) ring.Period {
-		w := written.Widen(clockSlack)
-		return ring.Period{Begin: w.Begin - s.Lateness(w.Begin, w.End), End: w.End + usual}
 	}
 }
 

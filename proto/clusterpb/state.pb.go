@@ -1648,8 +1648,10 @@ type Tenant struct {
 	SenderGroups          []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
 	FormerRetention       *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
 	FormerBucketRetention *FormerRetention `protobuf:"bytes,80,opt,name=former_bucket_retention,json=formerBucketRetention,proto3" json:"former_bucket_retention,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The periods in which the tenant had wider windows than the defaults. Requires cluster version 6.
+	Windows       []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tenant) Reset() {
@@ -1829,6 +1831,94 @@ func (x *Tenant) GetFormerBucketRetention() *FormerRetention {
 	return nil
 }
 
+func (x *Tenant) GetWindows() []*WindowPeriod {
+	if x != nil {
+		return x.Windows
+	}
+	return nil
+}
+
+// WindowPeriod bounds the timestamps of the samples that were written in a period.
+type WindowPeriod struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How far a timestamp may be before and after the time of its write, in milliseconds.
+	PastMs   int64 `protobuf:"varint,1,opt,name=past_ms,json=pastMs,proto3" json:"past_ms,omitempty"`
+	FutureMs int64 `protobuf:"varint,2,opt,name=future_ms,json=futureMs,proto3" json:"future_ms,omitempty"`
+	// Bounds of the write time, in Unix milliseconds; 0 means no bound.
+	BeginMs int64 `protobuf:"varint,3,opt,name=begin_ms,json=beginMs,proto3" json:"begin_ms,omitempty"`
+	EndMs   int64 `protobuf:"varint,4,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	// Revision at which the windows were changed; 0 if they are current. The period ends once all
+	// members have applied that revision.
+	Replaced      uint64 `protobuf:"varint,5,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WindowPeriod) Reset() {
+	*x = WindowPeriod{}
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WindowPeriod) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WindowPeriod) ProtoMessage() {}
+
+func (x *WindowPeriod) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WindowPeriod.ProtoReflect.Descriptor instead.
+func (*WindowPeriod) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *WindowPeriod) GetPastMs() int64 {
+	if x != nil {
+		return x.PastMs
+	}
+	return 0
+}
+
+func (x *WindowPeriod) GetFutureMs() int64 {
+	if x != nil {
+		return x.FutureMs
+	}
+	return 0
+}
+
+func (x *WindowPeriod) GetBeginMs() int64 {
+	if x != nil {
+		return x.BeginMs
+	}
+	return 0
+}
+
+func (x *WindowPeriod) GetEndMs() int64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
+func (x *WindowPeriod) GetReplaced() uint64 {
+	if x != nil {
+		return x.Replaced
+	}
+	return 0
+}
+
 // Drops records which of a tenant's samples nodes may have deleted for disk space, before their
 // retention ended. Times are Unix milliseconds and never decrease.
 type Drops struct {
@@ -1845,7 +1935,7 @@ type Drops struct {
 
 func (x *Drops) Reset() {
 	*x = Drops{}
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1947,7 @@ func (x *Drops) String() string {
 func (*Drops) ProtoMessage() {}
 
 func (x *Drops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1960,7 @@ func (x *Drops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drops.ProtoReflect.Descriptor instead.
 func (*Drops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Drops) GetBeforeMs() int64 {
@@ -1908,7 +1998,7 @@ type FormerRetention struct {
 
 func (x *FormerRetention) Reset() {
 	*x = FormerRetention{}
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +2010,7 @@ func (x *FormerRetention) String() string {
 func (*FormerRetention) ProtoMessage() {}
 
 func (x *FormerRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +2023,7 @@ func (x *FormerRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerRetention.ProtoReflect.Descriptor instead.
 func (*FormerRetention) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FormerRetention) GetRetentionMs() int64 {
@@ -1973,7 +2063,7 @@ type SenderGroup struct {
 
 func (x *SenderGroup) Reset() {
 	*x = SenderGroup{}
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2075,7 @@ func (x *SenderGroup) String() string {
 func (*SenderGroup) ProtoMessage() {}
 
 func (x *SenderGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2088,7 @@ func (x *SenderGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SenderGroup.ProtoReflect.Descriptor instead.
 func (*SenderGroup) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SenderGroup) GetName() string {
@@ -2077,7 +2167,7 @@ type TenantSpec struct {
 
 func (x *TenantSpec) Reset() {
 	*x = TenantSpec{}
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2179,7 @@ func (x *TenantSpec) String() string {
 func (*TenantSpec) ProtoMessage() {}
 
 func (x *TenantSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2192,7 @@ func (x *TenantSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSpec.ProtoReflect.Descriptor instead.
 func (*TenantSpec) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TenantSpec) GetRetentionMs() int64 {
@@ -2203,7 +2293,7 @@ type Fsync struct {
 
 func (x *Fsync) Reset() {
 	*x = Fsync{}
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2305,7 @@ func (x *Fsync) String() string {
 func (*Fsync) ProtoMessage() {}
 
 func (x *Fsync) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2318,7 @@ func (x *Fsync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fsync.ProtoReflect.Descriptor instead.
 func (*Fsync) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Fsync) GetRevision() uint64 {
@@ -2263,7 +2353,7 @@ type OTLPOptions struct {
 
 func (x *OTLPOptions) Reset() {
 	*x = OTLPOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +2365,7 @@ func (x *OTLPOptions) String() string {
 func (*OTLPOptions) ProtoMessage() {}
 
 func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +2378,7 @@ func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OTLPOptions.ProtoReflect.Descriptor instead.
 func (*OTLPOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
@@ -2314,7 +2404,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2326,7 +2416,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2339,7 +2429,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -2389,7 +2479,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2491,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2504,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -2435,7 +2525,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2447,7 +2537,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2460,7 +2550,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -2486,7 +2576,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2498,7 +2588,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2511,7 +2601,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -2583,7 +2673,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2595,7 +2685,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2608,7 +2698,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -2709,7 +2799,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2721,7 +2811,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2734,7 +2824,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -2810,7 +2900,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2912,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2925,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TenantToken) GetId() string {
@@ -2899,7 +2989,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2911,7 +3001,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2924,7 +3014,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -3002,7 +3092,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3014,7 +3104,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3027,7 +3117,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Purge) GetTenant() string {
@@ -3098,7 +3188,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3110,7 +3200,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3123,7 +3213,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -3174,7 +3264,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3186,7 +3276,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3199,7 +3289,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -3374,7 +3464,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3476,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3489,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Token) GetId() string {
@@ -3490,7 +3580,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3502,7 +3592,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3515,7 +3605,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TokenUse) GetName() string {
@@ -3551,7 +3641,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3563,7 +3653,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3576,7 +3666,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -3647,7 +3737,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +3749,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +3762,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FieldChange) GetField() string {
@@ -3716,7 +3806,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3818,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +3831,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Request) GetId() []byte {
@@ -3812,7 +3902,7 @@ type Cluster struct {
 	NextStore      uint64 `protobuf:"varint,5,opt,name=next_store,json=nextStore,proto3" json:"next_store,omitempty"`
 	CreatedMs      int64  `protobuf:"varint,6,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	// The widest out-of-order plus future window that any tenant has had, in milliseconds.
-	// Completeness checks widen periods by this amount.
+	// Before cluster version 6, completeness checks widen periods by this amount.
 	WidestWindowMs int64 `protobuf:"varint,7,opt,name=widest_window_ms,json=widestWindowMs,proto3" json:"widest_window_ms,omitempty"`
 	// Revision ranges that lost nodes may have used for other changes. A recovered cluster continues
 	// above them.
@@ -3835,14 +3925,16 @@ type Cluster struct {
 	NamesInBucket []string `protobuf:"bytes,91,rep,name=names_in_bucket,json=namesInBucket,proto3" json:"names_in_bucket,omitempty"`
 	// Tenants have automatic shards by default, instead of all slots. It is set in clusters that were
 	// created with cluster version 5.
-	AutoShards    bool `protobuf:"varint,92,opt,name=auto_shards,json=autoShards,proto3" json:"auto_shards,omitempty"`
+	AutoShards bool `protobuf:"varint,92,opt,name=auto_shards,json=autoShards,proto3" json:"auto_shards,omitempty"`
+	// The history of the default windows, oldest first. Requires cluster version 6.
+	Windows       []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3854,7 +3946,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3867,7 +3959,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Cluster) GetName() string {
@@ -3982,6 +4074,13 @@ func (x *Cluster) GetAutoShards() bool {
 	return false
 }
 
+func (x *Cluster) GetWindows() []*WindowPeriod {
+	if x != nil {
+		return x.Windows
+	}
+	return nil
+}
+
 // RetentionRaise records an increase of the default retention, for the tenants that used it.
 type RetentionRaise struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -3994,7 +4093,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4006,7 +4105,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4019,7 +4118,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -4058,7 +4157,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4169,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4182,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -4149,7 +4248,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4161,7 +4260,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4174,7 +4273,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -4213,7 +4312,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4324,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4337,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -4283,7 +4382,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4295,7 +4394,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4308,7 +4407,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -4356,7 +4455,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4368,7 +4467,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4381,7 +4480,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -4474,7 +4573,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4486,7 +4585,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4499,7 +4598,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -4734,7 +4833,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4746,7 +4845,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4759,7 +4858,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4787,7 +4886,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4898,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4911,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -4948,7 +5047,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	" \x03(\v2\x19.muster.cluster.v1.TargetR\atargets\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc1\a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xfc\a\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -4976,7 +5075,14 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x05fsync\x18e \x01(\v2\x18.muster.cluster.v1.FsyncR\x05fsync\x12C\n" +
 	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\x12M\n" +
 	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
-	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\"o\n" +
+	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\x129\n" +
+	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\"\x92\x01\n" +
+	"\fWindowPeriod\x12\x17\n" +
+	"\apast_ms\x18\x01 \x01(\x03R\x06pastMs\x12\x1b\n" +
+	"\tfuture_ms\x18\x02 \x01(\x03R\bfutureMs\x12\x19\n" +
+	"\bbegin_ms\x18\x03 \x01(\x03R\abeginMs\x12\x15\n" +
+	"\x06end_ms\x18\x04 \x01(\x03R\x05endMs\x12\x1a\n" +
+	"\breplaced\x18\x05 \x01(\x04R\breplaced\"o\n" +
 	"\x05Drops\x12\x1b\n" +
 	"\tbefore_ms\x18\x01 \x01(\x03R\bbeforeMs\x12.\n" +
 	"\x13discarded_before_ms\x18\x02 \x01(\x03R\x11discardedBeforeMs\x12\x19\n" +
@@ -5187,7 +5293,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\xd8\x05\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\x93\x06\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -5208,7 +5314,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\rdefault_raise\x18Z \x01(\v2!.muster.cluster.v1.RetentionRaiseR\fdefaultRaise\x12&\n" +
 	"\x0fnames_in_bucket\x18[ \x03(\tR\rnamesInBucket\x12\x1f\n" +
 	"\vauto_shards\x18\\ \x01(\bR\n" +
-	"autoShards\"X\n" +
+	"autoShards\x129\n" +
+	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\"X\n" +
 	"\x0eRetentionRaise\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
 	"\x11expired_before_ms\x18\x02 \x01(\x03R\x0fexpiredBeforeMs\"\xbd\x01\n" +
@@ -5333,7 +5440,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -5354,38 +5461,39 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*Epoch)(nil),             // 16: muster.cluster.v1.Epoch
 	(*Target)(nil),            // 17: muster.cluster.v1.Target
 	(*Tenant)(nil),            // 18: muster.cluster.v1.Tenant
-	(*Drops)(nil),             // 19: muster.cluster.v1.Drops
-	(*FormerRetention)(nil),   // 20: muster.cluster.v1.FormerRetention
-	(*SenderGroup)(nil),       // 21: muster.cluster.v1.SenderGroup
-	(*TenantSpec)(nil),        // 22: muster.cluster.v1.TenantSpec
-	(*Fsync)(nil),             // 23: muster.cluster.v1.Fsync
-	(*OTLPOptions)(nil),       // 24: muster.cluster.v1.OTLPOptions
-	(*HAOptions)(nil),         // 25: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 26: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 27: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 28: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 29: muster.cluster.v1.Limits
-	(*Route)(nil),             // 30: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 31: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 32: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 33: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 34: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 35: muster.cluster.v1.Settings
-	(*Token)(nil),             // 36: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 37: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 38: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 39: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 40: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 41: muster.cluster.v1.Cluster
-	(*RetentionRaise)(nil),    // 42: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 43: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 44: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 45: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 46: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 47: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 48: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 49: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 50: muster.cluster.v1.SnapshotFooter
+	(*WindowPeriod)(nil),      // 19: muster.cluster.v1.WindowPeriod
+	(*Drops)(nil),             // 20: muster.cluster.v1.Drops
+	(*FormerRetention)(nil),   // 21: muster.cluster.v1.FormerRetention
+	(*SenderGroup)(nil),       // 22: muster.cluster.v1.SenderGroup
+	(*TenantSpec)(nil),        // 23: muster.cluster.v1.TenantSpec
+	(*Fsync)(nil),             // 24: muster.cluster.v1.Fsync
+	(*OTLPOptions)(nil),       // 25: muster.cluster.v1.OTLPOptions
+	(*HAOptions)(nil),         // 26: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 27: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 28: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 29: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 30: muster.cluster.v1.Limits
+	(*Route)(nil),             // 31: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 32: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 33: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 34: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 35: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 36: muster.cluster.v1.Settings
+	(*Token)(nil),             // 37: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 38: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 39: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 40: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 41: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 42: muster.cluster.v1.Cluster
+	(*RetentionRaise)(nil),    // 43: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 44: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 45: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 46: muster.cluster.v1.LostHistory
+	(*CARotation)(nil),        // 47: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 48: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 49: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 50: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 51: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -5397,58 +5505,60 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	16, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
 	17, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
-	22, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	30, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	30, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	31, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	19, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
-	23, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
-	21, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
-	20, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	20, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	3,  // 18: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	29, // 19: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	27, // 20: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	5,  // 21: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	26, // 22: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	25, // 23: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	24, // 24: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
-	28, // 25: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	6,  // 26: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	18, // 27: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	34, // 28: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 29: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	22, // 30: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	20, // 31: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	20, // 32: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	8,  // 33: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	37, // 34: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	39, // 35: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	45, // 36: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	46, // 37: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	47, // 38: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	44, // 39: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	43, // 40: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	42, // 41: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	49, // 42: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	41, // 43: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	35, // 44: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	9,  // 45: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	11, // 46: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	12, // 47: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	13, // 48: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	18, // 49: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	32, // 50: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	36, // 51: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	38, // 52: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	40, // 53: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	50, // 54: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	33, // 55: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	23, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	31, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	31, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	32, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	20, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
+	24, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
+	22, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	21, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	21, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	19, // 18: muster.cluster.v1.Tenant.windows:type_name -> muster.cluster.v1.WindowPeriod
+	3,  // 19: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	30, // 20: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	28, // 21: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 22: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	27, // 23: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	26, // 24: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	25, // 25: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
+	29, // 26: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 27: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	18, // 28: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	35, // 29: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 30: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	23, // 31: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	21, // 32: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	21, // 33: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	8,  // 34: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	38, // 35: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	40, // 36: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	46, // 37: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	47, // 38: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	48, // 39: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	45, // 40: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	44, // 41: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	43, // 42: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	19, // 43: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	50, // 44: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	42, // 45: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	36, // 46: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	9,  // 47: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	11, // 48: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	12, // 49: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	13, // 50: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	18, // 51: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	33, // 52: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	37, // 53: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	39, // 54: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	41, // 55: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	51, // 56: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	34, // 57: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -5456,13 +5566,13 @@ func file_clusterpb_state_proto_init() {
 	if File_clusterpb_state_proto != nil {
 		return
 	}
-	file_clusterpb_state_proto_msgTypes[13].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[16].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[14].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[17].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[19].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[18].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[20].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[26].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[39].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[21].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[27].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[40].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -5484,7 +5594,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

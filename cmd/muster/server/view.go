@@ -69,7 +69,7 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 			// The limit on sample age changes at times taken from the leader's clock. This node's clock may be
 			// slightly behind, so also consider the limit that applies one second from now. Reads allow a larger
 			// margin.
-			return time.Duration(st.Lateness(at.UnixMilli(), at.Add(time.Second).UnixMilli())) * time.Millisecond
+			return time.Duration(st.AcceptedAge(at.UnixMilli(), at.Add(time.Second).UnixMilli())) * time.Millisecond
 		}
 	}
 	if own := st.StoreByID(v.storeID[:]); own != nil && st.Holder(ring.Store(own.GetNumber())) != nil {
