@@ -36,6 +36,8 @@ type Config struct {
 	// samples, and its heartbeats report each control state revision as in use as soon as it is
 	// applied.
 	Local Local
+	// NewestSample returns the timestamp of the newest sample that this node has stored, or 0. It may be nil.
+	NewestSample func() int64
 	// Clock is this node's wall clock, which is compared with the other members' clocks. Default
 	// time.Now.
 	Clock   func() time.Time

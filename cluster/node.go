@@ -137,7 +137,7 @@ func (n *Node) assemble() {
 	n.joins = &entry.Service{Name: name, Version: n.cfg.Version, Timing: t, Log: log, Door: door, Raft: n.raft, Members: n.members, Certs: n.certs, Cluster: n}
 	n.Formation = &entry.Formation{
 		Name: name, DataDir: n.cfg.Dir, Version: n.cfg.Version, StoreID: n.cfg.StoreID, Member: n.cfg.member, Timing: t, Log: log, Door: door,
-		Raft: n.raft, Members: n.members, Certs: n.certs, Generation: n.generation,
+		Raft: n.raft, Members: n.members, Certs: n.certs, Generation: n.generation, NewestSample: n.cfg.NewestSample,
 	}
 	n.schedule = backup.NewSchedule(filepath.Join(n.cfg.Dir, "snapshots"), n.cfg.Snapshots, func(w io.Writer) error {
 		_, err := n.WriteSnapshot(n.ctx, w, true)
@@ -221,6 +221,7 @@ func (n *Node) startLoops(e *consensus.Engine) {
 	e.Go(func(ctx context.Context) { n.tasks.Run(ctx, e) })
 	e.Go(func(ctx context.Context) { n.members.Seek(ctx, n.Leader) })
 	e.Go(n.proposals.keepAddress)
+	e.Go(func(ctx context.Context) { n.ReportFormerState(ctx, n) })
 	e.Go(func(ctx context.Context) { n.disk.Run(ctx, t.Report, n.log) })
 	e.Go(func(ctx context.Context) { consensus.SuspectLeader(ctx, e, t.Heartbeat, n.log) })
 	e.Go(func(ctx context.Context) { n.watchdog.Run(ctx, e, t.Report, t.Patience) })

@@ -49,12 +49,13 @@ func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period
 		if !epoch.Touches(period) {
 			continue
 		}
-		need := ReadQuorum(g.Replicas.Len(), g.Quorum)
+		need := g.Need()
 		common := Period{max(epoch.Begin, period.Begin), min(epoch.End, period.End)}
 		have := 0
 		var silent []Store
-		for r := range g.Replicas.Len() {
-			if st := g.Replicas.At(r); answered(st, common) {
+		var room [MaxReplicas]Store
+		for _, st := range append(g.Replicas.Append(room[:0]), g.Others...) {
+			if answered(st, common) {
 				have++
 			} else {
 				silent = append(silent, st)
@@ -73,7 +74,7 @@ func (t *Table) Stores(period Period, reach Reach) []Store {
 	var out []Store
 	for g := range t.Spans() {
 		if reach(g.Written).Touches(period) {
-			out = g.Replicas.Append(out)
+			out = append(g.Replicas.Append(out), g.Others...)
 			for _, target := range g.Targets {
 				out = append(out, target.Store)
 			}

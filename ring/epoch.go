@@ -17,6 +17,9 @@ type Epoch struct {
 	ClosedAt int64
 	// Targets lists the stores that backfill the epoch's samples after it is closed.
 	Targets []Target
+	// Others lists the stores, apart from Replicas, that may have been replicas under changes that a
+	// cluster recovery lost. Any Quorum of them and Replicas may have acknowledged a sample.
+	Others []Store
 }
 
 // lastWrite returns the time after which no write can start in the epoch. This can be later than

@@ -11,6 +11,7 @@ type Span struct {
 	Replicas Set
 	Quorum   int
 	Targets  []Target
+	Others   []Store // see Epoch.Others
 	Slots    []int
 	// Written is the time range in which writes could start in these epochs, in Unix milliseconds.
 	// A slot's oldest epoch has no start, and an epoch that is not closed has no end.
@@ -40,13 +41,21 @@ func (s *Span) Assigned(st Store) uint64 {
 	return 0
 }
 
+// Sources returns the stores that may have acknowledged the samples of these epochs.
+func (s *Span) Sources() []Store { return append(s.Replicas.Append(nil), s.Others...) }
+
+// Need returns the read quorum among the Sources.
+func (s *Span) Need() int { return ReadQuorum(s.Replicas.Len()+len(s.Others), s.Quorum) }
+
 // Holds reports whether a store is a replica of these epochs or receives them by backfill.
-func (s *Span) Holds(st Store) bool { return s.Replicas.Has(st) || s.Assigned(st) != 0 }
+func (s *Span) Holds(st Store) bool {
+	return s.Replicas.Has(st) || s.Assigned(st) != 0 || slices.Contains(s.Others, st)
+}
 
 // Holders returns the replicas of these epochs, followed by the other stores that receive them by
 // backfill.
 func (s *Span) Holders() []Store {
-	all := s.Replicas.Append(nil)
+	all := s.Sources()
 	for _, t := range s.Targets {
 		if !slices.Contains(all, t.Store) {
 			all = append(all, t.Store)
@@ -83,27 +92,27 @@ func spansOf(t *Table) (spans []Span) {
 		quorum   int
 		written  Period
 		closed   uint64
-		targets  string
+		holders  string
 	}
 	index := map[key]int{}
-	add := func(k key, slot int, targets []Target) {
-		k.targets = string(appendTargets(nil, targets))
+	add := func(k key, slot int, targets []Target, others []Store) {
+		k.holders = string(appendHolders(nil, targets, others))
 		i, ok := index[k]
 		if !ok {
 			i, index[k] = len(spans), len(spans)
-			spans = append(spans, Span{Replicas: k.replicas, Quorum: k.quorum, Targets: targets, Written: k.written, Closed: k.closed})
+			spans = append(spans, Span{Replicas: k.replicas, Quorum: k.quorum, Targets: targets, Others: others, Written: k.written, Closed: k.closed})
 		}
 		spans[i].Slots = append(spans[i].Slots, slot)
 	}
 	for i := range t.slots {
 		s, begin := &t.slots[i], beginningOfTime
 		for _, e := range t.past.slots[i] {
-			add(key{replicas: e.Replicas, quorum: e.Quorum, written: Period{begin, e.lastWrite()}, closed: e.Closed}, i, e.Targets)
+			add(key{replicas: e.Replicas, quorum: e.Quorum, written: Period{begin, e.lastWrite()}, closed: e.Closed}, i, e.Targets, e.Others)
 			if e.End > e.Begin {
 				begin = e.End
 			}
 		}
-		add(key{replicas: s.Replicas, quorum: s.Quorum, written: Period{begin, endOfTime}}, i, nil)
+		add(key{replicas: s.Replicas, quorum: s.Quorum, written: Period{begin, endOfTime}}, i, nil, nil)
 	}
 	return spans
 }

@@ -18,13 +18,16 @@ func (s *Slot) sum(i int) uint64 {
 
 func (e *Epoch) sum() uint64 {
 	sum := sumOf(e.Replicas, 'E', uint64(e.Slot), uint64(e.Quorum), e.From, e.To, uint64(e.Begin), uint64(e.End), e.Closed, uint64(e.ClosedAt))
-	if len(e.Targets) == 0 { // an epoch without a backfill must hash as it did in releases that had no backfill
+	if len(e.Targets)+len(e.Others) == 0 { // an epoch without a backfill must hash as it did in releases that had no backfill
 		return sum
 	}
-	return xxhash.Sum64(appendTargets(binary.LittleEndian.AppendUint64(nil, sum), e.Targets))
+	return xxhash.Sum64(appendHolders(binary.LittleEndian.AppendUint64(nil, sum), e.Targets, e.Others))
 }
 
-func appendTargets(b []byte, targets []Target) []byte {
+func appendHolders(b []byte, targets []Target, others []Store) []byte {
+	for _, st := range others {
+		b = append(binary.AppendUvarint(b, uint64(st)), 0) // no target has revision 0
+	}
 	for _, t := range targets {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(t.Store)), t.Revision)
 	}

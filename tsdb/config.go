@@ -136,6 +136,8 @@ type Settings struct {
 	// Deleted is true for a deleted tenant that can still be restored. Its samples are kept and
 	// compacted, but reads and writes are refused.
 	Deleted bool
+	// Restored lets the tenant replace a later incarnation, whose creation a cluster recovery has lost.
+	Restored bool
 }
 
 func (c Config) withDefaults() Config {

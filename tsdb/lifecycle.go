@@ -239,7 +239,7 @@ func (d *DB) setTenant(s Settings) {
 	}
 	d.mu.Lock()
 	old := d.tenants[s.Tenant]
-	late := old != nil && old.key.Incarnation > s.Incarnation || d.leaving[s.Key] != nil
+	late := old != nil && old.key.Incarnation > s.Incarnation && !s.Restored || d.leaving[s.Key] != nil
 	if d.closed || late {
 		d.mu.Unlock()
 		return

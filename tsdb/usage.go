@@ -29,6 +29,14 @@ type Usage struct{ d *DB }
 // Usage returns the accessor for usage reports.
 func (d *DB) Usage() Usage { return Usage{d} }
 
+// NewestSample returns the newest timestamp in the heads of the open tenants, or 0.
+func (u Usage) NewestSample() (newest int64) {
+	for _, key := range u.d.Keys() {
+		u.d.ifOpen(key, func(e *engine) { newest = max(newest, e.db.Head().MaxTime()) })
+	}
+	return newest
+}
+
 // A Part selects the series of a tenant that this store reports on, so that each series is counted
 // by exactly one store.
 type Part struct {

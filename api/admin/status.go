@@ -186,7 +186,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addCopies(st, health.CoverageOf(st, healths, now))
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)
-	o.addZones(st, sure)
+	o.addZones(st, sure, now)
 	o.addRefusals(healths)
 	o.addLosses(healths)
 	o.addUnpromoted(st, healths)

@@ -189,6 +189,12 @@ func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []
 		slices.Sort(absent)
 		note = fmt.Sprintf("the slot assignments from %s to %s were lost when the cluster was recovered, so every member must respond: missing %s",
 			timeText(source.Period.Begin), timeText(source.Period.End), storeNames(st, slices.Compact(absent)))
+	case source.Kind == coverage.Unreported:
+		slices.Sort(absent)
+		note = fmt.Sprintf("the cluster was recovered, and too few of its nodes have rejoined to know where the samples from %s to %s are: missing %s",
+			timeText(source.Period.Begin), timeText(source.Period.End), storeNames(st, slices.Compact(absent)))
+	case source.Kind == coverage.Unrecovered:
+		note = fmt.Sprintf("an earlier tenant %q, with samples before %s, was lost when the cluster was recovered", i.tenant, until)
 	case source.Ring == nil:
 		note = fmt.Sprintf("the rings of tenant %q before %s are no longer known", i.tenant, until)
 	default:

@@ -160,14 +160,14 @@ func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 				continue
 			}
 			if !slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return whole(t, m.Period) }) {
-				parts = v.split(parts, Part{Source: s.Within(m.Period), Span: m.Span, Need: m.Need}, m.Span.Replicas.Append(nil)...)
+				parts = v.split(parts, Part{Source: s.Within(m.Period), Span: m.Span, Need: m.Need}, m.Span.Sources()...)
 			}
 		}
 	case Recovery:
-		for _, m := range v.State.Members() {
-			parts = v.split(parts, Part{Source: s, Need: 1}, state.StoreOf(m.GetStore()))
-		}
-	case Forgotten:
+		return v.judgeMembers(s)
+	case Unreported:
+		return v.judgeReports(s)
+	case Forgotten, Unrecovered:
 		parts = v.split(parts, Part{Source: s, Need: 1}, 0) // the stores are unknown, so use store number 0, which never has a copy
 	}
 	return parts

@@ -27,9 +27,14 @@ type Kind int
 const (
 	// Epochs is the normal kind of Source: the ring's epochs list the stores that may have the samples.
 	Epochs Kind = iota
-	// Recovery means that a cluster recovery lost the history of slot moves, so any member may have
-	// the samples.
+	// Recovery means that a recovery before cluster version 6 lost the history of slot moves, so any
+	// member may have the samples. Later recoveries record epochs instead.
 	Recovery
+	// Unreported means that too few nodes have returned after a cluster recovery to know the members,
+	// tenants and write quorums of the lost time.
+	Unreported
+	// Unrecovered means that a cluster recovery lost an earlier tenant with the same ID.
+	Unrecovered
 	// Forgotten means that the stores are unknown: the control state has dropped the epochs or the
 	// tenant's former ring assignments, although the tenant's retention is unlimited.
 	Forgotten
@@ -45,6 +50,8 @@ type Source struct {
 	// After excludes the epochs that were closed at or before this revision, which precedes the
 	// tenant's route. Tenants for which it excludes the same epochs have the same value.
 	After uint64
+	// Lost is the recovery that a source of the kinds Recovery and Unreported refers to.
+	Lost *clusterpb.LostHistory
 }
 
 // Table returns the slots that may have the samples. The source must be of the kind Epochs.
@@ -73,7 +80,7 @@ func UnexpiredSources(st *state.State, t *clusterpb.Tenant, p ring.Period, now, 
 		return nil
 	}
 	reach := st.ReachOf(t)
-	out := recoveries(st, p, reach)
+	out := recoveries(st, t, p, reach)
 	forgotten := func(r *state.Ring, p ring.Period, ms int64) {
 		until := reach(ring.Period{Begin: ms, End: ms}).End
 		if ms != 0 && p.Begin < until {
@@ -112,9 +119,6 @@ func Stores(st *state.State, t *clusterpb.Tenant, p ring.Period) map[ring.Store]
 func Routes(st *state.State, t *clusterpb.Tenant, p ring.Period) []Source {
 	return routes(st, t, p, sinceAny(st.Reach(), -FarTime-1))
 }
-
-// IsRecovered reports whether a cluster recovery lost epochs that may have samples in a period.
-func IsRecovered(st *state.State, p ring.Period) bool { return len(recoveries(st, p, st.Reach())) > 0 }
 
 // sinceAny wraps a mapping from write times to sample timestamps so that it tolerates wrong clocks.
 // A start time in the future was recorded by a clock that was ahead, so the range is treated as
@@ -157,17 +161,6 @@ func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reac
 			closed = max(r.GetEndMs(), r.GetClosedMs())
 		}
 		add(r, closed)
-	}
-	return out
-}
-
-// recoveries returns the parts of a period for which a cluster recovery lost the history of slot
-// moves.
-func recoveries(st *state.State, p ring.Period, reach ring.Reach) (out []Source) {
-	for _, l := range st.Cluster().GetLostHistory() {
-		if common, ok := Intersect(p, reach(PeriodOf(l.GetSinceMs(), l.GetTimeMs()))); ok {
-			out = append(out, Source{Kind: Recovery, Period: common})
-		}
 	}
 	return out
 }

@@ -48,7 +48,7 @@ func (p *Planner) Assign(r *state.Ring) *clusterpb.AssignTargets {
 			continue
 		}
 		a := &clusterpb.Assignment{Slot: uint32(e.Slot), To: e.To}
-		for _, s := range p.newTargets(r, &ring.Span{Replicas: e.Replicas, Quorum: e.Quorum, Targets: e.Targets, Slots: []int{e.Slot}, Closed: e.Closed}) {
+		for _, s := range p.newTargets(r, &ring.Span{Replicas: e.Replicas, Quorum: e.Quorum, Targets: e.Targets, Others: e.Others, Slots: []int{e.Slot}, Closed: e.Closed}) {
 			a.Stores = append(a.Stores, uint32(s))
 		}
 		if len(a.GetStores()) > 0 {
@@ -65,15 +65,70 @@ func (p *Planner) LacksTargets(r *state.Ring, s *ring.Span) bool { return len(p.
 // newTargets returns the additional stores to which a group of epochs must be backfilled. It
 // chooses them for the group's first slot.
 func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
-	need, holders := ring.ReadQuorum(s.Replicas.Len(), s.Quorum), s.Holders()
+	holders := s.Holders()
 	staying := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return !p.Stays(s, st) })
-	// Epochs that closed before the oldest tenant was created have no samples, so it does not
-	// matter if they had too few replicas.
-	enough := func() bool { return len(staying) >= r.RF() || p.oldestTenant() > cmp.Or(s.Closed, math.MaxUint64-1) }
 	departed := len(staying) < len(holders)
-	if need == 0 || !departed && enough() {
+	if s.Need() == 0 {
 		return nil
 	}
+	if len(s.Others) > 0 {
+		// While the nodes of a restored cluster return, the first ones would get all slots.
+		awaited := slices.DeleteFunc(slices.Clone(staying), func(st ring.Store) bool { return p.st.Store(st).GetAwaited() == 0 })
+		if len(awaited) >= s.Quorum {
+			return nil
+		}
+		// The replicas are unknown, so only targets count as copies.
+		staying = slices.DeleteFunc(staying, func(st ring.Store) bool { return s.Assigned(st) == 0 })
+	}
+	if departed || len(staying) < r.RF() {
+		added = p.missingCopies(r, s, staying, departed)
+	}
+	if target := p.zoneTarget(r, s, staying, added); target != 0 {
+		added = append(added, target)
+	}
+	if len(added) > 0 && !departed && p.IsEmpty(s) {
+		return nil
+	}
+	return added
+}
+
+// IsEmpty reports whether a group of epochs has no samples, because it closed before the oldest tenant
+// was created.
+func (p *Planner) IsEmpty(s *ring.Span) bool {
+	return p.oldestTenant() > cmp.Or(s.Closed, math.MaxUint64-1)
+}
+
+// zoneTarget returns a target outside the zone whose failure would make closed epochs unreadable although
+// they tolerate the failure of any one node, or 0. It prefers a replica, which has nearly all samples
+// already. It returns 0 if new samples depend on that zone too.
+func (p *Planner) zoneTarget(r *state.Ring, s *ring.Span, staying, added []ring.Store) ring.Store {
+	holders := slices.Compact(slices.Sorted(slices.Values(slices.Concat(staying, added))))
+	zoneOf := func(st ring.Store) string { return p.st.Holder(st).GetZone() }
+	tolerance := func(stores []ring.Store) int {
+		replicas := slices.DeleteFunc(slices.Clone(stores), func(st ring.Store) bool { return s.Assigned(st) != 0 || slices.Contains(added, st) })
+		return len(stores) - len(replicas) + max(0, len(replicas)-s.Need()+1) - 1
+	}
+	for _, h := range holders {
+		if s.Closed == 0 || zoneOf(h) == "" {
+			continue
+		}
+		outside := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return zoneOf(st) == zoneOf(h) })
+		if tolerance(outside) >= 0 || tolerance(holders) < 1 ||
+			len(slices.DeleteFunc(p.st.Eligible(r), func(n ring.Node) bool { return n.Zone == zoneOf(h) })) < r.Quorum() {
+			continue
+		}
+		for _, st := range append(outside, p.bestTarget(r, s.Slots[0], holders)) {
+			if m := p.st.Holder(st); state.Eligible(m) && !state.IsAway(m) && m.GetZone() != zoneOf(h) {
+				return st
+			}
+		}
+	}
+	return 0
+}
+
+// missingCopies returns the targets that restore the replication factor of a group of epochs, given its
+// holders that stay, and whether any holder has departed.
+func (p *Planner) missingCopies(r *state.Ring, s *ring.Span, staying []ring.Store, departed bool) (added []ring.Store) {
 	replicas := slices.DeleteFunc(slices.Clone(staying), func(st ring.Store) bool { return s.Assigned(st) != 0 })
 	for len(staying) < r.RF() {
 		target := p.bestTarget(r, s.Slots[0], staying)
@@ -88,7 +143,7 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	// as a new epoch.
 	for len(replicas) > 0 {
 		targets := len(staying) - len(replicas)
-		if (targets > 0 || !departed) && targets+max(0, len(replicas)-need+1) >= min(r.Quorum(), len(staying)) {
+		if (targets > 0 || !departed) && targets+max(0, len(replicas)-s.Need()+1) >= min(r.Quorum(), len(staying)) {
 			break
 		}
 		if state.Eligible(p.st.Holder(replicas[0])) {
@@ -113,8 +168,9 @@ func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 		return false
 	case p.st.BucketIsEnough(store):
 		return true
-	case m == nil: // after a cluster is restored from a snapshot, its nodes have a day to rejoin
-		return s.GetAwaited() != 0 && s.GetLost() == 0 && len(recoveries) > 0 && p.now-recoveries[len(recoveries)-1].GetTimeMs() < state.Day
+	case m == nil: // after a cluster is restored from a snapshot, its nodes have a day to rejoin, unless their loss is accepted
+		accepted := slices.ContainsFunc(p.st.Cluster().GetAcceptedLosses(), func(l *clusterpb.AcceptedLoss) bool { return l.GetStore() == uint32(store) })
+		return !accepted && s.GetAwaited() != 0 && s.GetLost() == 0 && len(recoveries) > 0 && p.now-recoveries[len(recoveries)-1].GetTimeMs() < state.Day
 	case m.GetState() == clusterpb.MemberState_REMOVING:
 		return s.GetEmptied() == 0 && len(p.st.StoresKeptBy(store)) == 0
 	default:

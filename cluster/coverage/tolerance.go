@@ -10,22 +10,22 @@ import (
 
 // Tolerance returns how many arbitrary nodes may fail before queries for these slots and this time
 // range fail with 503. It is negative if they already fail.
-func (p Part) Tolerance() int { return p.toleranceWithout(0) }
+func (p Part) Tolerance() int { return p.toleranceWithout() }
 
 // Needs reports whether queries for these slots and this time range would fail with 503 without the
-// given node.
-func (p Part) Needs(node ring.Store) bool { return p.toleranceWithout(node) < 0 }
+// given nodes.
+func (p Part) Needs(nodes ...ring.Store) bool { return p.toleranceWithout(nodes...) < 0 }
 
-func (p Part) toleranceWithout(node ring.Store) int {
+func (p Part) toleranceWithout(nodes ...ring.Store) int {
 	if p.Verdict >= Unavailable {
 		return -1
 	}
 	// Each store with a finished backfill can serve the samples alone, so each adds one tolerated failure.
 	// The replicas on other nodes add the number of failures that they can survive without losing their
 	// read quorum.
-	without, targets := []ring.Store{node}, 0
+	without, targets := slices.Clone(nodes), 0
 	for _, t := range p.Targets {
-		if t.Level >= Salvaged && t.Store != node {
+		if t.Level >= Salvaged && !slices.Contains(nodes, t.Store) {
 			without, targets = append(without, t.Store), targets+1
 		}
 	}
@@ -45,7 +45,7 @@ func (p Part) toleranceWithout(node ring.Store) int {
 	tolerance := NoLimit
 	for _, r := range p.Holders() {
 		switch {
-		case r.Nodes.Has(node):
+		case slices.ContainsFunc(nodes, r.Nodes.Has):
 			return -1
 		case r.Nodes.Len() > 0:
 			tolerance = 0

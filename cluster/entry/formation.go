@@ -42,6 +42,8 @@ type Formation struct {
 	Members    *roster.Members
 	Certs      *certs.Keeper
 	Generation *generation.Directory
+	// NewestSample returns the timestamp of the newest sample that this node has stored, or 0. It may be nil.
+	NewestSample func() int64
 
 	promise atomic.Pointer[Promise] // this node's commitment to let a specific node create the cluster; written only under the Raft host's lock
 }

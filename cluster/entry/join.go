@@ -54,7 +54,10 @@ func (f *Formation) Join(ctx context.Context, r JoinRequest) error {
 	if err := f.Enter(ctx, r, token); err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
-	return f.awaitActive(ctx)
+	if err := f.awaitActive(ctx); err != nil {
+		return err
+	}
+	return f.awaitReport(ctx)
 }
 
 // isOwnAddress reports whether an address refers to this node's own member port.
@@ -289,6 +292,11 @@ func (f *Formation) joinAgain(ctx context.Context, r JoinRequest, token pki.Toke
 	}
 	if err := f.Raft.Stop(); err != nil {
 		f.Log.Error("stopping raft failed", "err", err)
+	}
+	if held := f.heldCluster(); held != nil && held.GetIncarnation() < answer.GetClusterIncarnation() {
+		if err := f.saveFormerState(); err != nil {
+			return fmt.Errorf("restart this node and join again: save its former control state: %w", err)
+		}
 	}
 	backup, err := f.moveControlState()
 	if err != nil {

@@ -98,6 +98,9 @@ func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 // copiesOf counts the nodes, responsive or not, that have a replica or a backfilled copy of the
 // samples in the given slots and time range.
 func copiesOf(p coverage.Part) int {
+	if len(p.Span.Others) > 0 { // a recovery lost the record of the replicas
+		p.Replicas = nil
+	}
 	var nodes []ring.Store
 	for _, r := range p.Holders() {
 		switch {

@@ -56,8 +56,31 @@ func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *cluster
 		return refuseDrain(g.gatherFromAll(ctx, e), c.DrainMember)
 	case *clusterpb.Command_BeginRemoval:
 		return refuseRemoval(g.gatherFromAll(ctx, e), c.BeginRemoval)
+	case *clusterpb.Command_PutTenant:
+		if c.PutTenant.GetAutomatic() && st.Tenant(c.PutTenant.GetId()) == nil && awaitsReports(st) {
+			return refuseCreation(g.Gather(e), c.PutTenant.GetId())
+		}
 	case *clusterpb.Command_RecoverCluster, *clusterpb.Command_RefoundCluster:
 		return state.Unsafe("", "a cluster can only be recovered on a node that has no leader: `muster cluster recover --plan`")
+	}
+	return nil
+}
+
+// awaitsReports reports whether a recovery may have lost tenants that no node has reported yet.
+func awaitsReports(st *state.State) bool {
+	return slices.ContainsFunc(st.Cluster().GetLostHistory(), func(l *clusterpb.LostHistory) bool {
+		_, need := state.Unreported(l)
+		return need > 0
+	})
+}
+
+// refuseCreation defers the creation of a tenant by a write while its ring cannot store any sample. A
+// returning node may know the tenant, which can only be recovered while its ID is unused.
+func refuseCreation(f *Facts, id string) *clusterpb.Refusal {
+	if r := f.st.RouteOf(id); r != nil {
+		if slots := health.AvailabilityOf(f.st, r, f.Healths()); slots.Unwritable == slots.Slots {
+			return state.Unsafe("", "the cluster was recovered, and ring %s has no write quorum until more nodes have joined", r.Spec.GetName())
+		}
 	}
 	return nil
 }

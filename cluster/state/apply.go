@@ -77,6 +77,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return recoverCluster(e, c.RecoverCluster)
 	case *clusterpb.Command_RefoundCluster:
 		return initFromSnapshot(e, c.RefoundCluster)
+	case *clusterpb.Command_ReportFormerState:
+		return reportFormerState(e, c.ReportFormerState)
 	case *clusterpb.Command_CheckState:
 		return 0, nil // changes nothing; the Raft FSM records the state's hash for comparison between members
 	case *clusterpb.Command_AcceptLate:

@@ -22,6 +22,7 @@ func expire(e *edit, c *clusterpb.Expire) (uint64, *clusterpb.Refusal) {
 	tokens := expireTokens(e, c.GetTokensBeforeMs())
 	tokens += expireTenantTokens(e, c.GetTokensBeforeMs())
 	certificates := expireCertificates(e)
+	expireRecoveries(e, c.GetEpochsBeforeMs())
 	expireLosses(e, c.GetEpochsBeforeMs())
 	e.endWindowPeriods(c.GetTombstonesThrough())
 	if epochs+routes+rings+tombstones+tokens+certificates > 0 {

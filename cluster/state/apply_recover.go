@@ -43,7 +43,7 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 		e.updateStoreOwner(next)
 		others = append(others, next.GetName())
 	}
-	e.startNextIncarnation(c.GetKnown(), c.GetKnownMs(), c.GetCaCertificates())
+	e.startNextIncarnation(c.GetKnown(), c.GetKnownMs(), c.GetCaCertificates(), m)
 	e.changed = AllChanged
 	e.setEvent("cluster recovered by force", e.next.cluster.GetName(), fmt.Sprintf("incarnation %d from the control state of %s at revision %d; must join again: %s",
 		e.next.cluster.GetIncarnation(), m.GetName(), c.GetKnown(), strings.Join(others, ", ")))
@@ -51,11 +51,23 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 }
 
 // startNextIncarnation increments the cluster's incarnation number, which counts recoveries. It
-// records that all changes after the last known revision, committed at knownMs, are lost.
-func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte) {
+// records that all changes after the last known revision, committed at knownMs, are lost. survivor
+// is the member whose control state is kept, or nil.
+func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte, survivor *clusterpb.Member) {
+	l := &clusterpb.LostHistory{After: known, Before: e.rev, TimeMs: e.timeMs, SinceMs: max(min(knownMs, e.timeMs), 0)}
+	if l.HasEpochs = e.next.Supports(RecoveredEpochs); l.GetHasEpochs() {
+		for _, m := range e.next.members {
+			if s := addFormerStore(l, m.GetStore()); m == survivor {
+				s.Reported, s.Revision = true, known
+			}
+		}
+		for _, r := range e.next.Rings() {
+			e.setRing(&Ring{Spec: r.Spec, Table: r.Table.Recover(known, e.rev, ring.Period{Begin: l.GetSinceMs(), End: e.timeMs}, formerStores(l))})
+		}
+	}
 	e.setCluster(func(c *clusterpb.Cluster) {
 		c.Incarnation++
-		c.LostHistory = append(c.LostHistory, &clusterpb.LostHistory{After: known, Before: e.rev, TimeMs: e.timeMs, SinceMs: max(min(knownMs, e.timeMs), 0)})
+		c.LostHistory = append(c.LostHistory, l)
 		if n := len(c.LostHistory); n > maxLost {
 			c.LostHistory = c.LostHistory[n-maxLost:]
 		}
@@ -91,6 +103,7 @@ func initFromSnapshot(e *edit, c *clusterpb.RefoundCluster) (uint64, *clusterpb.
 	if c.GetKnown() >= e.rev {
 		return 0, Invalid("known", "revision %d is not before %d", c.GetKnown(), e.rev)
 	}
+	e.startNextIncarnation(c.GetKnown(), c.GetKnownMs(), c.GetCaCertificates(), nil)
 	for _, old := range slices.Clone(e.next.members) {
 		e.dropMember(old, true)
 		e.awaitStore(old)
@@ -100,7 +113,6 @@ func initFromSnapshot(e *edit, c *clusterpb.RefoundCluster) (uint64, *clusterpb.
 			e.dropToken(t)
 		}
 	}
-	e.startNextIncarnation(c.GetKnown(), c.GetKnownMs(), c.GetCaCertificates())
 	if len(e.next.stores) >= maxStores {
 		return 0, LimitReached("store_id", "the cluster has seen %d data directories: that is the most", maxStores)
 	}

@@ -145,6 +145,18 @@ func (e *edit) setTenant(t *clusterpb.Tenant) {
 	e.changed.touch(t.GetId())
 }
 
+// updateTenantWithData replaces a live or restorable tenant whose settings have not changed.
+func (e *edit) updateTenantWithData(next *clusterpb.Tenant) {
+	if e.next.Tenant(next.GetId()) != nil {
+		e.next.tenants = insert(e, e.next.tenants, []byte(next.GetId()), kindTenant, next)
+	} else {
+		ts := copyOf(e.next.Tombstone(next.GetId()))
+		ts.Kept = next
+		e.next.tombstones = insert(e, e.next.tombstones, []byte(ts.GetTenant()), kindTombstone, ts)
+	}
+	e.changed.touch(next.GetId())
+}
+
 // replaceTenants replaces each tenant with the result of f, unless that is nil, in a single tree
 // transaction. It returns the number of replaced tenants.
 func (e *edit) replaceTenants(f func(*clusterpb.Tenant) *clusterpb.Tenant) int {

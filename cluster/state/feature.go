@@ -79,6 +79,9 @@ const (
 	MovedSeries Feature = 6
 	// Durability enables the setting that makes replicas fsync samples before they acknowledge them.
 	Durability Feature = 6
+	// RecoveredEpochs records the time that a cluster recovery lost as epochs, and lets returning nodes
+	// report the stores and tenants of that time.
+	RecoveredEpochs Feature = 6
 	// TenantWindows records when each tenant had which out-of-order and future windows. An older node
 	// would acknowledge any tenant's late samples within the widest window of all tenants.
 	TenantWindows Feature = 6
@@ -149,6 +152,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 	case *clusterpb.Command_ChooseSenders:
 		needs(SenderGroups, "ha", true)
 		needs(RecordedFills, "filled_until", slices.ContainsFunc(c.ChooseSenders.GetChoices(), func(one *clusterpb.SenderChoice) bool { return one.GetFilledUntilMs() != 0 }))
+	case *clusterpb.Command_ReportFormerState:
+		needs(RecoveredEpochs, "reporting a former state", true)
 	case *clusterpb.Command_AcceptLoss:
 		needs(AcceptedLosses, "accept-loss", true)
 	case *clusterpb.Command_AssignTargets:

@@ -78,6 +78,9 @@ func epochRecord(e ring.Epoch) *clusterpb.Epoch {
 		BeginMs: e.Begin, EndMs: e.End, Closed: e.Closed, ClosedMs: e.ClosedAt,
 		Replicas: numbersOf(e.Replicas),
 	}
+	for _, st := range e.Others {
+		out.Others = append(out.Others, uint32(st))
+	}
 	for _, t := range e.Targets {
 		out.Targets = append(out.Targets, &clusterpb.Target{Store: uint32(t.Store), Revision: t.Revision})
 	}
@@ -102,6 +105,10 @@ func tableOf(c *clusterpb.Table) (*ring.Table, error) {
 	}
 	past := make([]ring.Epoch, 0, len(c.GetPast()))
 	for _, e := range c.GetPast() {
+		var others []ring.Store
+		for _, n := range e.GetOthers() {
+			others = append(others, StoreOf(n))
+		}
 		var targets []ring.Target
 		for _, t := range e.GetTargets() {
 			targets = append(targets, ring.Target{Store: StoreOf(t.GetStore()), Revision: t.GetRevision()})
@@ -109,7 +116,7 @@ func tableOf(c *clusterpb.Table) (*ring.Table, error) {
 		past = append(past, ring.Epoch{
 			Slot: int(e.GetSlot()), Replicas: setOf(e.GetReplicas()), Quorum: int(e.GetQuorum()),
 			From: e.GetFrom(), To: e.GetTo(), Begin: e.GetBeginMs(), End: e.GetEndMs(),
-			Closed: e.GetClosed(), ClosedAt: e.GetClosedMs(), Targets: targets,
+			Closed: e.GetClosed(), ClosedAt: e.GetClosedMs(), Targets: targets, Others: others,
 		})
 	}
 	return ring.New(slots, past)

@@ -82,7 +82,7 @@ func (s *ringSet) StoreUse(n ring.Store) StoreUse {
 		before := d.Slots + d.Open
 		d.Slots += r.Table.Held()[n]
 		for ep := range r.Table.Past() {
-			if !ep.Replicas.Has(n) {
+			if !ep.Replicas.Has(n) && !slices.Contains(ep.Others, n) {
 				continue
 			}
 			d.Past = true

@@ -70,6 +70,7 @@ type Command struct {
 	//	*Command_PutSettings
 	//	*Command_RestoreState
 	//	*Command_RecoverCluster
+	//	*Command_ReportFormerState
 	//	*Command_RefoundCluster
 	//	*Command_CheckState
 	//	*Command_RaiseVersion
@@ -433,6 +434,15 @@ func (x *Command) GetRecoverCluster() *RecoverCluster {
 	return nil
 }
 
+func (x *Command) GetReportFormerState() *ReportFormerState {
+	if x != nil {
+		if x, ok := x.Change.(*Command_ReportFormerState); ok {
+			return x.ReportFormerState
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRefoundCluster() *RefoundCluster {
 	if x != nil {
 		if x, ok := x.Change.(*Command_RefoundCluster); ok {
@@ -715,6 +725,10 @@ type Command_RecoverCluster struct {
 	RecoverCluster *RecoverCluster `protobuf:"bytes,56,opt,name=recover_cluster,json=recoverCluster,proto3,oneof"`
 }
 
+type Command_ReportFormerState struct {
+	ReportFormerState *ReportFormerState `protobuf:"bytes,90,opt,name=report_former_state,json=reportFormerState,proto3,oneof"`
+}
+
 type Command_RefoundCluster struct {
 	RefoundCluster *RefoundCluster `protobuf:"bytes,57,opt,name=refound_cluster,json=refoundCluster,proto3,oneof"`
 }
@@ -844,6 +858,8 @@ func (*Command_PutSettings) isCommand_Change() {}
 func (*Command_RestoreState) isCommand_Change() {}
 
 func (*Command_RecoverCluster) isCommand_Change() {}
+
+func (*Command_ReportFormerState) isCommand_Change() {}
 
 func (*Command_RefoundCluster) isCommand_Change() {}
 
@@ -3579,6 +3595,177 @@ func (x *RefoundCluster) GetKnownMs() int64 {
 	return 0
 }
 
+// ReportFormerState describes the control state that a node had before it rejoined a recovered cluster.
+// A large report consists of several commands, and may be repeated. Requires cluster version 6.
+type ReportFormerState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// LostHistory.before of the recovery.
+	Recovery uint64 `protobuf:"varint,1,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	// The reporting node's store, and the revision of its former state; 0 if it has lost that state.
+	Store    uint32 `protobuf:"varint,2,opt,name=store,proto3" json:"store,omitempty"`
+	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The command completes the report.
+	Last bool `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	// The node may have stored samples under its former state until this time, in Unix milliseconds.
+	WrittenUntilMs int64 `protobuf:"varint,5,opt,name=written_until_ms,json=writtenUntilMs,proto3" json:"written_until_ms,omitempty"`
+	// The stores of the members, and of the nodes that left after the last surviving change. Only their
+	// IDs and node names are set.
+	Members       []*Store        `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
+	Departed      []*Store        `protobuf:"bytes,7,rep,name=departed,proto3" json:"departed,omitempty"`
+	Tenants       []*FormerTenant `protobuf:"bytes,8,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportFormerState) Reset() {
+	*x = ReportFormerState{}
+	mi := &file_clusterpb_command_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportFormerState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportFormerState) ProtoMessage() {}
+
+func (x *ReportFormerState) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportFormerState.ProtoReflect.Descriptor instead.
+func (*ReportFormerState) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ReportFormerState) GetRecovery() uint64 {
+	if x != nil {
+		return x.Recovery
+	}
+	return 0
+}
+
+func (x *ReportFormerState) GetStore() uint32 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *ReportFormerState) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ReportFormerState) GetLast() bool {
+	if x != nil {
+		return x.Last
+	}
+	return false
+}
+
+func (x *ReportFormerState) GetWrittenUntilMs() int64 {
+	if x != nil {
+		return x.WrittenUntilMs
+	}
+	return 0
+}
+
+func (x *ReportFormerState) GetMembers() []*Store {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *ReportFormerState) GetDeparted() []*Store {
+	if x != nil {
+		return x.Departed
+	}
+	return nil
+}
+
+func (x *ReportFormerState) GetTenants() []*FormerTenant {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// FormerTenant describes a tenant in the time that a recovery lost.
+type FormerTenant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tenant, without its past routes. Its windows include the default windows.
+	Tenant  *Tenant `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Deleted bool    `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// The lowest write quorum of its slots; 0 if they could not acknowledge a write.
+	Quorum        uint32 `protobuf:"varint,3,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerTenant) Reset() {
+	*x = FormerTenant{}
+	mi := &file_clusterpb_command_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerTenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerTenant) ProtoMessage() {}
+
+func (x *FormerTenant) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerTenant.ProtoReflect.Descriptor instead.
+func (*FormerTenant) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *FormerTenant) GetTenant() *Tenant {
+	if x != nil {
+		return x.Tenant
+	}
+	return nil
+}
+
+func (x *FormerTenant) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
+func (x *FormerTenant) GetQuorum() uint32 {
+	if x != nil {
+		return x.Quorum
+	}
+	return 0
+}
+
 // CheckState makes every node record and report the hash of its state at this revision. It changes
 // no objects.
 type CheckState struct {
@@ -3589,7 +3776,7 @@ type CheckState struct {
 
 func (x *CheckState) Reset() {
 	*x = CheckState{}
-	mi := &file_clusterpb_command_proto_msgTypes[43]
+	mi := &file_clusterpb_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3788,7 @@ func (x *CheckState) String() string {
 func (*CheckState) ProtoMessage() {}
 
 func (x *CheckState) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[43]
+	mi := &file_clusterpb_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +3801,7 @@ func (x *CheckState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckState.ProtoReflect.Descriptor instead.
 func (*CheckState) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{45}
 }
 
 // RaiseVersion raises the cluster version once every member supports the new version.
@@ -3627,7 +3814,7 @@ type RaiseVersion struct {
 
 func (x *RaiseVersion) Reset() {
 	*x = RaiseVersion{}
-	mi := &file_clusterpb_command_proto_msgTypes[44]
+	mi := &file_clusterpb_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3639,7 +3826,7 @@ func (x *RaiseVersion) String() string {
 func (*RaiseVersion) ProtoMessage() {}
 
 func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[44]
+	mi := &file_clusterpb_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3652,7 +3839,7 @@ func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersion.ProtoReflect.Descriptor instead.
 func (*RaiseVersion) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RaiseVersion) GetVersion() uint32 {
@@ -3673,7 +3860,7 @@ type ChooseSenders struct {
 
 func (x *ChooseSenders) Reset() {
 	*x = ChooseSenders{}
-	mi := &file_clusterpb_command_proto_msgTypes[45]
+	mi := &file_clusterpb_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3685,7 +3872,7 @@ func (x *ChooseSenders) String() string {
 func (*ChooseSenders) ProtoMessage() {}
 
 func (x *ChooseSenders) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[45]
+	mi := &file_clusterpb_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3698,7 +3885,7 @@ func (x *ChooseSenders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChooseSenders.ProtoReflect.Descriptor instead.
 func (*ChooseSenders) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ChooseSenders) GetChoices() []*SenderChoice {
@@ -3726,7 +3913,7 @@ type SenderChoice struct {
 
 func (x *SenderChoice) Reset() {
 	*x = SenderChoice{}
-	mi := &file_clusterpb_command_proto_msgTypes[46]
+	mi := &file_clusterpb_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3738,7 +3925,7 @@ func (x *SenderChoice) String() string {
 func (*SenderChoice) ProtoMessage() {}
 
 func (x *SenderChoice) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[46]
+	mi := &file_clusterpb_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3751,7 +3938,7 @@ func (x *SenderChoice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SenderChoice.ProtoReflect.Descriptor instead.
 func (*SenderChoice) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SenderChoice) GetTenant() string {
@@ -3817,7 +4004,7 @@ type AcceptLate struct {
 
 func (x *AcceptLate) Reset() {
 	*x = AcceptLate{}
-	mi := &file_clusterpb_command_proto_msgTypes[47]
+	mi := &file_clusterpb_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3829,7 +4016,7 @@ func (x *AcceptLate) String() string {
 func (*AcceptLate) ProtoMessage() {}
 
 func (x *AcceptLate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[47]
+	mi := &file_clusterpb_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3842,7 +4029,7 @@ func (x *AcceptLate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLate.ProtoReflect.Descriptor instead.
 func (*AcceptLate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AcceptLate) GetLatenessMs() int64 {
@@ -3869,7 +4056,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_clusterpb_command_proto_msgTypes[48]
+	mi := &file_clusterpb_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +4068,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[48]
+	mi := &file_clusterpb_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +4081,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AcceptLoss) GetLosses() []*AcceptedLoss {
@@ -3914,7 +4101,7 @@ type FitShards struct {
 
 func (x *FitShards) Reset() {
 	*x = FitShards{}
-	mi := &file_clusterpb_command_proto_msgTypes[49]
+	mi := &file_clusterpb_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4113,7 @@ func (x *FitShards) String() string {
 func (*FitShards) ProtoMessage() {}
 
 func (x *FitShards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[49]
+	mi := &file_clusterpb_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4126,7 @@ func (x *FitShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FitShards.ProtoReflect.Descriptor instead.
 func (*FitShards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FitShards) GetTenants() []*ShardCount {
@@ -3960,7 +4147,7 @@ type ConfirmFsync struct {
 
 func (x *ConfirmFsync) Reset() {
 	*x = ConfirmFsync{}
-	mi := &file_clusterpb_command_proto_msgTypes[50]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4159,7 @@ func (x *ConfirmFsync) String() string {
 func (*ConfirmFsync) ProtoMessage() {}
 
 func (x *ConfirmFsync) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[50]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4172,7 @@ func (x *ConfirmFsync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmFsync.ProtoReflect.Descriptor instead.
 func (*ConfirmFsync) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ConfirmFsync) GetThrough() uint64 {
@@ -4006,7 +4193,7 @@ type DropBlocks struct {
 
 func (x *DropBlocks) Reset() {
 	*x = DropBlocks{}
-	mi := &file_clusterpb_command_proto_msgTypes[51]
+	mi := &file_clusterpb_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4018,7 +4205,7 @@ func (x *DropBlocks) String() string {
 func (*DropBlocks) ProtoMessage() {}
 
 func (x *DropBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[51]
+	mi := &file_clusterpb_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4031,7 +4218,7 @@ func (x *DropBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropBlocks.ProtoReflect.Descriptor instead.
 func (*DropBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DropBlocks) GetTenants() []*TenantDrops {
@@ -4053,7 +4240,7 @@ type TenantDrops struct {
 
 func (x *TenantDrops) Reset() {
 	*x = TenantDrops{}
-	mi := &file_clusterpb_command_proto_msgTypes[52]
+	mi := &file_clusterpb_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4252,7 @@ func (x *TenantDrops) String() string {
 func (*TenantDrops) ProtoMessage() {}
 
 func (x *TenantDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[52]
+	mi := &file_clusterpb_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4265,7 @@ func (x *TenantDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDrops.ProtoReflect.Descriptor instead.
 func (*TenantDrops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TenantDrops) GetTenant() string {
@@ -4115,7 +4302,7 @@ type ShardCount struct {
 
 func (x *ShardCount) Reset() {
 	*x = ShardCount{}
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4314,7 @@ func (x *ShardCount) String() string {
 func (*ShardCount) ProtoMessage() {}
 
 func (x *ShardCount) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4327,7 @@ func (x *ShardCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardCount.ProtoReflect.Descriptor instead.
 func (*ShardCount) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ShardCount) GetTenant() string {
@@ -4175,7 +4362,7 @@ type AssignTargets struct {
 
 func (x *AssignTargets) Reset() {
 	*x = AssignTargets{}
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4374,7 @@ func (x *AssignTargets) String() string {
 func (*AssignTargets) ProtoMessage() {}
 
 func (x *AssignTargets) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4387,7 @@ func (x *AssignTargets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignTargets.ProtoReflect.Descriptor instead.
 func (*AssignTargets) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AssignTargets) GetRing() uint64 {
@@ -4229,7 +4416,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_clusterpb_command_proto_msgTypes[55]
+	mi := &file_clusterpb_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4241,7 +4428,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[55]
+	mi := &file_clusterpb_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4254,7 +4441,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Assignment) GetSlot() uint32 {
@@ -4282,7 +4469,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xb0\x1b\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x88\x1c\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -4326,7 +4513,8 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x13revoke_tenant_token\x18+ \x01(\v2$.muster.cluster.v1.RevokeTenantTokenH\x00R\x11revokeTenantToken\x12C\n" +
 	"\fput_settings\x182 \x01(\v2\x1e.muster.cluster.v1.PutSettingsH\x00R\vputSettings\x12F\n" +
 	"\rrestore_state\x187 \x01(\v2\x1f.muster.cluster.v1.RestoreStateH\x00R\frestoreState\x12L\n" +
-	"\x0frecover_cluster\x188 \x01(\v2!.muster.cluster.v1.RecoverClusterH\x00R\x0erecoverCluster\x12L\n" +
+	"\x0frecover_cluster\x188 \x01(\v2!.muster.cluster.v1.RecoverClusterH\x00R\x0erecoverCluster\x12V\n" +
+	"\x13report_former_state\x18Z \x01(\v2$.muster.cluster.v1.ReportFormerStateH\x00R\x11reportFormerState\x12L\n" +
 	"\x0frefound_cluster\x189 \x01(\v2!.muster.cluster.v1.RefoundClusterH\x00R\x0erefoundCluster\x12@\n" +
 	"\vcheck_state\x18: \x01(\v2\x1d.muster.cluster.v1.CheckStateH\x00R\n" +
 	"checkState\x12F\n" +
@@ -4547,7 +4735,20 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x0fca_certificates\x18\x03 \x01(\fR\x0ecaCertificates\x120\n" +
 	"\x06tokens\x18\x04 \x03(\v2\x18.muster.cluster.v1.TokenR\x06tokens\x12\x14\n" +
 	"\x05known\x18\x05 \x01(\x04R\x05known\x12\x19\n" +
-	"\bknown_ms\x18F \x01(\x03R\aknownMs\"\f\n" +
+	"\bknown_ms\x18F \x01(\x03R\aknownMs\"\xc4\x02\n" +
+	"\x11ReportFormerState\x12\x1a\n" +
+	"\brecovery\x18\x01 \x01(\x04R\brecovery\x12\x14\n" +
+	"\x05store\x18\x02 \x01(\rR\x05store\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x12\n" +
+	"\x04last\x18\x04 \x01(\bR\x04last\x12(\n" +
+	"\x10written_until_ms\x18\x05 \x01(\x03R\x0ewrittenUntilMs\x122\n" +
+	"\amembers\x18\x06 \x03(\v2\x18.muster.cluster.v1.StoreR\amembers\x124\n" +
+	"\bdeparted\x18\a \x03(\v2\x18.muster.cluster.v1.StoreR\bdeparted\x129\n" +
+	"\atenants\x18\b \x03(\v2\x1f.muster.cluster.v1.FormerTenantR\atenants\"s\n" +
+	"\fFormerTenant\x121\n" +
+	"\x06tenant\x18\x01 \x01(\v2\x19.muster.cluster.v1.TenantR\x06tenant\x12\x18\n" +
+	"\adeleted\x18\x02 \x01(\bR\adeleted\x12\x16\n" +
+	"\x06quorum\x18\x03 \x01(\rR\x06quorum\"\f\n" +
 	"\n" +
 	"CheckState\"(\n" +
 	"\fRaiseVersion\x12\x18\n" +
@@ -4607,7 +4808,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_clusterpb_command_proto_goTypes = []any{
 	(*Command)(nil),           // 0: muster.cluster.v1.Command
 	(*InitCluster)(nil),       // 1: muster.cluster.v1.InitCluster
@@ -4652,32 +4853,36 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*RestoredTenant)(nil),    // 40: muster.cluster.v1.RestoredTenant
 	(*RecoverCluster)(nil),    // 41: muster.cluster.v1.RecoverCluster
 	(*RefoundCluster)(nil),    // 42: muster.cluster.v1.RefoundCluster
-	(*CheckState)(nil),        // 43: muster.cluster.v1.CheckState
-	(*RaiseVersion)(nil),      // 44: muster.cluster.v1.RaiseVersion
-	(*ChooseSenders)(nil),     // 45: muster.cluster.v1.ChooseSenders
-	(*SenderChoice)(nil),      // 46: muster.cluster.v1.SenderChoice
-	(*AcceptLate)(nil),        // 47: muster.cluster.v1.AcceptLate
-	(*AcceptLoss)(nil),        // 48: muster.cluster.v1.AcceptLoss
-	(*FitShards)(nil),         // 49: muster.cluster.v1.FitShards
-	(*ConfirmFsync)(nil),      // 50: muster.cluster.v1.ConfirmFsync
-	(*DropBlocks)(nil),        // 51: muster.cluster.v1.DropBlocks
-	(*TenantDrops)(nil),       // 52: muster.cluster.v1.TenantDrops
-	(*ShardCount)(nil),        // 53: muster.cluster.v1.ShardCount
-	(*AssignTargets)(nil),     // 54: muster.cluster.v1.AssignTargets
-	(*Assignment)(nil),        // 55: muster.cluster.v1.Assignment
-	(*Member)(nil),            // 56: muster.cluster.v1.Member
-	(*Settings)(nil),          // 57: muster.cluster.v1.Settings
-	(*Token)(nil),             // 58: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil), // 59: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),          // 60: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),            // 61: muster.cluster.v1.MoveCause
-	(TenantState)(0),          // 62: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),        // 63: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),       // 64: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),       // 65: muster.cluster.v1.TenantToken
-	(ChoiceReason)(0),         // 66: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),      // 67: muster.cluster.v1.AcceptedLoss
-	(*Drops)(nil),             // 68: muster.cluster.v1.Drops
+	(*ReportFormerState)(nil), // 43: muster.cluster.v1.ReportFormerState
+	(*FormerTenant)(nil),      // 44: muster.cluster.v1.FormerTenant
+	(*CheckState)(nil),        // 45: muster.cluster.v1.CheckState
+	(*RaiseVersion)(nil),      // 46: muster.cluster.v1.RaiseVersion
+	(*ChooseSenders)(nil),     // 47: muster.cluster.v1.ChooseSenders
+	(*SenderChoice)(nil),      // 48: muster.cluster.v1.SenderChoice
+	(*AcceptLate)(nil),        // 49: muster.cluster.v1.AcceptLate
+	(*AcceptLoss)(nil),        // 50: muster.cluster.v1.AcceptLoss
+	(*FitShards)(nil),         // 51: muster.cluster.v1.FitShards
+	(*ConfirmFsync)(nil),      // 52: muster.cluster.v1.ConfirmFsync
+	(*DropBlocks)(nil),        // 53: muster.cluster.v1.DropBlocks
+	(*TenantDrops)(nil),       // 54: muster.cluster.v1.TenantDrops
+	(*ShardCount)(nil),        // 55: muster.cluster.v1.ShardCount
+	(*AssignTargets)(nil),     // 56: muster.cluster.v1.AssignTargets
+	(*Assignment)(nil),        // 57: muster.cluster.v1.Assignment
+	(*Member)(nil),            // 58: muster.cluster.v1.Member
+	(*Settings)(nil),          // 59: muster.cluster.v1.Settings
+	(*Token)(nil),             // 60: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil), // 61: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),          // 62: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),            // 63: muster.cluster.v1.MoveCause
+	(TenantState)(0),          // 64: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),        // 65: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),       // 66: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),       // 67: muster.cluster.v1.TenantToken
+	(*Store)(nil),             // 68: muster.cluster.v1.Store
+	(*Tenant)(nil),            // 69: muster.cluster.v1.Tenant
+	(ChoiceReason)(0),         // 70: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),      // 71: muster.cluster.v1.AcceptedLoss
+	(*Drops)(nil),             // 72: muster.cluster.v1.Drops
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -4709,63 +4914,68 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	35, // 26: muster.cluster.v1.Command.put_settings:type_name -> muster.cluster.v1.PutSettings
 	38, // 27: muster.cluster.v1.Command.restore_state:type_name -> muster.cluster.v1.RestoreState
 	41, // 28: muster.cluster.v1.Command.recover_cluster:type_name -> muster.cluster.v1.RecoverCluster
-	42, // 29: muster.cluster.v1.Command.refound_cluster:type_name -> muster.cluster.v1.RefoundCluster
-	43, // 30: muster.cluster.v1.Command.check_state:type_name -> muster.cluster.v1.CheckState
-	44, // 31: muster.cluster.v1.Command.raise_version:type_name -> muster.cluster.v1.RaiseVersion
-	20, // 32: muster.cluster.v1.Command.rebalance_ring:type_name -> muster.cluster.v1.RebalanceRing
-	21, // 33: muster.cluster.v1.Command.begin_move:type_name -> muster.cluster.v1.BeginMove
-	22, // 34: muster.cluster.v1.Command.end_move:type_name -> muster.cluster.v1.EndMove
-	17, // 35: muster.cluster.v1.Command.move_tenant:type_name -> muster.cluster.v1.MoveTenant
-	18, // 36: muster.cluster.v1.Command.put_rings:type_name -> muster.cluster.v1.PutRings
-	47, // 37: muster.cluster.v1.Command.accept_late:type_name -> muster.cluster.v1.AcceptLate
-	30, // 38: muster.cluster.v1.Command.undelete_tenant:type_name -> muster.cluster.v1.UndeleteTenant
-	31, // 39: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
-	32, // 40: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
-	45, // 41: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
-	50, // 42: muster.cluster.v1.Command.confirm_fsync:type_name -> muster.cluster.v1.ConfirmFsync
-	48, // 43: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
-	54, // 44: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
-	49, // 45: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
-	51, // 46: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
-	56, // 47: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	57, // 48: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	58, // 49: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	56, // 50: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	58, // 51: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	59, // 52: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	60, // 53: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 54: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 55: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 56: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	61, // 57: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 58: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	62, // 59: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	63, // 60: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	64, // 61: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	65, // 62: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	57, // 63: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	57, // 64: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 65: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 66: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	58, // 67: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 68: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	62, // 69: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	63, // 70: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	65, // 71: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	56, // 72: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	58, // 73: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	46, // 74: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	66, // 75: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	67, // 76: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	53, // 77: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	52, // 78: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
-	68, // 79: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
-	55, // 80: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	81, // [81:81] is the sub-list for method output_type
-	81, // [81:81] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	43, // 29: muster.cluster.v1.Command.report_former_state:type_name -> muster.cluster.v1.ReportFormerState
+	42, // 30: muster.cluster.v1.Command.refound_cluster:type_name -> muster.cluster.v1.RefoundCluster
+	45, // 31: muster.cluster.v1.Command.check_state:type_name -> muster.cluster.v1.CheckState
+	46, // 32: muster.cluster.v1.Command.raise_version:type_name -> muster.cluster.v1.RaiseVersion
+	20, // 33: muster.cluster.v1.Command.rebalance_ring:type_name -> muster.cluster.v1.RebalanceRing
+	21, // 34: muster.cluster.v1.Command.begin_move:type_name -> muster.cluster.v1.BeginMove
+	22, // 35: muster.cluster.v1.Command.end_move:type_name -> muster.cluster.v1.EndMove
+	17, // 36: muster.cluster.v1.Command.move_tenant:type_name -> muster.cluster.v1.MoveTenant
+	18, // 37: muster.cluster.v1.Command.put_rings:type_name -> muster.cluster.v1.PutRings
+	49, // 38: muster.cluster.v1.Command.accept_late:type_name -> muster.cluster.v1.AcceptLate
+	30, // 39: muster.cluster.v1.Command.undelete_tenant:type_name -> muster.cluster.v1.UndeleteTenant
+	31, // 40: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
+	32, // 41: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
+	47, // 42: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
+	52, // 43: muster.cluster.v1.Command.confirm_fsync:type_name -> muster.cluster.v1.ConfirmFsync
+	50, // 44: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
+	56, // 45: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
+	51, // 46: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
+	53, // 47: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
+	58, // 48: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	59, // 49: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	60, // 50: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	58, // 51: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	60, // 52: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	61, // 53: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	62, // 54: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	23, // 55: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	39, // 56: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	23, // 57: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	63, // 58: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	26, // 59: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	64, // 60: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	65, // 61: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	66, // 62: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	67, // 63: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	59, // 64: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	59, // 65: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	39, // 66: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	40, // 67: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	60, // 68: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	15, // 69: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	64, // 70: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	65, // 71: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	67, // 72: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	58, // 73: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	60, // 74: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	68, // 75: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
+	68, // 76: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
+	44, // 77: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
+	69, // 78: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
+	48, // 79: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	70, // 80: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	71, // 81: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	55, // 82: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	54, // 83: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	72, // 84: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	57, // 85: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	86, // [86:86] is the sub-list for method output_type
+	86, // [86:86] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -4804,6 +5014,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_PutSettings)(nil),
 		(*Command_RestoreState)(nil),
 		(*Command_RecoverCluster)(nil),
+		(*Command_ReportFormerState)(nil),
 		(*Command_RefoundCluster)(nil),
 		(*Command_CheckState)(nil),
 		(*Command_RaiseVersion)(nil),
@@ -4831,7 +5042,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   56,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

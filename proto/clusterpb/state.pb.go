@@ -1453,7 +1453,9 @@ type Epoch struct {
 	Closed   uint64 `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`
 	ClosedMs int64  `protobuf:"varint,9,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`
 	// Backfill targets. Requires cluster version 5.
-	Targets       []*Target `protobuf:"bytes,10,rep,name=targets,proto3" json:"targets,omitempty"`
+	Targets []*Target `protobuf:"bytes,10,rep,name=targets,proto3" json:"targets,omitempty"`
+	// Stores that may have been replicas under changes that a recovery lost. Requires cluster version 6.
+	Others        []uint32 `protobuf:"varint,11,rep,packed,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1554,6 +1556,13 @@ func (x *Epoch) GetClosedMs() int64 {
 func (x *Epoch) GetTargets() []*Target {
 	if x != nil {
 		return x.Targets
+	}
+	return nil
+}
+
+func (x *Epoch) GetOthers() []uint32 {
+	if x != nil {
+		return x.Others
 	}
 	return nil
 }
@@ -4305,7 +4314,14 @@ type LostHistory struct {
 	Before uint64                 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`
 	TimeMs int64                  `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Time of the newest surviving change, after which changes may be lost; 0 if unknown.
-	SinceMs       int64 `protobuf:"varint,70,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	SinceMs int64 `protobuf:"varint,70,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// Each slot has an epoch for the lost time, which ends at revision `before`. This field and the
+	// following ones require cluster version 6.
+	HasEpochs bool `protobuf:"varint,120,opt,name=has_epochs,json=hasEpochs,proto3" json:"has_epochs,omitempty"`
+	// The stores of all nodes that are known to have been members in the lost time.
+	Stores []*FormerStore `protobuf:"bytes,121,rep,name=stores,proto3" json:"stores,omitempty"`
+	// Tenants that had samples in the lost time and could not be recovered.
+	Tenants       []*LostTenant `protobuf:"bytes,122,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4368,6 +4384,143 @@ func (x *LostHistory) GetSinceMs() int64 {
 	return 0
 }
 
+func (x *LostHistory) GetHasEpochs() bool {
+	if x != nil {
+		return x.HasEpochs
+	}
+	return false
+}
+
+func (x *LostHistory) GetStores() []*FormerStore {
+	if x != nil {
+		return x.Stores
+	}
+	return nil
+}
+
+func (x *LostHistory) GetTenants() []*LostTenant {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// FormerStore is the store of a node that was a member before a recovery.
+type FormerStore struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// No report is awaited from the node.
+	Reported bool `protobuf:"varint,2,opt,name=reported,proto3" json:"reported,omitempty"`
+	// The newest revision that the report covers; 0 if the node had lost its control state.
+	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerStore) Reset() {
+	*x = FormerStore{}
+	mi := &file_clusterpb_state_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerStore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerStore) ProtoMessage() {}
+
+func (x *FormerStore) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
+func (*FormerStore) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *FormerStore) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *FormerStore) GetReported() bool {
+	if x != nil {
+		return x.Reported
+	}
+	return false
+}
+
+func (x *FormerStore) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// LostTenant is a tenant whose directories are kept but not served.
+type LostTenant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostTenant) Reset() {
+	*x = LostTenant{}
+	mi := &file_clusterpb_state_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostTenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostTenant) ProtoMessage() {}
+
+func (x *LostTenant) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
+func (*LostTenant) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *LostTenant) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *LostTenant) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // CARotation is a CA rotation in progress.
 type CARotation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4382,7 +4535,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4394,7 +4547,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4407,7 +4560,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -4455,7 +4608,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4467,7 +4620,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4480,7 +4633,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -4573,7 +4726,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4585,7 +4738,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4598,7 +4751,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -4833,7 +4986,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4845,7 +4998,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4858,7 +5011,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4886,7 +5039,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4898,7 +5051,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4911,7 +5064,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -5032,7 +5185,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aquorums\x18\x04 \x03(\rR\aquorums\x12\x18\n" +
 	"\achanged\x18\x05 \x03(\x04R\achanged\x12\x19\n" +
 	"\bsince_ms\x18\x06 \x03(\x03R\asinceMs\x12,\n" +
-	"\x04past\x18\a \x03(\v2\x18.muster.cluster.v1.EpochR\x04past\"\x8f\x02\n" +
+	"\x04past\x18\a \x03(\v2\x18.muster.cluster.v1.EpochR\x04past\"\xa7\x02\n" +
 	"\x05Epoch\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x1a\n" +
 	"\breplicas\x18\x02 \x03(\rR\breplicas\x12\x16\n" +
@@ -5044,7 +5197,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06closed\x18\b \x01(\x04R\x06closed\x12\x1b\n" +
 	"\tclosed_ms\x18\t \x01(\x03R\bclosedMs\x123\n" +
 	"\atargets\x18\n" +
-	" \x03(\v2\x19.muster.cluster.v1.TargetR\atargets\":\n" +
+	" \x03(\v2\x19.muster.cluster.v1.TargetR\atargets\x12\x16\n" +
+	"\x06others\x18\v \x03(\rR\x06others\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"\xfc\a\n" +
@@ -5333,12 +5487,24 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\bbegin_ms\x18\x01 \x01(\x03R\abeginMs\x12\x15\n" +
 	"\x06end_ms\x18\x02 \x01(\x03R\x05endMs\x12\x1f\n" +
 	"\vlateness_ms\x18\x03 \x01(\x03R\n" +
-	"latenessMs\"o\n" +
+	"latenessMs\"\xff\x01\n" +
 	"\vLostHistory\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x19\n" +
-	"\bsince_ms\x18F \x01(\x03R\asinceMs\"_\n" +
+	"\bsince_ms\x18F \x01(\x03R\asinceMs\x12\x1d\n" +
+	"\n" +
+	"has_epochs\x18x \x01(\bR\thasEpochs\x126\n" +
+	"\x06stores\x18y \x03(\v2\x1e.muster.cluster.v1.FormerStoreR\x06stores\x127\n" +
+	"\atenants\x18z \x03(\v2\x1d.muster.cluster.v1.LostTenantR\atenants\"]\n" +
+	"\vFormerStore\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1a\n" +
+	"\breported\x18\x02 \x01(\bR\breported\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\">\n" +
+	"\n" +
+	"LostTenant\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"_\n" +
 	"\n" +
 	"CARotation\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x19\n" +
@@ -5440,7 +5606,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -5489,11 +5655,13 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*AcceptedLoss)(nil),      // 44: muster.cluster.v1.AcceptedLoss
 	(*LatePeriod)(nil),        // 45: muster.cluster.v1.LatePeriod
 	(*LostHistory)(nil),       // 46: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 47: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 48: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 49: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 50: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 51: muster.cluster.v1.SnapshotFooter
+	(*FormerStore)(nil),       // 47: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),        // 48: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),        // 49: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 50: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 51: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 52: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 53: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -5534,31 +5702,33 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	38, // 35: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
 	40, // 36: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
 	46, // 37: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	47, // 38: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	48, // 39: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	49, // 38: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	50, // 39: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
 	45, // 40: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
 	44, // 41: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
 	43, // 42: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
 	19, // 43: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	50, // 44: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	42, // 45: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	36, // 46: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	9,  // 47: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	11, // 48: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	12, // 49: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	13, // 50: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	18, // 51: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	33, // 52: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	37, // 53: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	39, // 54: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	41, // 55: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	51, // 56: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	34, // 57: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	47, // 44: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	48, // 45: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	52, // 46: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	42, // 47: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	36, // 48: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	9,  // 49: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	11, // 50: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	12, // 51: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	13, // 52: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	18, // 53: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	33, // 54: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	37, // 55: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	39, // 56: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	41, // 57: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	53, // 58: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	34, // 59: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -5572,7 +5742,7 @@ func file_clusterpb_state_proto_init() {
 	file_clusterpb_state_proto_msgTypes[20].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[21].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[27].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[40].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[42].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -5594,7 +5764,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

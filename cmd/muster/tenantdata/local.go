@@ -14,9 +14,13 @@ import (
 // tenants that exist or can be restored, and the keys of permanently deleted tenants.
 func Changes(c consensus.Change) (set []tsdb.Settings, gone []tsdb.Key) {
 	if c.Keys.AllTenants || c.Keys.Settings || c.Old == nil {
-		c.New.WalkTenantsWithData(func(t *clusterpb.Tenant) { set = append(set, settingsOf(c.New, t)) })
+		c.New.WalkTenantsWithData(func(t *clusterpb.Tenant) {
+			s := settingsOf(c.New, t)
+			s.Restored = c.Old != nil && c.Old.TenantWithData(t.GetId()).GetIncarnation() > t.GetIncarnation()
+			set = append(set, s)
+		})
 		if c.Old != nil {
-			c.Old.WalkTenantsWithData(func(t *clusterpb.Tenant) { gone = appendDeleted(gone, c.New, t) })
+			c.Old.WalkTenantsWithData(func(t *clusterpb.Tenant) { gone = appendDeleted(gone, c, t) })
 		}
 		return set, gone
 	}
@@ -25,17 +29,25 @@ func Changes(c consensus.Change) (set []tsdb.Settings, gone []tsdb.Key) {
 		if now != nil {
 			set = append(set, settingsOf(c.New, now))
 		}
-		gone = appendDeleted(gone, c.New, c.Old.TenantWithData(id))
+		gone = appendDeleted(gone, c, c.Old.TenantWithData(id))
 	}
 	return set, gone
 }
 
 // appendDeleted appends the TSDB key of a tenant from the previous control state if the tenant has
 // been permanently deleted. A tenant that is missing because a cluster recovery lost the record of
-// its creation does not count as deleted, so its directory is kept.
-func appendDeleted(gone []tsdb.Key, now *state.State, old *clusterpb.Tenant) []tsdb.Key {
-	if old == nil || now.TenantWithData(old.GetId()).GetIncarnation() == old.GetIncarnation() || now.LostHistory(old.GetIncarnation()) {
+// its creation does not count as deleted, so its directory is kept until a tenant with its ID is deleted.
+func appendDeleted(gone []tsdb.Key, c consensus.Change, old *clusterpb.Tenant) []tsdb.Key {
+	if old == nil || c.New.TenantWithData(old.GetId()).GetIncarnation() == old.GetIncarnation() ||
+		c.New.LostHistory(old.GetIncarnation()) && !c.Old.LostHistory(old.GetIncarnation()) {
 		return gone
+	}
+	for _, l := range c.New.Cluster().GetLostHistory() {
+		for _, lost := range l.GetTenants() {
+			if lost.GetId() == old.GetId() && lost.GetIncarnation() < old.GetIncarnation() {
+				gone = append(gone, tsdb.Key{Tenant: lost.GetId(), Incarnation: lost.GetIncarnation()})
+			}
+		}
 	}
 	return append(gone, tsdb.Key{Tenant: old.GetId(), Incarnation: old.GetIncarnation()})
 }
@@ -57,15 +69,12 @@ func RemoveDeleted(db Directories, current func() *state.State, log *slog.Logger
 	st := current()
 	var dead []tsdb.Key
 	for _, k := range keys {
-		if st.LostHistory(k.Incarnation) {
-			log.Warn("tenant was lost in a cluster recovery, its directory is kept but not served", "tenant", k.Tenant, "incarnation", k.Incarnation)
-			continue
-		}
 		gone := st.Tombstone(k.Tenant)
-		if st.TenantWithData(k.Tenant).GetIncarnation() == k.Incarnation {
-			continue
-		}
-		if st.Tenant(k.Tenant).GetIncarnation() > k.Incarnation || gone != nil && gone.GetIncarnation() >= k.Incarnation {
+		switch deleted := gone != nil && gone.GetIncarnation() >= k.Incarnation; {
+		case st.TenantWithData(k.Tenant).GetIncarnation() == k.Incarnation:
+		case st.LostHistory(k.Incarnation) && (!deleted || gone.GetKept() != nil):
+			log.Warn("tenant was lost in a cluster recovery, its directory is kept but not served", "tenant", k.Tenant, "incarnation", k.Incarnation)
+		case deleted || st.Tenant(k.Tenant).GetIncarnation() > k.Incarnation:
 			dead = append(dead, k)
 		}
 	}
