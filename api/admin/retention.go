@@ -187,6 +187,7 @@ func (a *api) putAnswer(ctx context.Context, cmd *clusterpb.Command, tenant stri
 	}
 	return func(out Outcome) any {
 		answer.Outcome = out
+		answer.Warnings = append(answer.Warnings, deferredShardsWarning(a.node.State(), tenant)...)
 		return answer
 	}
 }

@@ -31,6 +31,8 @@ type Placement struct {
 	Shards int      `json:"shards"`
 	Slots  int      `json:"slots"`
 	Nodes  []string `json:"nodes"`
+	// DeferredShards is the shards setting while its slots lack a quorum, so that it cannot take effect.
+	DeferredShards string `json:"deferred_shards,omitempty"`
 	// WriteTolerance and QueryTolerance are the fields of health.Tolerance.
 	WriteTolerance int `json:"write_failure_tolerance"`
 	QueryTolerance int `json:"query_failure_tolerance"`
@@ -44,6 +46,9 @@ func (a *tenantAPI) placementOf(st *state.State, t *clusterpb.Tenant) *Placement
 		return p
 	}
 	p.Shards, p.Slots = table.Slots(), st.RingByID(t.GetRoute().GetRing()).Table.Slots()
+	if n, deferred := st.DeferredShardsOf(t); deferred {
+		p.DeferredShards = state.ShardsText(n)
+	}
 	for store := range table.Held() {
 		if m := st.Holder(store); m != nil {
 			p.Nodes = append(p.Nodes, m.GetName())

@@ -55,6 +55,25 @@ func (a *api) tenantWarnings(next *state.State, id string, o Tenant) []string {
 	return append(w.lines, RingWarning(id, o.Ring, ring.Spec.GetName())...)
 }
 
+// deferredShardsWarning returns a warning if a tenant, or any tenant if id is "", is waiting for the shards
+// in its settings.
+func deferredShardsWarning(st *state.State, id string) []string {
+	var ids []string
+	add := func(t *clusterpb.Tenant) bool {
+		if _, deferred := st.DeferredShardsOf(t); deferred {
+			ids = append(ids, t.GetId())
+		}
+		return true
+	}
+	if add(st.Tenant(id)); id == "" {
+		st.WalkTenants("", add)
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return []string{"the change of shards is deferred for " + state.ShortList(ids) + " until the new slots have a quorum; `muster cluster status` shows the nodes that are down"}
+}
+
 // RingWarning returns a warning if the definition of a tenant names a ring other than the ring that
 // stores the tenant.
 func RingWarning(id, named, actual string) []string {

@@ -31,16 +31,52 @@ func AvailabilityOf(s *state.State, r *state.Ring, healths []*clusterpb.Health) 
 	return out
 }
 
-// CanServeTenant reports whether a tenant on the given slots of a ring (see ring.Table.For) could write now,
-// and read its recent samples completely. now is the cluster time in Unix milliseconds.
-func CanServeTenant(s *state.State, r *state.Ring, shards *ring.Table, healths []*clusterpb.Health, now int64) bool {
-	if AvailabilityOf(s, &state.Ring{Spec: r.Spec, Table: shards}, healths).Unwritable > 0 {
+// ShardChanges decides whether tenants can change their shards now.
+type ShardChanges struct {
+	st      *state.State
+	now     int64
+	copies  *allCopies
+	healths []*clusterpb.Health
+	known   map[shardsKey]service
+}
+
+type shardsKey struct {
+	class string
+	table *ring.Table
+}
+
+// service states whether a tenant on some slots can write, and can read its new samples completely.
+type service struct{ writes, reads bool }
+
+// NewShardChanges returns a ShardChanges for the members' current health. now is the cluster time in
+// Unix milliseconds.
+func NewShardChanges(s *state.State, healths []*clusterpb.Health, now int64) *ShardChanges {
+	return &ShardChanges{s, now, reportedCopies(s, healths, NotHeardFor(healths, ContactTimeout(healths...))), healths, map[shardsKey]service{}}
+}
+
+// Harms reports whether a change from one number of shards to another would stop writes or queries of
+// a tenant that succeed now.
+func (c *ShardChanges) Harms(t *clusterpb.Tenant, from, to uint32) bool {
+	r := c.st.RingByID(t.GetRoute().GetRing())
+	if r == nil {
 		return false
 	}
-	copies := reportedCopies(s, healths, NotHeardFor(healths, ContactTimeout(healths...)))
-	view := coverage.View{State: s, Now: now, Copies: copies.of("", r.Spec.GetId())}
-	recent := coverage.Source{Ring: r, Shards: shards, Period: s.Reach()(ring.Period{Begin: now, End: now})}
-	return !slices.ContainsFunc(view.Faults(recent), func(p coverage.Part) bool { return p.Verdict >= coverage.Unavailable })
+	before, after := c.serviceOf(t, r, from), c.serviceOf(t, r, to)
+	return before.writes && !after.writes || before.reads && !after.reads
+}
+
+func (c *ShardChanges) serviceOf(t *clusterpb.Tenant, r *state.Ring, shards uint32) service {
+	k := shardsKey{c.copies.classOf(t), r.Table.For(t.GetId(), int(shards)).Since(c.st.Revision())}
+	if _, ok := c.known[k]; !ok {
+		refusing := NotHeardFor(c.healths, ContactTimeout(c.healths...)).OrElse(RefusingSamples(c.healths)).OrElse(cannotOpen(c.healths, t.GetId()))
+		view := coverage.View{State: c.st, Now: c.now, Tenant: k.class, Copies: c.copies.of(k.class, r.Spec.GetId())}
+		recent := coverage.Source{Ring: r, Shards: k.table, After: c.st.Revision(), Period: view.Reach()(ring.Period{Begin: c.now, End: c.now})}
+		c.known[k] = service{
+			writes: countSlots(c.st, &state.Ring{Spec: r.Spec, Table: k.table}, refusing).Unwritable == 0,
+			reads:  !slices.ContainsFunc(view.Faults(recent), func(p coverage.Part) bool { return p.Verdict >= coverage.Unavailable }),
+		}
+	}
+	return c.known[k]
 }
 
 func countSlots(s *state.State, r *state.Ring, absent state.Absence) Availability {

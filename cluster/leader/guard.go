@@ -57,9 +57,14 @@ func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *cluster
 	case *clusterpb.Command_BeginRemoval:
 		return refuseRemoval(g.gatherFromAll(ctx, e), c.BeginRemoval)
 	case *clusterpb.Command_PutTenant:
-		if c.PutTenant.GetAutomatic() && st.Tenant(c.PutTenant.GetId()) == nil && awaitsReports(st) {
+		if st.Tenant(c.PutTenant.GetId()) != nil {
+			return deferShards(st, cmd, func() *Facts { return g.gatherFromAll(ctx, e) })
+		}
+		if c.PutTenant.GetAutomatic() && awaitsReports(st) {
 			return refuseCreation(g.Gather(e), c.PutTenant.GetId())
 		}
+	case *clusterpb.Command_PutSettings, *clusterpb.Command_RestoreState, *clusterpb.Command_UndeleteTenant:
+		return deferShards(st, cmd, func() *Facts { return g.gatherFromAll(ctx, e) })
 	case *clusterpb.Command_RecoverCluster, *clusterpb.Command_RefoundCluster:
 		return state.Unsafe("", "a cluster can only be recovered on a node that has no leader: `muster cluster recover --plan`")
 	}
@@ -110,13 +115,17 @@ func checkReplace(heard *roster.Table, st *state.State, add *clusterpb.AddMember
 func (g *Guard) gatherFromAll(ctx context.Context, e *consensus.Engine) *Facts {
 	for {
 		f := g.Gather(e)
-		unknown := slices.ContainsFunc(f.st.Members(), func(m *clusterpb.Member) bool {
-			return !f.heard.Live(m, f.now) && !f.heard.Silent(m, f.now)
-		})
-		if !unknown || g.Raft.Pause(ctx) != nil {
+		if f.knowsAll() || g.Raft.Pause(ctx) != nil {
 			return f
 		}
 	}
+}
+
+// knowsAll reports whether every member has either sent a heartbeat or is known to be unresponsive.
+func (f *Facts) knowsAll() bool {
+	return !slices.ContainsFunc(f.st.Members(), func(m *clusterpb.Member) bool {
+		return !f.heard.Live(m, f.now) && !f.heard.Silent(m, f.now)
+	})
 }
 
 // refuseReset lets a voter discard its control state only if the other voters can elect a leader

@@ -9,12 +9,20 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// fitShards gives tenants with automatic shards the number of shards that the members report.
+// fitShards gives tenants with automatic shards the number of shards that the members report, and
+// applies deferred changes of shards.
 func (l *Term) fitShards(ctx context.Context) error {
 	counts := neededShards(l.gather())
+	if !l.noDeferredShards.Swap(true) { // set the flag before scanning, so that a concurrent change can clear it
+		due, found := dueShards(l.gather())
+		if counts = append(counts, due...); found {
+			l.noDeferredShards.Store(false)
+		}
+	}
 	if len(counts) == 0 {
 		return nil
 	}
@@ -42,30 +50,70 @@ func neededShards(f *Facts) (counts []*clusterpb.ShardCount) {
 			}
 		}
 	}
-	healths := sync.OnceValue(f.Healths)
+	changes := f.shardChanges(f.st)
 	for _, id := range slices.Sorted(maps.Keys(highest)) {
-		if reports[id] < responding && f.st.AwaitsShards(f.st.Tenant(id)) {
+		t, count := f.st.Tenant(id), proto.CloneOf(highest[id])
+		if reports[id] < responding && f.st.AwaitsShards(t) {
 			continue
 		}
-		if count := availableShards(f, highest[id], healths()); f.st.NeedsShards(count) {
+		for count.Shards > 1 && changes().Harms(t, t.GetRoute().GetShards(), count.Shards) {
+			count.Shards /= 2
+		}
+		if f.st.NeedsShards(count) {
 			counts = append(counts, count)
 		}
 	}
 	return counts
 }
 
-// availableShards lowers a number of shards until it adds no slots that lack a quorum, which would make
-// the tenant's writes or queries fail. It keeps the number if they fail already.
-func availableShards(f *Facts, needed *clusterpb.ShardCount, healths []*clusterpb.Health) *clusterpb.ShardCount {
-	t := f.st.Tenant(needed.GetTenant())
-	r, count := f.st.RingByID(t.GetRoute().GetRing()), proto.CloneOf(needed)
-	serves := func(shards uint32) bool {
-		return health.CanServeTenant(f.st, r, r.Table.For(t.GetId(), int(shards)), healths, f.now.UnixMilli())
+// shardChanges returns a function that judges the members' health for st on its first call.
+func (f *Facts) shardChanges(st *state.State) func() *health.ShardChanges {
+	return sync.OnceValue(func() *health.ShardChanges {
+		return health.NewShardChanges(st, f.Healths(), f.now.Add(-f.clockOffset).UnixMilli())
+	})
+}
+
+// dueShards returns the deferred changes of shards that do no harm now, and whether any change is deferred.
+func dueShards(f *Facts) (counts []*clusterpb.ShardCount, found bool) {
+	if !f.knowsAll() {
+		return nil, true
 	}
-	if r != nil && serves(t.GetRoute().GetShards()) {
-		for count.Shards > 1 && !serves(count.Shards) {
-			count.Shards /= 2
+	changes := f.shardChanges(f.st)
+	f.st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		n, deferred := f.st.DeferredShardsOf(t)
+		if found = found || deferred; deferred && !changes().Harms(t, t.GetRoute().GetShards(), uint32(n)) {
+			counts = append(counts, &clusterpb.ShardCount{Tenant: t.GetId(), Route: t.GetRoute().GetFrom(), Shards: uint32(n)})
 		}
+		return true
+	})
+	return counts, found
+}
+
+// deferShards lists in a command the tenants that it would harm by changing their shards now. If the
+// cluster version cannot defer the change, it refuses the command.
+func deferShards(st *state.State, cmd *clusterpb.Command, gather func() *Facts) *clusterpb.Refusal {
+	cmd.DeferredShards = nil
+	next, result := st.Apply(st.Revision()+1, &clusterpb.Command{Change: cmd.GetChange()})
+	changes := sync.OnceValue(func() *health.ShardChanges { return gather().shardChanges(next)() })
+	var harmed []string
+	check := func(t *clusterpb.Tenant) bool {
+		old := st.TenantWithData(t.GetId())
+		from, to := old.GetRoute().GetShards(), t.GetRoute().GetShards()
+		if old.GetIncarnation() == t.GetIncarnation() && from != to && changes().Harms(t, from, to) {
+			harmed = append(harmed, t.GetId())
+		}
+		return true
 	}
-	return count
+	if result.Changed.AllTenants {
+		next.WalkTenants("", check)
+	}
+	for _, id := range result.Changed.Tenants {
+		check(next.Tenant(id))
+	}
+	slices.Sort(harmed)
+	if harmed = slices.Compact(harmed); len(harmed) > 0 && !st.Supports(state.DeferredShards) {
+		return state.Unsafe("shards", "the new shards of %s include slots without a quorum, so writes or queries would fail: repeat the change when `muster cluster status` is HEALTHY", state.ShortList(harmed))
+	}
+	cmd.DeferredShards = harmed
+	return nil
 }

@@ -35,12 +35,17 @@ type Tasks struct {
 	// RoutesClosed is true while every tenant's assignments to former rings are closed to writes,
 	// so that the leader need not scan the tenants for them.
 	RoutesClosed atomic.Bool
+	// noDeferredShards is true while no tenant waits for a change of its shards.
+	noDeferredShards atomic.Bool
 }
 
 // Follow handles a change of the control state.
 func (t *Tasks) Follow(c consensus.Change) {
 	if c.Keys.Rings || c.Keys.AllTenants || slices.ContainsFunc(c.Keys.Tenants, func(id string) bool { return state.HasOpenRoute(c.New.Tenant(id)) }) {
 		t.RoutesClosed.Store(false)
+	}
+	if c.Keys.AllTenants || slices.ContainsFunc(c.Keys.Tenants, func(id string) bool { _, deferred := c.New.DeferredShardsOf(c.New.Tenant(id)); return deferred }) {
+		t.noDeferredShards.Store(false)
 	}
 	logChange(t.Log, t.Raft.Engine(), c)
 }

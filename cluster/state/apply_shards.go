@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -32,6 +33,10 @@ func (e *edit) applyShardsSetting(t *clusterpb.Tenant) (*clusterpb.Tenant, *clus
 	if next.ShardsFitted = false; len(next.GetPastRoutes()) > max(len(t.GetPastRoutes()), maxPastRoutes) {
 		return t, LimitReached("shards", "tenant %s has changed its shards or its ring %d times within its retention, which is the limit", t.GetId(), maxPastRoutes)
 	}
+	if _, deferred := slices.BinarySearch(e.cmd.GetDeferredShards(), t.GetId()); deferred {
+		next = copyOf(t)
+		next.ShardsFitted = false
+	}
 	return next, nil
 }
 
@@ -57,8 +62,8 @@ func (e *edit) withShards(t *clusterpb.Tenant, n uint32) *clusterpb.Tenant {
 	return next
 }
 
-// fitShards sets the number of shards of tenants with automatic shards. It ignores outdated counts,
-// and keeps the tenants' versions, because their settings do not change.
+// fitShards sets the number of shards of tenants with automatic or deferred shards. It ignores outdated
+// counts, and keeps the tenants' versions, because their settings do not change.
 func fitShards(e *edit, c *clusterpb.FitShards) (uint64, *clusterpb.Refusal) {
 	var changed []string
 	for _, count := range c.GetTenants() {
@@ -66,10 +71,10 @@ func fitShards(e *edit, c *clusterpb.FitShards) (uint64, *clusterpb.Refusal) {
 			continue
 		}
 		next := e.withShards(e.next.Tenant(count.GetTenant()), count.GetShards())
-		next.ShardsFitted = true
+		next.ShardsFitted = e.next.shardsSetting(next) == ShardsAuto
 		e.next.tenants = insert(e, e.next.tenants, []byte(next.GetId()), kindTenant, next)
 		e.changed.touch(next.GetId())
-		changed = append(changed, fmt.Sprintf("%s to %d", next.GetId(), count.GetShards()))
+		changed = append(changed, fmt.Sprintf("%s to %s", next.GetId(), ShardsText(int64(count.GetShards()))))
 	}
 	if len(changed) > 0 {
 		e.setEvent("shards changed", "", ShortList(changed))

@@ -82,6 +82,8 @@ const (
 	// RecoveredEpochs records the time that a cluster recovery lost as epochs, and lets returning nodes
 	// report the stores and tenants of that time.
 	RecoveredEpochs Feature = 6
+	// DeferredShards lets a change of a tenant's shards wait until the new slots are available.
+	DeferredShards Feature = 6
 	// TenantWindows records when each tenant had which out-of-order and future windows. An older node
 	// would acknowledge any tenant's late samples within the widest window of all tenants.
 	TenantWindows Feature = 6

@@ -79,9 +79,19 @@ func (s *State) AwaitsShards(t *clusterpb.Tenant) bool {
 	return !t.GetShardsFitted() && s.shardsSetting(t) == ShardsAuto
 }
 
+// DeferredShardsOf returns the number of shards in a tenant's settings, and whether the tenant is still
+// waiting for them.
+func (s *State) DeferredShardsOf(t *clusterpb.Tenant) (int64, bool) {
+	n := s.shardsSetting(t)
+	return n, t != nil && s.Supports(DeferredShards) && n != ShardsAuto && n != int64(t.GetRoute().GetShards())
+}
+
 // NeedsShards reports whether a FitShards command with this count would change its tenant.
 func (s *State) NeedsShards(c *clusterpb.ShardCount) bool {
 	t := s.Tenant(c.GetTenant())
+	if n, deferred := s.DeferredShardsOf(t); deferred {
+		return t.GetRoute().GetFrom() == c.GetRoute() && n == int64(c.GetShards())
+	}
 	if t == nil || t.GetRoute().GetFrom() != c.GetRoute() || !isShardCount(int64(c.GetShards())) {
 		return false
 	}

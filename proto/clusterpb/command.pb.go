@@ -39,6 +39,9 @@ type Command struct {
 	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Digest of the request, to detect reuse of its ID for a different request; 0 disables the check.
 	RequestDigest uint64 `protobuf:"varint,47,opt,name=request_digest,json=requestDigest,proto3" json:"request_digest,omitempty"`
+	// Sorted IDs of tenants that keep their slots although the command changes their shards setting,
+	// until a FitShards command applies it. The leader sets this field. Requires cluster version 6.
+	DeferredShards []string `protobuf:"bytes,120,rep,name=deferred_shards,json=deferredShards,proto3" json:"deferred_shards,omitempty"`
 	// Types that are valid to be assigned to Change:
 	//
 	//	*Command_Init
@@ -164,6 +167,13 @@ func (x *Command) GetRequestDigest() uint64 {
 		return x.RequestDigest
 	}
 	return 0
+}
+
+func (x *Command) GetDeferredShards() []string {
+	if x != nil {
+		return x.DeferredShards
+	}
+	return nil
 }
 
 func (x *Command) GetChange() isCommand_Change {
@@ -4091,7 +4101,8 @@ func (x *AcceptLoss) GetLosses() []*AcceptedLoss {
 	return nil
 }
 
-// FitShards sets the number of shards of tenants with automatic shards. Requires cluster version 5.
+// FitShards sets the number of shards of tenants with automatic or deferred shards. Requires cluster
+// version 5.
 type FitShards struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenants       []*ShardCount          `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
@@ -4469,7 +4480,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x88\x1c\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xb1\x1c\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -4477,7 +4488,8 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x05actor\x18\x03 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06source\x18\x04 \x01(\tR\x06source\x12\x17\n" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12%\n" +
-	"\x0erequest_digest\x18/ \x01(\x04R\rrequestDigest\x124\n" +
+	"\x0erequest_digest\x18/ \x01(\x04R\rrequestDigest\x12'\n" +
+	"\x0fdeferred_shards\x18x \x03(\tR\x0edeferredShards\x124\n" +
 	"\x04init\x18\n" +
 	" \x01(\v2\x1e.muster.cluster.v1.InitClusterH\x00R\x04init\x12=\n" +
 	"\n" +

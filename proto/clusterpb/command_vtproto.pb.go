@@ -57,6 +57,17 @@ func (m *Command) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i -= size
 	}
+	if len(m.DeferredShards) > 0 {
+		for iNdEx := len(m.DeferredShards) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.DeferredShards[iNdEx])
+			copy(dAtA[i:], m.DeferredShards[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.DeferredShards[iNdEx])))
+			i--
+			dAtA[i] = 0x7
+			i--
+			dAtA[i] = 0xc2
+		}
+	}
 	if m.RequestDigest != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RequestDigest))
 		i--
@@ -4665,6 +4676,12 @@ func (m *Command) SizeVT() (n int) {
 	if m.RequestDigest != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.RequestDigest))
 	}
+	if len(m.DeferredShards) > 0 {
+		for _, s := range m.DeferredShards {
+			l = len(s)
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -8736,6 +8753,38 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				}
 				m.Change = &Command_ReportFormerState{ReportFormerState: v}
 			}
+			iNdEx = postIndex
+		case 120:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DeferredShards", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.DeferredShards = append(m.DeferredShards, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex

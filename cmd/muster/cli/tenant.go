@@ -168,6 +168,9 @@ func (s stdio) tenantRings(a admin.TenantRing) {
 	if p := a.Placement; p != nil && p.Shards > 0 {
 		shards = p.Shards
 		s.printf("uses %d of %d slots, on %s\n", p.Shards, p.Slots, strings.Join(p.Nodes, ", "))
+		if p.DeferredShards != "" {
+			s.printf("changes to %s shards once their slots have a quorum\n", p.DeferredShards)
+		}
 		s.printf("writes %s; queries %s\n", toleratedFailures(p.WriteTolerance), toleratedFailures(p.QueryTolerance))
 	}
 	s.printf("\n")

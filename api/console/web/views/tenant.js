@@ -138,7 +138,7 @@ function Placement({ path }) {
   return html`
     <${Card} title="Shards and nodes" name="placement"><${Loaded} of=${route}>${({ placement: p, past }) => html`
       <dl class="pairs">
-        <dt>shards</dt><dd>${exact(p.shards)} of ${plural(p.slots, 'slot')}</dd>
+        <dt>shards</dt><dd>${exact(p.shards)} of ${plural(p.slots, 'slot')}${p.deferred_shards && `; changes to ${p.deferred_shards} once those slots have a quorum`}</dd>
         <dt>nodes</dt><dd>${p.nodes.join(', ') || 'none'}</dd>
         <dt>writes</dt><dd><${Tolerance} nodes=${p.write_failure_tolerance} /></dd>
         <dt>queries</dt><dd><${Tolerance} nodes=${p.query_failure_tolerance} /></dd>
