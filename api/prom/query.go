@@ -65,6 +65,11 @@ func (a *API) newQuery(s scope, account *budget.Account) *query {
 
 // Querier returns a querier for an inclusive time range in Unix milliseconds.
 func (q *query) Querier(mint, maxt int64) (storage.Querier, error) {
+	if q.state.Tenant(q.scope.tenant) == nil { // no read will record the time
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.oldest = min(q.oldest, mint)
+	}
 	return &querier{query: q, mint: mint, maxt: maxt}, nil
 }
 
@@ -178,6 +183,7 @@ type completeness struct {
 	undecided    bool     // whether the result may contain a value whose write was refused
 	tiedSeries   []string // some of the series that have such a value
 	lostVotes    int      // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
+	lostTenant   bool     // whether the tenant does not exist, and a cluster recovery may have lost it
 	bucketFailed bool     // whether a read from the Store Gateways failed
 	bucketNotes  []string // warnings about samples that may be missing from the bucket's part of the result
 	state        *state.State
@@ -202,6 +208,7 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	v.outdated = q.hasNewTenants(v.state)
 	v.disputed, v.bucketNotes = q.votes.disputed.Load(), q.bucket.warnings()
 	now := q.api.cfg.Now().UnixMilli()
+	v.lostTenant = len(all) == 0 && v.state.Tenant(q.scope.tenant) == nil && coverage.MayLackTenants(v.state, q.oldest)
 	for _, i := range all {
 		i.check(&v, now)
 	}

@@ -100,6 +100,9 @@ func (v completeness) warnings() (texts []string) {
 	if v.undecided {
 		texts = append(texts, undecidedText(v.tiedSeries...))
 	}
+	if v.lostTenant {
+		texts = append(texts, "the tenant does not exist, but may have been lost when the cluster was recovered: too few of its former nodes have rejoined")
+	}
 	return slices.Concat(texts, v.dropped.warnings(), v.bucketNotes)
 }
 

@@ -173,7 +173,8 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 		return nil, err
 	}
 	faults, targetFailed, err := h.refetchTargeted(ctx, st, lost, tenants)
-	if attempt.failed = attempt.failed || targetFailed; err != nil {
+	awaitsTargets := !h.everySpan(st, written, func(s *ring.Span) bool { return len(s.Others) == 0 || len(s.Targets) > 0 })
+	if attempt.failed = attempt.failed || targetFailed || awaitsTargets; err != nil {
 		return nil, err
 	}
 	remaining = map[tsdb.Key][]tsdb.Interval{}
@@ -315,7 +316,7 @@ func (h *Healer) missingOf(st *state.State, on placement, k tsdb.Key, own covera
 	var damaged []tsdb.Interval
 	for s := range on.table.Spans() {
 		targeted := targetedVerdict(s, faults)
-		if !s.Written.Touches(withClockSlack(own.Period)) || !s.Replicas.Has(self) || targeted == coverage.Complete {
+		if !s.Written.Touches(withClockSlack(own.Period)) || !slices.Contains(s.Sources(), self) || targeted == coverage.Complete {
 			continue
 		}
 		for _, g := range view.Refill(on.ring, s, self, own.Period) {

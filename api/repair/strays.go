@@ -58,7 +58,7 @@ func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []st
 		}
 		for k, set := range slots {
 			all := ring.Span{Replicas: ring.SetOf(k.Store), Targets: []ring.Target{{Store: self, Revision: k.Revision}}, Slots: slices.Sorted(maps.Keys(set))}
-			uncovered, reached := all, r.Table.WrittenTo(coverage.Always, func(s *ring.Span) bool { return s.Holds(k.Store) && reach(s.Written).Touches(window) })
+			uncovered, reached := all, r.Table.WrittenTo(coverage.Always, func(s *ring.Span) bool { return s.Holds(k.Store) && st.ReachOf(nil)(s.Written).Touches(window) })
 			uncovered.Slots = slices.DeleteFunc(slices.Clone(all.Slots), reached.Has)
 			strays = append(strays, stray{r, k.Store, &all, &uncovered})
 		}

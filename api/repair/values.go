@@ -81,7 +81,7 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 	for _, m := range st.Members() {
 		copies[ring.Store(m.GetStore())] = []coverage.Copy{{Node: ring.Store(m.GetStore()), Silent: true}}
 	}
-	copies[self] = []coverage.Copy{coverage.CopyOf(self, prom.StoreAnswer(nil, f.cfg.Data.Status(d.key)), st.Reach())}
+	copies[self] = []coverage.Copy{coverage.CopyOf(self, prom.StoreAnswer(nil, f.cfg.Data.Status(d.key)), st.ReachOf(tenant))}
 	holders := coverage.Stores(st, tenant, period)
 	for _, p := range f.peers(st) {
 		if f.timedOut[p.node] || !holders[p.store] && !slices.Contains(d.sources, p.node) {
@@ -91,7 +91,7 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 		if errors.Is(err, errRecvTimeout) {
 			f.timedOut[p.node] = true
 		} else if err == nil {
-			sets, stores, copies[p.store] = append(sets, set), append(stores, p.store), []coverage.Copy{coverage.CopyOf(p.store, answer, st.Reach())}
+			sets, stores, copies[p.store] = append(sets, set), append(stores, p.store), []coverage.Copy{coverage.CopyOf(p.store, answer, st.ReachOf(tenant))}
 		}
 	}
 	for _, node := range d.sources {

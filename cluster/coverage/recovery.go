@@ -12,15 +12,22 @@ import (
 // show all stores that may have a tenant's samples.
 func recoveries(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reach) (out []Source) {
 	for _, l := range st.Cluster().GetLostHistory() {
-		common, ok := Intersect(p, reach(PeriodOf(l.GetSinceMs(), l.GetTimeMs())))
+		lost := reach(PeriodOf(l.GetSinceMs(), l.GetTimeMs()))
+		if stores, need := state.Unreported(l); need > 0 {
+			unknown := lost
+			if len(stores) == len(l.GetStores()) { // no report has shown the tenant's windows after the backup
+				unknown.Begin = -FarTime
+			}
+			if common, ok := Intersect(p, unknown); ok {
+				out = append(out, Source{Kind: Unreported, Period: common, Lost: l})
+			}
+		}
+		common, ok := Intersect(p, lost)
 		if !ok {
 			continue
 		}
 		if !l.GetHasEpochs() {
 			out = append(out, Source{Kind: Recovery, Period: common, Lost: l})
-		}
-		if _, need := state.Unreported(l); need > 0 {
-			out = append(out, Source{Kind: Unreported, Period: common, Lost: l})
 		}
 		if slices.ContainsFunc(l.GetTenants(), func(lost *clusterpb.LostTenant) bool { return lost.GetId() == t.GetId() }) {
 			out = append(out, Source{Kind: Unrecovered, Period: common})
@@ -32,6 +39,11 @@ func recoveries(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.
 // IsRecovered reports whether a period has a source of the kind Recovery.
 func IsRecovered(st *state.State, p ring.Period) bool {
 	return slices.ContainsFunc(recoveries(st, nil, p, st.Reach()), func(s Source) bool { return s.Kind == Recovery })
+}
+
+// MayLackTenants reports whether a recovery may have lost tenants that have samples from the given time on.
+func MayLackTenants(st *state.State, mint int64) bool {
+	return slices.ContainsFunc(recoveries(st, nil, PeriodOf(mint, FarTime), st.ReachOf(nil)), func(s Source) bool { return s.Kind == Unreported })
 }
 
 // judgeMembers judges a source of the kind Recovery. Every member must respond. After a restore, the

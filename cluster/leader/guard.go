@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/roster"
@@ -60,7 +61,7 @@ func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *cluster
 		if st.Tenant(c.PutTenant.GetId()) != nil {
 			return deferShards(st, cmd, func() *Facts { return g.gatherFromAll(ctx, e) })
 		}
-		if c.PutTenant.GetAutomatic() && awaitsReports(st) {
+		if c.PutTenant.GetAutomatic() && coverage.MayLackTenants(st, 0) {
 			return refuseCreation(g.Gather(e), c.PutTenant.GetId())
 		}
 	case *clusterpb.Command_PutSettings, *clusterpb.Command_RestoreState, *clusterpb.Command_UndeleteTenant:
@@ -69,14 +70,6 @@ func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *cluster
 		return state.Unsafe("", "a cluster can only be recovered on a node that has no leader: `muster cluster recover --plan`")
 	}
 	return nil
-}
-
-// awaitsReports reports whether a recovery may have lost tenants that no node has reported yet.
-func awaitsReports(st *state.State) bool {
-	return slices.ContainsFunc(st.Cluster().GetLostHistory(), func(l *clusterpb.LostHistory) bool {
-		_, need := state.Unreported(l)
-		return need > 0
-	})
 }
 
 // refuseCreation defers the creation of a tenant by a write while its ring cannot store any sample. A

@@ -166,7 +166,7 @@ func TestARestoreRecoversNodesShardsAndTenantsFromTheReturningNodes(t *testing.T
 		for id, at := range times {
 			awaitCount(b, fresh, id, at, 100)
 		}
-		require.Contains(t, b.cli(fresh, "cluster", "accept-loss"), "tenants reborn and taken ")
+		require.Contains(t, b.cli(fresh, "cluster", "accept-loss"), "tenants reborn, taken ")
 		awaitTolerance(b, fresh)
 		b.stop(3)
 		for id, at := range times {
