@@ -39,6 +39,16 @@ var actions = map[string]func(*chaos){
 	"retention": (*chaos).shortenRetention,
 	"space":     (*chaos).fillDisks,
 	"memory":    (*chaos).fillMemory,
+	"power":     (*chaos).cutPower,
+	"recover":   (*chaos).recoverQuorum,
+	"restore":   (*chaos).restoreCluster,
+	"rollback":  (*chaos).rollBackChanges,
+	"zone":      (*chaos).failZone,
+	"factor":    (*chaos).changeFactor,
+	"expiry":    (*chaos).outlastRetention,
+	"limit":     (*chaos).growAtLimit,
+	"deferral":  (*chaos).reshardInOutage,
+	"conflict":  (*chaos).sendConflicts,
 }
 
 func pick[T any](x *chaos, from []T) T { return from[x.random.IntN(len(from))] }
@@ -106,11 +116,16 @@ func (x *chaos) some(count int) (nodes []*node) {
 	return nodes
 }
 
+// except returns the members other than the given nodes.
+func (c *cluster) except(nodes ...*node) []*node {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(nodes, n) })
+}
+
 // partition cuts off one or two nodes in one or both directions, or cuts a single link. Clients can
 // still reach all nodes.
 func (x *chaos) partition() {
 	side := x.some(1 + x.random.IntN(len(x.nodes)/2))
-	others := slices.DeleteFunc(slices.Clone(x.nodes), func(n *node) bool { return slices.Contains(side, n) })
+	others := x.except(side...)
 	kind := pick(x, []string{"<-/->", "<-/->", "<-/->", "-/->", "<-/-"})
 	if x.oneIn(5) {
 		others = others[:1]
@@ -128,17 +143,24 @@ func (x *chaos) partition() {
 	cut(false)
 }
 
-// bucketOutage makes the bucket fail by replacing its parent directory with a regular file.
-func (x *chaos) bucketOutage() {
-	mount := filepath.Dir(x.bucket())
+// breakBucket makes the bucket fail by replacing its parent directory with a regular file.
+func (c *cluster) breakBucket() (repair func()) {
+	mount := filepath.Dir(c.bucket())
 	synctest.Wait()
-	require.NoError(x.t, errors.Join(os.Rename(mount, mount+".away"), os.WriteFile(mount, nil, 0o600)))
+	require.NoError(c.t, errors.Join(os.Rename(mount, mount+".away"), os.WriteFile(mount, nil, 0o600)))
+	return func() {
+		synctest.Wait()
+		require.NoError(c.t, errors.Join(os.Remove(mount), os.Rename(mount+".away", mount)))
+	}
+}
+
+func (x *chaos) bucketOutage() {
+	repair := x.breakBucket()
 	x.outage("the bucket fails", true)
 	if x.oneIn(3) {
 		x.crash(pick(x, x.nodes))
 	}
-	synctest.Wait()
-	require.NoError(x.t, errors.Join(os.Remove(mount), os.Rename(mount+".away", mount)))
+	repair()
 }
 
 // blackout kills all nodes at once and restarts them one at a time.
@@ -159,6 +181,11 @@ func (x *chaos) drain() {
 	n := pick(x, x.nodes)
 	x.operate("ring", "set", "pair", "--write-quorum", "one")
 	x.operate("cluster", "drain", n.cfg.Name, "--timeout", "1h")
+	if x.oneIn(3) {
+		x.operate("cluster", "undrain", n.cfg.Name)
+		x.sleep(x.scrape)
+		x.operate("cluster", "drain", n.cfg.Name, "--timeout", "1h")
+	}
 	x.stop(n)
 	x.outage(fmt.Sprintf("%s is drained and stopped", n), true)
 	x.start(n)
@@ -203,7 +230,7 @@ func (x *chaos) discard(n *node) {
 func (x *chaos) moveTenant() {
 	t := x.tenants[1]
 	t.ring = map[string]string{"default": "pair", "pair": "default"}[t.ring]
-	t.change(func() { t.copies = replicationFactors["pair"] })
+	t.change(func() { t.moved, t.copies = true, min(t.copies, x.factors["default"], x.factors["pair"]) })
 	x.operate("tenant", "set", t.name, "--ring", t.ring)
 }
 

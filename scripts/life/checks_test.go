@@ -46,15 +46,21 @@ func (c *cluster) recover() {
 	c.await("all nodes return complete results", time.Hour, func() error {
 		var errs []error
 		for i, t := range c.tenants {
-			errs = append(errs, t.query(c.nodes[(c.notes+i)%len(c.nodes)], min(day, time.Since(t.lostUntil)-time.Minute)))
+			n := c.nodes[(c.notes+i)%len(c.nodes)]
+			err := t.query(n, day)
+			if errors.Is(err, errWarned) { // The times after the last loss or power cut must be complete.
+				err = t.read(n, max(min(time.Since(t.lostUntil), time.Since(t.cutUntil))-time.Minute, time.Second))
+			}
+			errs = append(errs, err)
 		}
 		return errors.Join(errs...)
 	})
 	now := time.Now()
 	c.await("the stores have all replicas and no expired sample", blockTimeout, func() error { return c.checkStores(now) })
+	c.await("tenants with three replicas tolerate a failure", recoveryTimeout, c.checkTolerance)
 	c.await("cluster verify passes", blockTimeout, c.verify)
 	for _, t := range c.tenants {
-		t.change(func() { t.copies = replicationFactors[t.ring] })
+		t.change(func() { t.copies = c.factors[t.ring] })
 	}
 	c.note("recovered")
 }
@@ -76,6 +82,48 @@ func (c *cluster) checkHealthy() error {
 		return fmt.Errorf("the status is %s", strings.Join(strings.Fields(out), " "))
 	}
 	return nil
+}
+
+// hasThreeReplicas reports whether all of the tenant's samples must have at least three replicas.
+func (t *tenant) hasThreeReplicas() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !t.moved && t.copies >= 3 && !slices.ContainsFunc(t.ledger[:t.next], func(s scrape) bool { return s.copies < 3 })
+}
+
+func (t *tenant) placement() admin.Placement {
+	var shown struct{ Placement admin.Placement }
+	t.cluster.await("the tenant is shown", time.Hour, func() error { return t.cluster.show(&shown, "tenant", "show", t.name) })
+	return shown.Placement
+}
+
+func (c *cluster) checkTolerance() error {
+	for _, t := range c.tenants {
+		if !t.hasThreeReplicas() {
+			continue
+		}
+		if p := t.placement(); min(p.WriteTolerance, p.QueryTolerance) < 1 {
+			return fmt.Errorf("tenant %s has the placement %+v", t.name, p)
+		}
+	}
+	return nil
+}
+
+// checkSent returns an error while the sender's queue is not empty.
+func (t *tenant) checkSent() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if waiting := len(t.ledger) - t.next; waiting > 0 {
+		return fmt.Errorf("%d scrapes of tenant %s are not acknowledged", waiting, t.name)
+	}
+	return nil
+}
+
+// checkWorks returns an error unless the tenant can write new series and read all its samples.
+func (t *tenant) checkWorks() error {
+	t.sendNewSeries(0)
+	time.Sleep(30 * time.Second)
+	return errors.Join(t.checkSent(), t.read(t.cluster.running()[0], day))
 }
 
 func (c *cluster) checkBacklogs() (err error) {

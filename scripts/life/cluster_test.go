@@ -72,6 +72,9 @@ type cluster struct {
 	// The droppable field is the latest time before which a full disk may have caused a drop, in Unix
 	// milliseconds.
 	droppable atomic.Int64
+	// accepting is true while the cluster may have accepted a loss that the ledgers do not record yet.
+	accepting atomic.Bool
+	factors   map[string]int8 // replication factor by ring
 
 	mu      sync.Mutex
 	nodes   []*node // current members
@@ -86,7 +89,8 @@ type node struct {
 	done chan error
 	log  *nodeLog
 
-	memory memoryReading
+	memory     memoryReading
+	recordSync atomic.Pointer[func(path string) error] // nil unless a power cut is imminent
 }
 
 func (n *node) String() string { return n.cfg.Name }
@@ -98,6 +102,7 @@ func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 	defer j.watchClock()()
 	testkit.Bubble(t, func(t *testing.T) {
 		c := &cluster{settings: s, World: testkit.WorldOf(t), journal: j, t: t, limits: oslimit.New()}
+		c.factors = map[string]int8{"default": 3, "pair": 2}
 		c.limits.FakeFree = c.disks.freeBytes
 		j.begin(t)
 		t.Cleanup(func() {
@@ -134,6 +139,7 @@ func (c *cluster) add() *node {
 		Bucket: fmt.Appendf(nil, "type: FILESYSTEM\nconfig:\n  directory: %s\n", c.bucket()),
 	}}
 	n.cfg.MemoryBudget, n.cfg.MemoryInUse = memoryBudget, n.memory.inUse
+	n.cfg.Fsync = n.fsync
 	if c.noBucket {
 		n.cfg.Bucket = nil
 	}
@@ -191,6 +197,7 @@ func (c *cluster) kill(nodes ...*node) {
 	}
 	for _, n := range nodes {
 		n.log.killed.Store(true)
+		n.recordSync.Store(nil)
 		c.SetDown(n.cfg.Advertise, true)
 	}
 	for _, n := range nodes {
@@ -259,11 +266,27 @@ func (c *cluster) operate(args ...string) {
 // join starts a new node and joins it to the cluster.
 func (c *cluster) join() {
 	through := c.running()[0]
+	token := c.joinToken(through)
+	c.enter(c.add(), through, token)
+}
+
+func (c *cluster) joinToken(through *node) string {
 	var made struct{ Token string }
 	require.NoError(c.t, json.Unmarshal([]byte(c.must(through, "token", "create", "--role", "node", "-o", "json")), &made))
-	n := c.add()
-	c.note("%s joins", n)
-	c.must(n, "cluster", "join", "--token", made.Token, through.cfg.Peer, "-o", "json")
+	return made.Token
+}
+
+// enter joins a running node to the cluster, and returns the command's output.
+func (c *cluster) enter(n, through *node, token string, flags ...string) string {
+	c.note("%s joins %s", n, strings.Join(flags, " "))
+	return c.must(n, append([]string{"cluster", "join", "--token", token, through.cfg.Peer, "-o", "json"}, flags...)...)
+}
+
+// show runs a CLI command on a running node, and decodes its JSON output.
+func (c *cluster) show(into any, args ...string) error {
+	up := c.running()
+	out, err := c.try(up[c.notes%len(up)], append(args, "-o", "json")...)
+	return cmp.Or(err, json.Unmarshal([]byte(out), into))
 }
 
 // await retries a check with backoff, and fails the test if the check still fails after the

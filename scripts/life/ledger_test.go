@@ -36,6 +36,8 @@ type expectation struct {
 	// The replicated flag requires each sample to be on as many nodes as its ring's replication
 	// factor.
 	replicated bool
+	// complete also requires the samples that are at risk.
+	complete bool
 }
 
 // compare returns an error if an expected sample has too few replicas, or if a stored sample was
@@ -45,7 +47,7 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 	defer t.mu.Unlock()
 	lacking, example, last := 0, "", int64(0)
 	for _, s := range t.ledger {
-		due := s.acked != 0 && s.acked < want.ackedBefore && s.at > want.from && s.at <= want.to
+		due := s.acked != 0 && s.acked < want.ackedBefore && s.at > want.from && s.at <= want.to && (want.complete || !s.atRisk)
 		copies := 1
 		if want.replicated {
 			copies = int(s.copies)
@@ -84,8 +86,8 @@ func (t *tenant) collect(q storage.ChunkQuerier, holder holders, into found) (er
 		for chunks.Next() {
 			it := chunks.At().Chunk.Iterator(nil)
 			for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-				if !t.isRight(id, kind, it) {
-					return fmt.Errorf("series %d of %s has a wrong value at %s", id, t.name, age(time.UnixMilli(it.AtT())))
+				if err := t.checkSample(id, kind, it); err != nil {
+					return err
 				}
 				into[point{id, it.AtT()}] |= holder
 			}
@@ -100,11 +102,24 @@ func (t *tenant) collect(q storage.ChunkQuerier, holder holders, into found) (er
 	return set.Err()
 }
 
-func (t *tenant) isRight(series int, kind chunkenc.ValueType, it chunkenc.Iterator) bool {
+func (t *tenant) checkSample(series int, kind chunkenc.ValueType, it chunkenc.Iterator) error {
 	if kind == chunkenc.ValFloat {
 		at, v := it.At()
-		return series >= histogramSeries && v == float64(t.value(series, at))
+		return t.checkFloat(series, at, v)
 	}
-	at, h := it.AtFloatHistogram(nil)
-	return series < histogramSeries && h.Equals(t.histogram(series, at))
+	if at, h := it.AtFloatHistogram(nil); series >= histogramSeries || !h.Equals(t.histogram(series, at)) {
+		return fmt.Errorf("series %d of %s has a histogram at %s that was never sent", series, t.name, age(time.UnixMilli(at)))
+	}
+	return nil
+}
+
+func (t *tenant) checkFloat(series int, at int64, v float64) error {
+	want, origin := float64(t.value(series, at)), "never sent"
+	if v == want && series >= histogramSeries {
+		return nil
+	}
+	if v == -want {
+		origin = "refused as a conflict"
+	}
+	return fmt.Errorf("series %d of %s has the value %.0f at %s, which was %s", series, t.name, v, age(time.UnixMilli(at)), origin)
 }

@@ -36,10 +36,10 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// startTenants creates a second ring and four tenants, and starts the tenants' senders. Only the
-// first two tenants change their shards.
+// startTenants creates a second ring and four tenants, and starts the tenants' senders. The first two
+// tenants change their shards often, and the last one only before a recovery.
 func (c *cluster) startTenants() {
-	c.operate("ring", "create", "pair", "--tenants", "paired", "--replication-factor", "2", "--slots", c.slots)
+	c.operate("ring", "create", "pair", "--tenants", "paired,pair_*", "--replication-factor", "2", "--slots", c.slots)
 	c.createTenant("long", "default", "all", longestRetention)
 	c.createTenant("moved", "default", "auto", 12*time.Hour)
 	c.createTenant("paired", "pair", "all", 12*time.Hour)
@@ -88,11 +88,11 @@ func TestLife(t *testing.T) {
 			c.checkGrowth(first, last)
 		}
 		queries := stopQueries()
-		if queries.complete < queries.all/2 {
-			c.fail("only %d of %d query results were complete", queries.complete, queries.all)
+		if queries.checked < queries.all/2 {
+			c.fail("only %d of %d query results were complete or had a justified warning", queries.checked, queries.all)
 		}
-		c.t.Logf("seed %d: %.0f hours, %d events, %d samples in the bucket, %d of %d answers complete, at most %d log lines in an hour and %d entries in Raft's log",
-			*seedFlag, time.Since(testkit.Epoch).Hours(), c.notes, samples, queries.complete, queries.all, c.busiestHour, c.checkRaftLogs())
+		c.t.Logf("seed %d: %.0f hours, %d events, %d samples in the bucket, %d of %d answers checked, at most %d log lines in an hour and %d entries in Raft's log",
+			*seedFlag, time.Since(testkit.Epoch).Hours(), c.notes, samples, queries.checked, queries.all, c.busiestHour, c.checkRaftLogs())
 	})
 }
 
@@ -110,6 +110,7 @@ func (x *chaos) play(names []string, more func(played int) bool) {
 			order = x.random.Perm(len(names))
 		}
 		x.sleep(x.upTo(min(x.longest, blockDuration)))
+		x.note("action %s", names[order[0]])
 		actions[names[order[0]]](x)
 		if order = order[1:]; !x.oneIn(3) {
 			x.recover()

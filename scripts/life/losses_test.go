@@ -37,7 +37,7 @@ func (x *chaos) loseDisk() {
 			}
 			return err
 		})
-		x.acceptLosses(func() error {
+		x.acceptLosses(damage{disks: 1}, func() error {
 			if x.nodes[0].run.Cluster.State().Member(n.cfg.Name) != nil && x.nodes[1].run.Cluster.State().Member(n.cfg.Name) != nil {
 				return fmt.Errorf("%s is still a member", n)
 			}
@@ -45,7 +45,7 @@ func (x *chaos) loseDisk() {
 		})
 		x.discard(n)
 	}
-	x.acceptLosses(x.checkHealthy)
+	x.acceptLosses(damage{disks: 1}, x.checkHealthy)
 }
 
 // replaceDisk rejoins a node with an empty data directory, and returns the join command's output.
@@ -55,20 +55,32 @@ func (c *cluster) replaceDisk(n *node, dirs ...string) string {
 	c.kill(n)
 	require.NoError(c.t, os.RemoveAll(n.cfg.DataDir))
 	through := c.running()[0]
-	var made struct{ Token string }
-	require.NoError(c.t, json.Unmarshal([]byte(c.must(through, "token", "create", "--role", "node", "-o", "json")), &made))
+	token := c.joinToken(through)
 	c.start(n)
 	for _, name := range dirs {
 		require.NoError(c.t, os.Mkdir(filepath.Join(n.cfg.DataDir, name), 0o700))
 	}
-	return c.must(n, "cluster", "join", "--replace", "--token", made.Token, through.cfg.Peer, "-o", "json")
+	return c.enter(n, through, token, "--replace")
 }
 
-// acceptLosses runs `cluster accept-loss` repeatedly until the done callback returns nil. Only
-// tenants with two replicas may lose data, and the test no longer expects their samples from the
-// affected period.
-func (c *cluster) acceptLosses(done func() error) {
-	var last time.Time
+// lossReach is how far a loss may extend beyond the failure: the future window, and an allowance for
+// clock skew.
+const lossReach = 15 * time.Minute
+
+// damage describes a failure, and so the losses that the cluster may report.
+type damage struct {
+	disks int // number of lost data directories
+	// recovered is true if the control state was recovered. The cluster then cannot know which samples
+	// the lost disks had, and may name any tenant.
+	recovered bool
+	forgotten *tenant // a tenant that is newer than the recovered control state
+}
+
+// acceptLosses runs `cluster accept-loss` repeatedly until the done callback returns nil. A loss may
+// name only the tenants and times that the damage can have affected.
+func (c *cluster) acceptLosses(d damage, done func() error) {
+	c.accepting.Store(true)
+	named := map[*tenant]bool{}
 	c.await("the losses are accepted", recoveryTimeout, func() error {
 		out, err := c.try(c.nodes[0], "cluster", "accept-loss", "-o", "json")
 		if err != nil { // The first node may have been removed.
@@ -81,39 +93,38 @@ func (c *cluster) acceptLosses(done func() error) {
 		require.NoError(c.t, json.Unmarshal([]byte(out), &answer))
 		for _, loss := range answer.Losses {
 			c.note("accepted: %s", loss.Text)
-			until, err := time.Parse(time.RFC3339, loss.Until)
-			if err != nil { // The reported data loss has no end time if it affects an epoch that is still open.
-				until = time.Now().Add(recoveryTimeout)
-			}
-			if until.After(last) {
-				last = until
+			// A loss has no end time while its epoch is open.
+			if until, err := time.Parse(time.RFC3339, loss.Until); err == nil && time.Until(until) > lossReach {
+				c.fail("no lost sample can be as new as the end of this loss: %s", loss.Text)
 			}
 			for _, t := range c.tenants {
 				if slices.Contains(loss.Tenants, t.name) {
-					t.forgive(until)
+					named[t] = true
+					t.forgive(d)
 				}
 			}
 		}
 		return done()
 	})
-	c.sleep(time.Until(last) + 2*c.scrape)
+	for t := range named {
+		t.change(func() { t.lostUntil = time.Now().Add(lossReach) })
+	}
+	c.accepting.Store(false)
+	c.sleep(lossReach + c.scrape)
 }
 
-// forgive allows the tenant's samples that were written with only two replicas to be missing, after
-// a data loss was accepted. It fails the test for a tenant that always has three replicas.
-func (t *tenant) forgive(until time.Time) {
+// forgive marks the samples as at risk whose write quorum the damage can have destroyed. It fails the
+// test if the cluster has no reason to report a loss for the tenant.
+func (t *tenant) forgive(d damage) {
+	all := d.disks > 1 || t == d.forgotten
+	if !all && (d.disks == 0 || !d.recovered && t.hasThreeReplicas()) {
+		t.cluster.fail("tenant %s is named in a loss, which %d lost disks cannot explain", t.name, d.disks)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.name != "paired" && t.name != "moved" {
-		t.cluster.fail("tenant %s has three replicas, but lost samples when one disk failed", t.name)
-	}
-	if until.After(t.lostUntil) {
-		t.lostUntil = until
-	}
-	for i := range t.ledger {
-		if t.ledger[i].copies < replicationFactors["default"] {
-			t.ledger[i].acked = 0
-		}
+	t.lostUntil = time.Now().Add(lossReach)
+	for i, s := range t.ledger[:t.next] {
+		t.ledger[i].atRisk = s.atRisk || all || s.copies < 3
 	}
 }
 
@@ -175,8 +186,8 @@ func TestAllDisksAreReplacedInTurn(t *testing.T) {
 				}
 			}
 		}
-		paired.forgive(time.Now().Add(3 * time.Hour))
-		c.sleep(3*time.Hour + 2*c.scrape)
+		paired.forgive(damage{disks: 1})
+		c.sleep(lossReach + c.scrape)
 		c.finish()
 	})
 }

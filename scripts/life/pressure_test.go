@@ -148,16 +148,16 @@ func (t *tenant) droppedBefore() (before int64) {
 	return before
 }
 
-var dropWarning = regexp.MustCompile(`"warnings":\["samples of tenant \w+ before (\S+) may be missing: a node [^"]*"\]`)
+var dropWarning = regexp.MustCompile(`^samples of tenant \w+ before (\S+) may be missing: a node `)
 
-// excusedBefore returns the time before which a response warns of dropped samples, or 0 unless that is
-// its only warning. The warning states whole seconds.
-func (t *tenant) excusedBefore(body []byte) int64 {
-	match := dropWarning.FindSubmatch(body)
+// excusedBefore returns the time before which a warning reports dropped samples, or 0 for another
+// warning. The warning states whole seconds.
+func (t *tenant) excusedBefore(warning string) int64 {
+	match := dropWarning.FindStringSubmatch(warning)
 	if match == nil {
 		return 0
 	}
-	before, err := time.Parse(time.RFC3339, string(match[1]))
+	before, err := time.Parse(time.RFC3339, match[1])
 	if err != nil {
 		t.cluster.fail("%v", err)
 	}

@@ -3,11 +3,13 @@ package life
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,8 +21,9 @@ import (
 // queryInterval is the mean interval between background queries.
 const queryInterval = 10 * time.Minute
 
-// queryCounts counts the background queries and how many of their results were complete.
-type queryCounts struct{ all, complete int }
+// queryCounts counts the background queries and how many of their results were compared with the
+// ledger.
+type queryCounts struct{ all, checked int }
 
 // queryContinuously queries random nodes for random tenants, and fails the test if a result that is
 // marked complete differs from the samples that the test wrote.
@@ -41,12 +44,32 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 			}
 			span := []time.Duration{time.Hour, time.Hour, maxLateness, day}[random.IntN(4)]
 			counts.all++
-			if tenants[random.IntN(len(tenants))].query(up[random.IntN(len(up))], span) == nil {
-				counts.complete++
+			if tenants[random.IntN(len(tenants))].read(up[random.IntN(len(up))], span) == nil {
+				counts.checked++
 			}
 		}
 	})
 	return func() queryCounts { cancel(); running.Wait(); return counts }
+}
+
+// errWarned marks a result that matches the ledger, apart from the samples at risk, and has a
+// justified warning about a power cut or an accepted loss.
+var errWarned = errors.New("the result has a warning")
+
+// read is like query, but also accepts a result with a justified warning.
+func (t *tenant) read(n *node, span time.Duration) error {
+	if err := t.query(n, span); !errors.Is(err, errWarned) {
+		return err
+	}
+	return nil
+}
+
+// readAll reads every tenant's last day once, so that a wrong result fails the test.
+func (c *cluster) readAll(n *node) {
+	for _, t := range c.tenants {
+		_ = t.read(n, day)
+	}
+	c.stopIfFailed()
 }
 
 // query reads the tenant's raw samples for the given duration up to now through a node. It returns
@@ -59,40 +82,63 @@ func (t *tenant) query(n *node, span time.Duration) error {
 	if err != nil {
 		return err
 	}
-	from := max(now.Add(-span).UnixMilli(), t.horizon())
-	if a.Header.Get("Muster-Complete") != "true" {
-		excused := t.excusedBefore(a.Body)
-		if excused == 0 {
-			return fmt.Errorf("%s returned no complete result for tenant %s: %d %.500s", n, t.name, a.Status, a.Body)
-		}
-		from = max(from, excused-1)
+	var answer struct {
+		Data     struct{ Result []matrixSeries }
+		Warnings []string
 	}
-	samples, err := t.parse(a.Body)
-	if err == nil {
-		_, err = t.compare(samples, expectation{from: from, to: now.UnixMilli(), ackedBefore: now.UnixMilli()})
+	begin, complete := now.Add(-span), a.Header.Get("Muster-Complete") == "true"
+	incomplete := fmt.Errorf("%s returned no complete result for tenant %s: %d %s", n, t.name, a.Status, a.Body[max(len(a.Body)-700, 0):])
+	err = json.Unmarshal(a.Body, &answer)
+	if !complete && len(answer.Warnings) == 0 {
+		return incomplete
+	}
+	want := expectation{from: max(begin.UnixMilli(), t.horizon()), to: now.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true}
+	for _, warning := range answer.Warnings {
+		switch dropped := t.excusedBefore(warning); {
+		case complete:
+		case dropped != 0:
+			want.from = max(want.from, dropped-1)
+		case t.justifies(warning, begin):
+			want.complete = false
+		default:
+			return incomplete
+		}
+	}
+	samples, wrong := t.parse(answer.Data.Result)
+	if err = errors.Join(err, wrong); err == nil {
+		_, err = t.compare(samples, want)
 	}
 	if err != nil && t.isLive() {
-		t.cluster.fail("a complete result from %s differs from the ledger: %v", n, err)
+		t.cluster.fail("a complete result from %s differs from the ledger: %v; warnings: %q", n, err, answer.Warnings)
+	}
+	if !want.complete {
+		return errors.Join(errWarned, incomplete)
 	}
 	return nil
 }
 
-// parse returns the samples in a query response, and checks their values and order.
-func (t *tenant) parse(body []byte) (found, error) {
-	var answer struct {
-		Data struct{ Result []matrixSeries }
+// justifies reports whether a power cut or an accepted loss explains a warning for a query that
+// begins at the given time.
+func (t *tenant) justifies(warning string, begin time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if strings.Contains(warning, "before a power cut") {
+		return begin.Before(t.cutUntil)
 	}
-	if err := json.Unmarshal(body, &answer); err != nil {
-		return nil, err
-	}
+	return strings.Contains(warning, "accepted their loss") && begin.Before(t.lostUntil) && !t.cluster.accepting.Load()
+}
+
+// parse returns the samples in a query result, and checks their values and order.
+func (t *tenant) parse(result []matrixSeries) (found, error) {
 	samples := found{}
-	for _, s := range answer.Data.Result {
+	for _, s := range result {
 		id, _ := strconv.Atoi(s.Metric.ID)
 		count := len(samples)
 		for _, p := range s.Values {
 			at := int64(p[0].number*1000 + 0.5)
-			if samples[point{id, at}] = anyHolder; id < histogramSeries || int64(p[1].number) != t.value(id, at) {
-				return nil, fmt.Errorf("series %d has the wrong value %v at %d", id, p[1].number, at)
+			samples[point{id, at}] = anyHolder
+			if err := t.checkFloat(id, at, p[1].number); err != nil {
+				return nil, err
 			}
 		}
 		for _, p := range s.Histograms {

@@ -1,6 +1,7 @@
 package life
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -38,15 +39,24 @@ type scrape struct {
 	at     int64
 	acked  int64 // time of the acknowledgement; if 0, the samples may or may not be stored
 	late   bool
-	copies int8 // replication factor at the time of the write
+	copies int8 // replicas that the samples must have
+	// atRisk is true if a power cut or an accepted loss may have destroyed the samples. Only complete
+	// results must still contain them.
+	atRisk bool
+	// first and count select a range of series IDs instead of the usual series, unless count is 0.
+	first, count int32
 }
 
 // The series method returns the IDs of the scrape's series. To simulate churn, two of them are
 // replaced every hour.
 func (s scrape) series() []int {
-	ids := make([]int, steadySeries, steadySeries+2)
+	count := cmp.Or(s.count, steadySeries)
+	ids := make([]int, count, count+2)
 	for i := range ids {
-		ids[i] = i
+		ids[i] = int(s.first) + i
+	}
+	if s.count > 0 {
+		return ids
 	}
 	if s.late {
 		return ids[:lateSeries]
@@ -64,12 +74,16 @@ type tenant struct {
 	shards  string
 	salt    int64 // added to each value, so that no two tenants send the same values
 	created time.Time
+	fsync   bool  // whether the tenant has durability: fsync
+	fixed   int32 // if not 0, the number of series; the tenant then has neither churn nor late samples
 	stop    func()
+	wake    chan struct{} // makes the sender send its queue before the next scrape
 
 	mu     sync.Mutex
 	ledger []scrape
 	next   int // index in the ledger field of the first scrape that still has to be sent
 	copies int8
+	moved  bool // whether the tenant has ever changed its ring
 	// The retention field is the tenant's current retention. The shorter field is a pending,
 	// reduced retention that takes effect at the time shorterAt, which is zero if no change is
 	// pending.
@@ -77,10 +91,8 @@ type tenant struct {
 	shorterAt          time.Time
 	expired            time.Time // samples up to this time may have been deleted by retention
 	lostUntil          time.Time // end of the last data loss that the operator accepted; queries up to this time return a warning
+	cutUntil           time.Time // the same for the last power cut
 }
-
-// replicationFactors maps each ring's name to its replication factor.
-var replicationFactors = map[string]int8{"default": 3, "pair": 2}
 
 // value returns the expected value of a float sample, or the observation count of a histogram.
 func (t *tenant) value(series int, at int64) int64 {
@@ -94,11 +106,56 @@ func (t *tenant) histogram(series int, at int64) *histogram.FloatHistogram {
 
 // createTenant creates a tenant and starts its sender.
 func (c *cluster) createTenant(name, ring, shards string, retention time.Duration) *tenant {
-	c.operate("tenant", "create", name, "--retention", retention.String(), "--shards", shards)
-	t := &tenant{cluster: c, name: name, ring: ring, shards: shards, copies: replicationFactors[ring], salt: int64(c.notes), retention: retention, created: time.Now()}
-	t.start()
-	c.locked(func() { c.tenants = append(c.tenants, t) })
+	t := &tenant{name: name, ring: ring, shards: shards, retention: retention, fsync: slices.Contains(fsyncTenants, name)}
+	c.create(t, len(c.tenants))
 	return t
+}
+
+// fsyncTenants names the tenants with durability: fsync, one in each ring.
+var fsyncTenants = []string{"brief", "paired"}
+
+// create creates a tenant, inserts it into c.tenants at the given index and starts its sender.
+func (c *cluster) create(t *tenant, index int, flags ...string) {
+	if t.fsync {
+		flags = append(flags, "--durability", "fsync")
+	}
+	c.operate(append([]string{"tenant", "create", t.name, "--retention", t.retention.String(), "--shards", t.shards}, flags...)...)
+	t.cluster, t.copies, t.salt, t.created, t.wake = c, c.factors[t.ring], int64(c.notes), time.Now(), make(chan struct{}, 1)
+	t.start()
+	c.locked(func() { c.tenants = slices.Insert(c.tenants, index, t) })
+}
+
+// createTemporary creates a tenant for one action, which must call purge. The name begins with the
+// ring's name, and the other tenants keep their positions at both ends of c.tenants.
+func (c *cluster) createTemporary(t *tenant, flags ...string) *tenant {
+	t.name, t.retention = t.ring+"_"+strconv.Itoa(c.notes), cmp.Or(t.retention, longestRetention)
+	c.create(t, len(c.tenants)-1, flags...)
+	return t
+}
+
+// purge deletes a tenant without the deletion delay.
+func (c *cluster) purge(t *tenant) {
+	t.stop()
+	c.locked(func() { c.tenants = slices.DeleteFunc(c.tenants, func(u *tenant) bool { return u == t }) })
+	c.operate("tenant", "delete", t.name, "--now")
+}
+
+// sendNewSeries queues one sample of each given age for series that the tenant has never sent, and
+// wakes the sender. It returns the last of these scrapes.
+func (t *tenant) sendNewSeries(ages ...time.Duration) (s scrape) {
+	const firstID, count = 1 << 24, 8 // above the IDs that change every hour
+	t.change(func() {
+		first := int32(firstID + count*len(t.ledger))
+		for _, d := range ages {
+			s = scrape{at: time.Now().Add(-d).UnixMilli(), first: first, count: count}
+			t.ledger = append(t.ledger, s)
+		}
+	})
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+	return s
 }
 
 // start starts the tenant's sender. Every sixth scrape is followed by a batch of late samples.
@@ -111,8 +168,8 @@ func (t *tenant) start() {
 		for k := 0; ctx.Err() == nil; {
 			t.mu.Lock()
 			for ; !due.After(time.Now()); due, k = due.Add(t.cluster.scrape), k+1 {
-				t.ledger = append(t.ledger, scrape{at: due.UnixMilli()})
-				if n := len(t.ledger); k%6 == 5 { // A millisecond offset keeps late timestamps distinct from regular scrapes.
+				t.ledger = append(t.ledger, scrape{at: due.UnixMilli(), count: t.fixed})
+				if n := len(t.ledger); k%6 == 5 && t.fixed == 0 { // A millisecond offset keeps late timestamps distinct from regular scrapes.
 					lateness := time.Duration(n*7919) * time.Second % maxLateness
 					t.ledger = append(t.ledger, scrape{at: due.Add(-lateness).UnixMilli() - int64(1+n%999), late: true})
 				}
@@ -122,6 +179,7 @@ func (t *tenant) start() {
 			}
 			select {
 			case <-ctx.Done():
+			case <-t.wake:
 			case <-time.After(time.Until(due)):
 			}
 		}
@@ -138,14 +196,15 @@ func (t *tenant) send(turn int) bool {
 			part[i].copies = t.copies
 		}
 	}
+	part = slices.Clone(part)
 	t.mu.Unlock()
 	if len(part) == 0 {
 		return false
 	}
-	body, up := t.request(part), t.cluster.running()
+	body, up := t.request("m", 1, part...), t.cluster.running()
 	for attempt := range up {
 		n := up[(turn+attempt)%len(up)]
-		status, text := fleet.Post(context.Background(), t.cluster.Client, "http://"+n.cfg.Write+"/api/v1/receive", t.name, body, attempt)
+		status, text := t.post(n, body, attempt)
 		if status == 0 || status == http.StatusServiceUnavailable {
 			continue
 		}
@@ -155,6 +214,7 @@ func (t *tenant) send(turn int) bool {
 		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
+		part = t.ledger[t.next:][:len(part)]
 		for i := range part {
 			if status/100 == 2 {
 				part[i].acked, part[i].copies = time.Now().UnixMilli(), min(part[i].copies, t.copies)
@@ -166,15 +226,20 @@ func (t *tenant) send(turn int) bool {
 	return false
 }
 
-func (t *tenant) request(part []scrape) []byte {
+func (t *tenant) post(n *node, body []byte, attempt int) (status int, text string) {
+	return fleet.Post(context.Background(), t.cluster.Client, "http://"+n.cfg.Write+"/api/v1/receive", t.name, body, attempt)
+}
+
+// request encodes scrapes of a metric. A sign of -1 gives the floats conflicting values.
+func (t *tenant) request(metric string, sign float64, part ...scrape) []byte {
 	var req prompb.WriteRequest
 	for _, s := range part {
 		for _, id := range s.series() {
-			ts := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: "m"}, {Name: "id", Value: strconv.Itoa(id)}}}
+			ts := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: metric}, {Name: "id", Value: strconv.Itoa(id)}}}
 			if id < histogramSeries {
 				ts.Histograms = []prompb.Histogram{prompb.FromFloatHistogram(s.at, t.histogram(id, s.at))}
 			} else {
-				ts.Samples = []prompb.Sample{{Timestamp: s.at, Value: float64(t.value(id, s.at))}}
+				ts.Samples = []prompb.Sample{{Timestamp: s.at, Value: sign * float64(t.value(id, s.at))}}
 			}
 			req.Timeseries = append(req.Timeseries, ts)
 		}

@@ -1,0 +1,94 @@
+package life
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// harmless matches the commands that change neither placement nor data.
+var harmless = regexp.MustCompile(`^(server|query|console|top|demo|health|selftest|completion|version|(tenant token|token|cert|secret) .*|` +
+	`cluster (status|members|events|blocks|verify|queries|forget-founder|transfer-leader)|ring (list|show|plan|simulate)|` +
+	`tenant (list|show|ring|usage|relabel)|settings show|snapshot (save|inspect))$`)
+
+// TestEachCommandThatChangesPlacementOrDataHasAnAction compares the table of commands in docs/testing.md
+// with the actions' code, and with the commands in the generated reference.
+func TestEachCommandThatChangesPlacementOrDataHasAnAction(t *testing.T) {
+	_, table, _ := strings.Cut(readDoc(t, "testing.md"), "| action | event | commands |\n|---|---|---|\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	functions, listed, rows := parseFunctions(t), map[string]bool{}, strings.Split(table, "\n")
+	require.Len(t, rows, len(actions), "docs/testing.md needs one row for each action")
+	for _, row := range rows {
+		cells := strings.Split(row, "|")
+		name := strings.Trim(cells[1], " `")
+		require.Contains(t, actions, name)
+		method := filepath.Ext(runtime.FuncForPC(reflect.ValueOf(actions[name]).Pointer()).Name())[1:]
+		literals := literalsOf(method, functions, map[string]bool{})
+		for _, match := range regexp.MustCompile("`(\\S+ [^ `]+) ?([^`]*)`").FindAllStringSubmatch(cells[3], -1) {
+			listed[match[1]] = true
+			for _, words := range append(strings.Fields(match[2]), match[1]) {
+				require.True(t, strings.Contains(literals, " "+words+" "), "the action %s does not run %s", name, match[0])
+			}
+		}
+	}
+	reference := readDoc(t, "reference.md")
+	commands := regexp.MustCompile(`(?m)^#+ muster (.*)$`).FindAllStringSubmatch(reference, -1)
+	require.NotEmpty(t, commands)
+	for _, match := range commands {
+		if command := match[1]; !strings.Contains(reference, "# muster "+command+" ") {
+			require.True(t, listed[command] != harmless.MatchString(command), "muster %s must either have an action in docs/testing.md or be harmless", command)
+		}
+	}
+}
+
+func readDoc(t *testing.T, name string) string {
+	text, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
+	require.NoError(t, err)
+	return string(text)
+}
+
+// parseFunctions returns this package's functions and methods by name.
+func parseFunctions(t *testing.T) map[string][]ast.Node {
+	paths, err := filepath.Glob("*_test.go")
+	require.NoError(t, err)
+	functions := map[string][]ast.Node{}
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+		require.NoError(t, err)
+		for _, d := range file.Decls {
+			if f, ok := d.(*ast.FuncDecl); ok {
+				functions[f.Name.Name] = append(functions[f.Name.Name], f.Body)
+			}
+		}
+	}
+	return functions
+}
+
+// literalsOf returns the literals in a function and in the methods that it uses, separated by spaces.
+func literalsOf(name string, functions map[string][]ast.Node, seen map[string]bool) string {
+	if seen[name] {
+		return ""
+	}
+	seen[name] = true
+	text := " "
+	for _, body := range functions[name] {
+		for n := range ast.Preorder(body) {
+			switch n := n.(type) {
+			case *ast.BasicLit:
+				text += strings.Trim(n.Value, `"`) + " "
+			case *ast.SelectorExpr:
+				text += literalsOf(n.Sel.Name, functions, seen)
+			}
+		}
+	}
+	return text
+}

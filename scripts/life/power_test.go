@@ -1,0 +1,98 @@
+package life
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit/powercut"
+)
+
+// syncInterval is how long a sample may stay unsynced, unless its tenant has durability: fsync.
+const syncInterval = 10 * time.Second
+
+// fsync replaces the fsync of the node's WAL and WBL files.
+func (n *node) fsync(path string) error {
+	if record := n.recordSync.Load(); record != nil {
+		return (*record)(path)
+	}
+	return nil
+}
+
+// watchDisk treats the node's logs as durable, and records its fsyncs from now on. Recording them all
+// the time would grow the heap.
+func (c *cluster) watchDisk(n *node) *powercut.Disk {
+	synctest.Wait()
+	disk := &powercut.Disk{}
+	logs, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", "*", "w[ab]l"))
+	require.NoError(c.t, err)
+	for _, dir := range logs {
+		require.NoError(c.t, disk.SyncAll(dir))
+	}
+	_, record := disk.Start()
+	n.recordSync.Store(&record)
+	return disk
+}
+
+// cutPower cuts the power of one node or of all nodes, seconds after new series got samples in the WAL
+// and the WBL. Each unsynced file is truncated independently. More new series and another restart
+// follow, because Prometheus may reuse the series references that the WAL has lost.
+func (x *chaos) cutPower() {
+	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
+	nodes, disks := x.some(pick(x, []int{1, len(x.nodes)})), map[*node]*powercut.Disk{}
+	for _, n := range nodes {
+		disks[n] = x.watchDisk(n)
+	}
+	for _, pause := range []time.Duration{x.scrape, syncInterval, syncInterval / 5} {
+		for _, t := range x.tenants {
+			t.sendNewSeries(0, time.Minute)
+		}
+		x.sleep(x.upTo(pause))
+	}
+	cut := time.Now()
+	x.kill(nodes...)
+	for _, n := range nodes {
+		n.cfg.BootID = cut.String()
+		require.NoError(x.t, disks[n].Cut(n.cfg.DataDir, rand.New(rand.NewPCG(x.random.Uint64(), 0))))
+	}
+	x.outage(fmt.Sprintf("%v lose power", nodes), len(nodes) == 1)
+	for _, n := range nodes {
+		for _, t := range x.tenants {
+			t.losePower(cut, len(nodes))
+		}
+		x.start(n)
+		x.sleep(x.upTo(2 * time.Minute))
+	}
+	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
+	for _, t := range x.tenants {
+		t.sendNewSeries(0)
+	}
+	x.sleep(time.Minute)
+	for _, n := range nodes {
+		x.note("%s restarts", n)
+		x.stop(n)
+		x.start(n)
+		x.await("the node is ready", recoveryTimeout, n.run.Ready.Err)
+	}
+	x.readAll(nodes[0])
+}
+
+// losePower marks the samples as at risk that a power cut of so many nodes can have destroyed, and allows
+// a warning for the times up to now. A tenant with durability: fsync gets neither.
+func (t *tenant) losePower(cut time.Time, nodes int) {
+	if t.fsync || nodes == 1 && t.hasThreeReplicas() {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cutUntil = time.Now().Add(lossReach)
+	for i, s := range t.ledger {
+		if s.acked >= cut.Add(-syncInterval).UnixMilli() && s.acked <= cut.UnixMilli() && (nodes > 1 || s.copies < 3) {
+			t.ledger[i].atRisk = true
+		}
+	}
+}
