@@ -47,6 +47,7 @@ type options struct {
 	before  time.Duration
 	watch   time.Duration
 	profile bool
+	untimed bool // skips the checks that need an idle machine
 }
 
 // The parts table lists the groups of fault scenarios in execution order. Groups marked as slow run
@@ -63,6 +64,7 @@ var parts = []struct {
 	{"limits", limits, false},
 	{"consistency", consistency, false},
 	{"backlog", backlog, false},
+	{"heal-short", shortHeal, false},
 	{"growth", growth, true},
 	{"storm", storm, true},
 	{"heal", heal, true},
@@ -176,7 +178,7 @@ func (o options) play(ctx context.Context, part string, nodes int, seed uint64, 
 	say("%s:", name)
 	r := &testbed.Run{
 		Binary: o.binary, Dir: filepath.Join(o.keep, fmt.Sprintf("%s-%d-%d", strings.ReplaceAll(part, " ", "-"), nodes, seed)),
-		Nodes: nodes, Seed: seed, Say: say, Out: os.Stdout,
+		Nodes: nodes, Seed: seed, Untimed: o.untimed, Say: say, Out: os.Stdout,
 	}
 	if err := scenario(ctx, r); err != nil {
 		err = fmt.Errorf("%s: %w", name, err)

@@ -215,3 +215,11 @@ func heal(ctx context.Context, o options) error {
 	}
 	return errors.Join(failed...)
 }
+
+// shortHeal runs two heal scenarios with a light load and without bounds on time, so that a busy machine
+// passes too.
+func shortHeal(ctx context.Context, o options) error {
+	o.scenario, o.nodes, o.away, o.before, o.untimed = "killed,power", 3, minAway, 5*time.Second, true
+	o.series, o.rate = 10_000, 2000
+	return heal(ctx, o)
+}

@@ -302,15 +302,16 @@ func (h *healRun) judge() error {
 		within = fmt.Sprintf("reached after %v", h.within.Round(time.Second))
 	}
 	limit := maxHealTime + 2*h.block // Some missing samples are only detected when their block is written.
-	h.Require(h.within >= 0 && h.within <= limit, "all stores have all samples within %v: %s", limit, within)
+	h.Require(h.within >= 0, "all stores have all samples: %s", within)
+	h.RequireInTime(h.within <= limit, "the repair takes at most %v", limit)
 	refused, memory, before := 0, int64(0), h.p99(phases[0])
 	for _, p := range phases[1:] {
 		memory = max(memory, p.Memory)
 		refused += len(p.Refused)
 		took := h.p99(p)
-		h.Require(took.Seconds() <= maxHealP99*before.Seconds(), "p99 of writes between store checks in phase %s: %v, at most %.1f times the baseline of %v", p.Name, took, maxHealP99, before)
+		h.RequireInTime(took.Seconds() <= maxHealP99*before.Seconds(), "p99 of writes between store checks in phase %s: %v, at most %.1f times the baseline of %v", p.Name, took, maxHealP99, before)
 	}
-	h.Require(refused == 0, "writes refused by nodes without a fault: %d, at most 0", refused)
+	h.RequireInTime(refused == 0, "writes refused by nodes without a fault: %d, at most 0", refused)
 	h.Require(memory <= h.Budget, "memory of a node: %d MiB, at most %d", memory>>20, h.Budget>>20)
 	healing, after := phases[2], phases[3]
 	late := int64(0) // late samples that each store should have received
@@ -327,10 +328,10 @@ func (h *healRun) judge() error {
 		// which has the same writes and test reads.
 		calm := after.Used[node][testbed.CPU] / after.Took().Seconds() * healing.Took().Seconds()
 		cpu := time.Duration((healing.Used[node][testbed.CPU] - calm) / float64(samples) * float64(time.Second))
-		h.Require(cpu <= maxHealCPU || samples < minHealed,
+		h.RequireInTime(cpu <= maxHealCPU || samples < minHealed,
 			"%s spent %v of CPU time on each of about %d missing samples, at most %v if at least %d were missing", node, cpu, samples, maxHealCPU, minHealed)
 		ooo, most := int64(healing.Used[node]["out of order"]), late+late/10+samples/100
-		h.Require(ooo <= most, "%s appended %d out-of-order samples during repair, at most %d: it was sent about %d late samples", node, ooo, most, late)
+		h.RequireInTime(ooo <= most, "%s appended %d out-of-order samples during repair, at most %d: it was sent about %d late samples", node, ooo, most, late)
 	}
 	return nil
 }
