@@ -84,12 +84,15 @@ func (x *chaos) cutPower() {
 // losePower marks the samples as at risk that a power cut of so many nodes can have destroyed, and allows
 // a warning for the times up to now. A tenant with durability: fsync gets neither.
 func (t *tenant) losePower(cut time.Time, nodes int) {
-	if t.fsync || nodes == 1 && t.hasThreeReplicas() {
+	if nodes == 1 && t.hasThreeReplicas() {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.cutUntil = time.Now().Add(lossReach)
+	if t.lastCut = time.Now().Add(lossReach); t.fsync {
+		return
+	}
+	t.cutUntil = t.lastCut
 	for i, s := range t.ledger {
 		if s.acked >= cut.Add(-syncInterval).UnixMilli() && s.acked <= cut.UnixMilli() && (nodes > 1 || s.copies < 3) {
 			t.ledger[i].atRisk = true

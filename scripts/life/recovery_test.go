@@ -81,6 +81,9 @@ func (x *chaos) makeChanges() (created *tenant) {
 // reassemble rejoins the returning nodes to a recovered cluster, brings the cluster to its former size,
 // accepts the losses and repeats the lost changes.
 func (x *chaos) reassemble(first *node, returning []*node, size int, d damage) {
+	for _, t := range x.tenants { // A lost change may have turned fsync off, so earlier power cuts may cause warnings.
+		t.change(func() { t.cutUntil = t.lastCut })
+	}
 	for _, n := range returning {
 		token := x.joinToken(first)
 		x.start(n)

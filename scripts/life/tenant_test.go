@@ -91,7 +91,8 @@ type tenant struct {
 	shorterAt          time.Time
 	expired            time.Time // samples up to this time may have been deleted by retention
 	lostUntil          time.Time // end of the last data loss that the operator accepted; queries up to this time return a warning
-	cutUntil           time.Time // the same for the last power cut
+	cutUntil           time.Time // the same for the last power cut that may cause a warning
+	lastCut            time.Time // like cutUntil, regardless of fsync
 }
 
 // value returns the expected value of a float sample, or the observation count of a histogram.
