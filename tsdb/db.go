@@ -184,20 +184,20 @@ func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *e
 		return fmt.Errorf("%w: %w", errNotStarted, err)
 	}
 	defer t.release(e)
-	if err := d.appendAndUnlock(ctx, e, f); err != nil || !e.settings.Load().Fsync {
+	if err := t.appendAndUnlock(ctx, e, f); err != nil || !e.settings.Load().Fsync {
 		return err
 	}
 	return e.logs.await(ctx)
 }
 
-func (d *DB) appendAndUnlock(ctx context.Context, e *engine, f func(context.Context, *engine) error) error {
+func (t *tenant) appendAndUnlock(ctx context.Context, e *engine, f func(context.Context, *engine) error) error {
 	defer func() { <-e.writing }()
 	e.zeroSamples = 0
 	// An append is never canceled once started, because the caller needs the outcome of every
 	// sample.
 	err := e.recoverWrite(func() error { return f(context.WithoutCancel(ctx), e) })
 	if e.zeroSamples > 0 {
-		d.met.zeroSamples.Add(float64(e.zeroSamples))
+		t.d.met.zeroSamples.Add(float64(e.zeroSamples))
 	}
 	return err
 }

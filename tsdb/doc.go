@@ -33,7 +33,9 @@
 // Committed samples are in the page cache, so a process crash loses nothing. The logs are fsynced
 // every ten seconds. After a machine crash (detected by a new boot ID) or a log repair, samples
 // written between the last fsync and the reopening may be missing. That time range is a gap until
-// it is repaired from other replicas.
+// it is repaired from other replicas. The tenant also writes its head to blocks and starts new logs
+// (see package torn). A failed fsync is handled like a machine crash. With Settings.Fsync, each
+// append waits for an fsync.
 //
 // A failed log write leaves a partial record, and the next replay would discard everything after
 // it. The tenant therefore refuses samples until its TSDB has been reopened. When disk space is

@@ -350,19 +350,19 @@ func (d *DB) spawn(f func()) bool {
 func (d *DB) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	defer loops.Wait()
-	loops.Go(func() { d.every(ctx, d.cfg.SyncEvery, d.syncAll) })
-	loops.Go(func() { d.every(ctx, mapEvery, d.mapAll) })
-	loops.Go(func() { d.every(ctx, markEvery, d.Usage().markCreations) })
+	loops.Go(func() { d.cfg.every(ctx, d.cfg.SyncEvery, d.syncAll) })
+	loops.Go(func() { d.cfg.every(ctx, mapEvery, d.mapAll) })
+	loops.Go(func() { d.cfg.every(ctx, markEvery, d.Usage().markCreations) })
 	loops.Go(func() { d.Usage().measureDisks(ctx) })
-	d.every(ctx, d.cfg.cutEvery(), func() {
+	d.cfg.every(ctx, d.cfg.cutEvery(), func() {
 		d.spawn(func() { d.cutDue(ctx) })
 		d.retainAll(ctx)
 	})
 	return nil
 }
 
-func (d *DB) every(ctx context.Context, period time.Duration, f func()) {
-	tick := time.NewTicker(max(period, d.cfg.MinInterval))
+func (c *Config) every(ctx context.Context, period time.Duration, f func()) {
+	tick := time.NewTicker(max(period, c.MinInterval))
 	defer tick.Stop()
 	for {
 		select {

@@ -240,8 +240,8 @@ func (s *evictedSeries) expire(now time.Time) {
 
 // Admit makes series, given by their canonical labels, count towards the tenant's series limit even if
 // they exceed it. Append then accepts their samples.
-func (d *DB) Admit(ctx context.Context, key Key, series [][]byte) error {
-	t, e, err := d.lockEngine(ctx, key)
+func (u Usage) Admit(ctx context.Context, key Key, series [][]byte) error {
+	t, e, err := u.d.lockEngine(ctx, key)
 	if err != nil {
 		return fmt.Errorf("admit series of %s: %w", key, err)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -118,4 +120,19 @@ func TestAFailedFsyncIsNotRetriedOnTheSameLog(t *testing.T) {
 	require.Equal(t, 1, blockCount(engineOf(t, db)), "the sample no longer depends on the old WAL")
 	expectHeld(t, db, `{__name__="up"}`, sample{start.UnixMilli(), 1})
 	require.NoError(t, db.SyncLogs())
+}
+
+func TestAPowerCutDoesNotExcuseCorruptionOfFsyncedSamples(t *testing.T) {
+	cfg := loseSeriesRecord(t, false, 1000)
+	wal := filepath.Join(cfg.Dir, acme.String(), walName, "00000000")
+	content, err := os.ReadFile(wal)
+	require.NoError(t, err)
+	content[8] ^= 0xff
+	require.NoError(t, os.WriteFile(wal, content, 0o600))
+	cfg.BootID = "two"
+	db := New(cfg)
+	db.SetTenants(withFsync, nil)
+	require.NoError(t, db.Open(t.Context()))
+	defer closeDB(t, db)
+	require.False(t, db.Status(acme).Gaps[0].PowerCut)
 }

@@ -47,7 +47,7 @@ func (s storage) FindActive(ctx context.Context, tenant string, incarnation uint
 }
 
 func (s storage) Admit(ctx context.Context, tenant string, incarnation uint64, series [][]byte) error {
-	return s.db.Admit(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, series)
+	return s.db.Usage().Admit(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, series)
 }
 
 func (s storage) ReadSeries(ctx context.Context, tenant string, incarnation uint64, series [][]byte, mint, maxt int64, visit func(int, chunkenc.Iterator)) error {
