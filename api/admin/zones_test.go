@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -50,6 +51,38 @@ func TestStatusWarnsOfAZoneThatMayNotFail(t *testing.T) {
 			require.Contains(t, got[0], want)
 		})
 	}
+}
+
+func TestStatusWarnsOfHistoryThatDependsOnOneZoneUntilItIsBackfilled(t *testing.T) {
+	b := statetest.New(t, time.Now, nil)
+	b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
+	var healths []*clusterpb.Health
+	for k, zone := range strings.Split("abca", "") {
+		name := fmt.Sprint("n", k+1)
+		if k > 0 {
+			b.Join(name)
+		}
+		b.Apply(&clusterpb.UpdateMember{Name: name, Zone: &zone})
+		healths = append(healths, &clusterpb.Health{Role: state.RoleNonVoter, Report: &clusterpb.Report{Node: name, Ready: true}})
+	}
+	b.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"a"}, ReplicationFactor: 3, Slots: 1, Nodes: []string{"n1", "n2", "n4"}})
+	b.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"a"}, ReplicationFactor: 3}, &clusterpb.PutTenant{Id: "a"})
+	r := b.State().Ring("main")
+	b.Apply(&clusterpb.MoveSlots{Ring: r.Spec.GetId(), Steps: []*clusterpb.SlotStep{{Replicas: []uint32{1, 2, 3}, Quorum: 2, Base: r.Table.At(0).Changed}}})
+	b.Apply(&clusterpb.CloseEpochs{Ring: r.Spec.GetId(), Epochs: []*clusterpb.EpochKey{{To: b.State().Revision()}}})
+	plan := func() *clusterpb.AssignTargets {
+		return coverage.NewPlanner(b.State(), time.Now().UnixMilli()).Assign(b.State().Ring("main"))
+	}
+	warnings := func() string {
+		return fmt.Sprint(statusOf(b.State(), healths, "n1", nil, state.PlanSlots, time.Now()).Warnings)
+	}
+
+	require.Equal(t, []uint32{2}, plan().GetEpochs()[0].GetStores(), "the replica in the other zone fetches only the difference")
+	b.Apply(plan())
+	require.Nil(t, plan())
+	require.Contains(t, warnings(), "if zone a fails, queries for samples of ring main up to ")
+	healths[1].Report.Watermarks = []*clusterpb.Watermark{{Revision: b.State().Revision()}}
+	require.NotContains(t, warnings(), "zone")
 }
 
 func TestStatusWarnsOfASmallTenantThatLosesManyOfItsSamples(t *testing.T) {

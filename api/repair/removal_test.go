@@ -64,8 +64,13 @@ func TestARemovalKeepsTheSamplesOfEpochsThatARecoveryHasLost(t *testing.T) {
 // The tenant had outgrown its only shard in changes that a cluster recovery has lost.
 func TestARemovalKeepsTheSamplesOfShardsThatARecoveryHasLost(t *testing.T) {
 	testkit.Long(t)
+	t.Run("version 5", func(t *testing.T) { removeAfterLostShards(t, uint32(state.Shards)) })
+	t.Run("newest version", func(t *testing.T) { removeAfterLostShards(t, state.NewestVersion) })
+}
+
+func removeAfterLostShards(t *testing.T, version uint32) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestClusterWithRF(t, 3, 1, func(c *clusterpb.InitCluster) { c.ClusterVersion, c.AutoShards = state.NewestVersion, true })
+		b := newTestClusterWithRF(t, 3, 1, func(c *clusterpb.InitCluster) { c.ClusterVersion, c.AutoShards = version, true })
 		b.backfill()
 		from, other := inClosedWindow(), b.nodes[2]
 		if b.Replicas(b.key, labels.EmptyLabels())[0] == other.Store {
@@ -78,6 +83,10 @@ func TestARemovalKeepsTheSamplesOfShardsThatARecoveryHasLost(t *testing.T) {
 			})
 		}
 		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RecoverCluster{Node: "n1", Known: b.State().Revision(), KnownMs: from.Add(-time.Minute).UnixMilli()})
+		lost := b.State().Cluster().GetLostHistory()[0]
+		for _, s := range lost.GetStores() { // the nodes rejoin
+			b.Apply(&clusterpb.ReportFormerState{Recovery: lost.GetBefore(), Store: s.GetNumber(), Revision: lost.GetAfter(), Last: true})
+		}
 		b.removeKeeps(other)
 	})
 }

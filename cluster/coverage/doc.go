@@ -20,7 +20,6 @@
 //	refill.go     whether a replica has repaired a gap or its missed writes
 //	voters.go     how many replicas are absent from a vote on conflicting values
 //	recovery.go   sources and verdicts for the time that a cluster recovery lost
-//	refill.go     whether a replica may close a gap after repairing it
 //	tolerance.go  how many nodes may fail
 //	targets.go    which stores backfill under-replicated epochs
 //	answer.go     conversion of a read response to a Copy

@@ -24,7 +24,7 @@ func expire(e *edit, c *clusterpb.Expire) (uint64, *clusterpb.Refusal) {
 	certificates := expireCertificates(e)
 	expireRecoveries(e, c.GetEpochsBeforeMs())
 	expireLosses(e, c.GetEpochsBeforeMs())
-	e.endWindowPeriods(c.GetTombstonesThrough())
+	endWindowPeriods(e, c.GetTombstonesThrough())
 	if epochs+routes+rings+tombstones+tokens+certificates > 0 {
 		e.setEvent("history expired", "", fmt.Sprintf("%d epochs, %d routes, %d deleted rings, %d tombstones, %d tokens, %d certificates",
 			epochs, routes, rings, tombstones, tokens, certificates))

@@ -330,6 +330,7 @@ func everyChange() []proto.Message {
 		&clusterpb.RestoreState{Source: "daily", Tenants: []*clusterpb.RestoredTenant{{Id: "restored"}}},
 		&clusterpb.RecoverCluster{Node: "n1", Known: 1},
 		&clusterpb.RefoundCluster{Member: joining("n1", "n1/z", false).GetMember(), StoreId: joining("n1", "n1/z", false).GetStoreId(), CaCertificates: []byte("pem"), Known: 1},
+		&clusterpb.ReportFormerState{Recovery: 20, Store: 1, Revision: 5, Last: true},
 		&clusterpb.CheckState{},
 		&clusterpb.RaiseVersion{Version: 2},
 		&clusterpb.RebalanceRing{Name: DefaultRing},

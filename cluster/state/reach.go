@@ -94,9 +94,9 @@ func (e *edit) recordWindows(t *clusterpb.Tenant) []*clusterpb.WindowPeriod {
 	own, defaults := e.next.TenantConfig(t), e.next.TenantConfig(nil)
 	e.widenWindow(own.window())
 	if !e.next.Supports(TenantWindows) || own.window() <= defaults.window() && own.FutureWindow <= defaults.FutureWindow {
-		return e.withCurrentWindows(t.GetWindows(), nil)
+		return withCurrentWindows(e, t.GetWindows(), nil)
 	}
-	return e.withCurrentWindows(t.GetWindows(), e.windowPeriodOf(own))
+	return withCurrentWindows(e, t.GetWindows(), windowPeriodOf(e, own))
 }
 
 // recordAllWindows records the default windows. It also checks every tenant, because new defaults can
@@ -106,22 +106,22 @@ func (e *edit) recordAllWindows() {
 	e.widenWindow(defaults.window())
 	if e.next.Supports(TenantWindows) {
 		e.setCluster(func(c *clusterpb.Cluster) {
-			c.Windows = e.withCurrentWindows(c.GetWindows(), e.windowPeriodOf(defaults))
+			c.Windows = withCurrentWindows(e, c.GetWindows(), windowPeriodOf(e, defaults))
 			c.Windows[0].BeginMs = 0
 		})
 	}
-	e.replaceWindows(e.recordWindows)
+	replaceWindows(e, e.recordWindows)
 }
 
 // windowPeriodOf returns a period that starts now. Its start is rounded down, so that tenants that are
 // configured together have equal periods and the status can check them together.
-func (e *edit) windowPeriodOf(c TenantConfig) *clusterpb.WindowPeriod {
+func windowPeriodOf(e *edit, c TenantConfig) *clusterpb.WindowPeriod {
 	return &clusterpb.WindowPeriod{PastMs: c.window(), FutureMs: c.FutureWindow, BeginMs: (e.timeMs - clockSlack) / minute * minute}
 }
 
 // withCurrentWindows returns the periods with next, which may be nil, as the current period. It does
 // not modify its arguments.
-func (e *edit) withCurrentWindows(all []*clusterpb.WindowPeriod, next *clusterpb.WindowPeriod) []*clusterpb.WindowPeriod {
+func withCurrentWindows(e *edit, all []*clusterpb.WindowPeriod, next *clusterpb.WindowPeriod) []*clusterpb.WindowPeriod {
 	all = slices.Clone(all)
 	if last := len(all) - 1; last >= 0 && all[last].GetReplaced() == 0 {
 		if all[last].GetPastMs() == next.GetPastMs() && all[last].GetFutureMs() == next.GetFutureMs() {
@@ -157,7 +157,7 @@ func joinWindows(all []*clusterpb.WindowPeriod) []*clusterpb.WindowPeriod {
 
 // endWindowPeriods ends the periods that were replaced at or before a revision that all members have
 // applied. It also clears starts in the future, which come from a clock that was ahead.
-func (e *edit) endWindowPeriods(applied uint64) {
+func endWindowPeriods(e *edit, applied uint64) {
 	ended := func(all []*clusterpb.WindowPeriod) []*clusterpb.WindowPeriod {
 		all = slices.Clone(all)
 		for i, p := range all {
@@ -175,11 +175,11 @@ func (e *edit) endWindowPeriods(applied uint64) {
 	if next := ended(e.next.cluster.GetWindows()); !slices.Equal(next, e.next.cluster.GetWindows()) {
 		e.setCluster(func(c *clusterpb.Cluster) { c.Windows = next })
 	}
-	e.replaceWindows(func(t *clusterpb.Tenant) []*clusterpb.WindowPeriod { return ended(t.GetWindows()) })
+	replaceWindows(e, func(t *clusterpb.Tenant) []*clusterpb.WindowPeriod { return ended(t.GetWindows()) })
 }
 
 // replaceWindows sets each tenant's window periods to the result of f.
-func (e *edit) replaceWindows(f func(*clusterpb.Tenant) []*clusterpb.WindowPeriod) {
+func replaceWindows(e *edit, f func(*clusterpb.Tenant) []*clusterpb.WindowPeriod) {
 	e.replaceTenants(func(t *clusterpb.Tenant) *clusterpb.Tenant {
 		periods := f(t)
 		if slices.Equal(periods, t.GetWindows()) {
