@@ -127,7 +127,7 @@ func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
 		remembered bool
 	}{
 		"stored":                {nothing, false},
-		"one has another value": {judgeOne(peerpb.Outcome_CONFLICT), false},
+		"one has another value": {judgeOne(peerpb.Outcome_CONFLICT), true},
 		"one is over the limit": {judgeOne(peerpb.Outcome_SERIES_LIMIT), true},
 		"one is stale":          {judgeOne(peerpb.Outcome_STALE_SERIES), true},
 		"the share is stale":    {routedLater, true},
