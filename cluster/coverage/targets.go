@@ -80,7 +80,9 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 		// The replicas are unknown, so only targets count as copies.
 		staying = slices.DeleteFunc(staying, func(st ring.Store) bool { return s.Assigned(st) == 0 })
 	}
-	if departed || len(staying) < r.RF() {
+	// Reads need every replica of an epoch with a write quorum of one, which a recovery may also have assumed.
+	needsAll := s.Closed != 0 && s.Quorum == 1 && r.Quorum() > 1
+	if departed || needsAll || len(staying) < r.RF() {
 		added = p.missingCopies(r, s, staying, departed)
 	}
 	if target := p.zoneTarget(r, s, staying, added); target != 0 {

@@ -25,3 +25,17 @@ func TestAClusterReturnsAfterItsCertificatesHaveExpired(t *testing.T) {
 		c.await("the old samples are read", time.Hour, func() error { return tenant.query(c.nodes[0], 40*day) })
 	})
 }
+
+// TestToleranceReturnsAfterAWriteQuorumOfOne raises the write quorum. The older samples have all their
+// replicas, but reads need each of them until a backfill has compared them.
+func TestToleranceReturnsAfterAWriteQuorumOfOne(t *testing.T) {
+	simulate(t, stretched, 3, func(c *cluster) {
+		tenant := c.createTenant("kept", "default", "all", longestRetention)
+		c.operate("ring", "set", "default", "--write-quorum", "one")
+		c.sleep(2 * c.scrape)
+		c.operate("ring", "set", "default", "--write-quorum", "majority")
+		c.await("the tenant tolerates a failure", time.Hour, c.checkTolerance)
+		c.stop(c.nodes[0])
+		c.await("the tenant works", failoverTimeout, tenant.checkWorks)
+	})
+}
