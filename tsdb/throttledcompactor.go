@@ -19,7 +19,7 @@ import (
 // Compacting a large head takes minutes, and nothing waits for the block.
 //
 // Out-of-order blocks are written without pauses, because out-of-order appends are blocked until
-// they are complete (see cutOutOfOrder).
+// they are complete (see cutOutOfOrder). So are the blocks of a salvage, which delays the opening.
 //
 // It writes no block for an abandoned engine, because the next engine compacts the same samples.
 type throttledCompactor struct {
@@ -37,7 +37,7 @@ func (e *engine) newCompactor(ctx context.Context, r prometheus.Registerer, l *s
 
 func (c throttledCompactor) Write(dest string, b promtsdb.BlockReader, mint, maxt int64, base *promtsdb.BlockMeta) ([]ulid.ULID, error) {
 	late := base != nil && base.Compaction.FromOutOfOrder()
-	ids, err := c.Compactor.Write(dest, throttledBlock{b, c.engine, !late}, mint, maxt, base)
+	ids, err := c.Compactor.Write(dest, throttledBlock{b, c.engine, !late && c.engine.owner.Load() != nil}, mint, maxt, base)
 	if late {
 		c.engine.reads.wroteLate(ids, c.engine.db.Head().MaxOOOTime())
 	}
