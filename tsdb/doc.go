@@ -35,7 +35,7 @@
 // written between the last fsync and the reopening may be missing. That time range is a gap until
 // it is repaired from other replicas. The tenant also writes its head to blocks and starts new logs
 // (see package torn). A failed fsync is handled like a machine crash. With Settings.Fsync, each
-// append waits for an fsync.
+// append waits for an fsync. If a log is corrupt before its end, the gap covers the whole head.
 //
 // A failed log write leaves a partial record, and the next replay would discard everything after
 // it. The tenant therefore refuses samples until its TSDB has been reopened. When disk space is

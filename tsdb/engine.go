@@ -115,7 +115,10 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 		opening: rand.Uint64(), offset: offsetOf(cfg.Store, s.Key), writing: make(chan struct{}, 1), loss: loss{done: make(chan struct{})}, reads: newOpenReads(),
 		boundary: math.MinInt64, synced: map[string]int{}, refs: newRefTable(),
 	}
-	e.events.beforeRepair = func() { _ = torn.Repairing.Set(dir) } // openRepaired reports a disk that refuses markers
+	e.events.beforeRepair = func(cause error) {
+		e.events.damage = torn.Classify(cause)
+		_ = torn.Repairing.Set(dir) // openRepaired reports a disk that refuses markers
+	}
 	e.logs.e, e.logs.turn = e, make(chan struct{}, 1)
 	e.settings.Store(&s)
 	e.unsynced.Store(true)
@@ -229,8 +232,7 @@ func (e *engine) close() (err error) {
 	return nil
 }
 
-// repairedFrom returns the time from which a repaired WAL may be missing samples. Everything after
-// the corrupt record is lost, and the time of that record is unknown.
+// repairedFrom returns the time from which a log that has lost its last record may be missing samples.
 func (e *engine) repairedFrom(lastSync int64) int64 {
 	from := max(0, e.blocksEnd())
 	if head := e.db.Head().MaxTime(); head != math.MinInt64 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
@@ -96,6 +97,16 @@ func (v *inventory) declareLostLogs() error {
 	}
 	gap.Mint = max(gap.Mint, 0)
 	return v.t.d.state.declareGap(v.t.key, gap)
+}
+
+// logsSince returns the time from which samples may be only in the WAL or WBL.
+func (v *inventory) logsSince() int64 {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.Head == nil {
+		return math.MaxInt64
+	}
+	return max(min(v.Head.WALSince, v.Head.WBLSince), 0)
 }
 
 // beforeOpen checks the files of a closed TSDB and prepares them for opening. It reports whether

@@ -196,16 +196,21 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 func (t *tenant) openRepaired(s Settings, closed bool) (*engine, error) {
 	d := t.d
 	for repairs := 0; ; repairs++ {
+		interrupted := torn.Repairing.IsSet(t.dir)
 		e, err := openEngine(&d.cfg, t.dir, s, t.archive, closed && repairs == 0)
 		if err != nil {
 			return nil, err
 		}
-		if !e.events.repaired.Swap(repairs > 0) && !torn.Repairing.IsSet(t.dir) {
+		if !e.events.repaired.Swap(repairs > 0) && !interrupted {
 			return e, nil
 		}
 		gap := Interval{Mint: e.repairedFrom(d.state.lastSync()), Maxt: d.cfg.Now().UnixMilli()}
-		// The corruption is not at the end of a log (see torn.Trim), so it may have hit fsynced samples.
-		gap.PowerCut = !s.Fsync && d.state.powerCutSince(s.Key, gap.Mint)
+		// After torn.Trim, a power cut explains only a hole. Other damage may have hit fsynced samples.
+		unsynced := !interrupted && e.events.damage == torn.Hole && torn.Incomplete.IsSet(t.dir)
+		gap.PowerCut = (!s.Fsync || unsynced) && d.state.powerCutSince(s.Key, gap.Mint)
+		if interrupted || e.events.damage != torn.Tail { // the head's newest sample may come from other files
+			gap.Mint = min(gap.Mint, t.files.logsSince())
+		}
 		// The TSDB does not fsync a repaired segment. It also skips the WBL replay after a WAL repair, so
 		// open it again.
 		if err := errors.Join(syncLogs(t.dir, map[string]int{}, d.cfg.fsync), d.state.declareGap(s.Key, gap), torn.Incomplete.Set(t.dir), e.close()); err != nil {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
+
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 // The TSDB (v0.316.0) reports these events only as log messages. TestRepairedLogDeclaresGap and
@@ -18,7 +20,8 @@ const (
 
 // logEvents records the events detected in the TSDB's log messages.
 type logEvents struct {
-	beforeRepair func()      // called before the TSDB changes a corrupt log
+	beforeRepair func(error) // called with the replay error before the TSDB changes a corrupt log
+	damage       torn.Damage // why the log was repaired
 	repaired     atomic.Bool // the WAL or WBL was repaired while opening
 	unsynced     atomic.Bool // the fsync of a full segment failed; Linux reports that to only one caller
 	unlogged     atomic.Bool // a commit succeeded without writing its out-of-order samples to the WBL
@@ -37,7 +40,12 @@ func (l logListener) Handle(ctx context.Context, r slog.Record) error {
 	switch r.Message {
 	case msgRepairWAL, msgRepairWBL:
 		l.events.repaired.Store(true)
-		l.events.beforeRepair()
+		var cause error
+		r.Attrs(func(a slog.Attr) bool {
+			cause, _ = a.Value.Any().(error)
+			return cause == nil
+		})
+		l.events.beforeRepair(cause)
 	case msgUnsynced:
 		l.events.unsynced.Store(true)
 	case msgUnlogged:

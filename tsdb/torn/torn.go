@@ -4,10 +4,8 @@
 package torn
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -22,7 +20,7 @@ import (
 type Marker string
 
 const (
-	// Repairing means that the TSDB has begun to repair a corrupt log, and that the time range of the
+	// Repairing means that the repair of a corrupt log has begun, and that the time range of the
 	// lost samples has not been recorded yet.
 	Repairing Marker = "logs-repairing"
 	// Incomplete means that the logs may have lost records, and that the loss has been recorded.
@@ -65,7 +63,7 @@ func Trim(dir string) (found bool, err error) {
 		}
 		for n := max(first, 0); err == nil && n <= last; n++ {
 			var trimmed bool
-			trimmed, err = trimSegment(wlog.SegmentName(log, n))
+			trimmed, err = trimSegment(dir, wlog.SegmentName(log, n), n == last)
 			found = found || trimmed
 		}
 		if err != nil {
@@ -75,7 +73,7 @@ func Trim(dir string) (found bool, err error) {
 	return found, os.RemoveAll(filepath.Join(dir, manifest.ChunksName))
 }
 
-func trimSegment(path string) (trimmed bool, err error) {
+func trimSegment(dir, path string, newest bool) (trimmed bool, err error) {
 	segment, err := wlog.OpenReadSegment(path)
 	if err != nil {
 		return false, err
@@ -89,19 +87,14 @@ func trimSegment(path string) (trimmed bool, err error) {
 	if r.Err() == nil {
 		return false, nil
 	}
-	f, err := os.Open(path)
-	if err != nil {
+	content, err := os.ReadFile(path)
+	if err != nil || hasData(content, r.Offset()) {
 		return false, err
 	}
-	defer f.Close()
-	for buf, at := make([]byte, 32<<10), r.Offset(); err == nil; at += int64(len(buf)) {
-		var n int
-		if n, err = f.ReadAt(buf, at); len(bytes.TrimLeft(buf[:n], "\x00")) > 0 {
-			return false, nil // data follows the invalid record
+	if !newest && !isCutShort(content, r.Offset()) { // the record may be older than the recorded loss
+		if err := Repairing.Set(dir); err != nil {
+			return false, err
 		}
-	}
-	if !errors.Is(err, io.EOF) {
-		return false, err
 	}
 	return true, os.Truncate(path, valid)
 }
