@@ -23,6 +23,9 @@ const (
 	// blocks unmerged. A full disk must not stop uploads, because only uploads let retention free it.
 	maxMergeFailures = 3
 
+	// maxTieWindows is the age, in block durations, up to which a tied window waits for absent members.
+	maxTieWindows = 12
+
 	// The chunk files of a merged block are preallocated at a size between these limits.
 	minSegmentBytes, maxSegmentBytes = 64 << 10, 512 << 20
 )
@@ -58,13 +61,16 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	s.setBuilding(state, j.Window)
 	defer s.setBuilding(state, Window{})
 	bucket := s.bucketID()
-	inputs, busy := s.listInputs(ctx, j.Window, bucket)
+	inputs, busy := s.listInputs(ctx, j, bucket)
 	if busy && !j.forced && !j.overdue || !slices.ContainsFunc(inputs, s.isOwnWaiting) {
 		return false, nil
 	}
 	dir := filepath.Join(s.scratchDir(), j.id.String())
 	defer os.RemoveAll(dir)
 	b, unread, err := s.mergeReadable(ctx, dir, j, inputs)
+	if errors.Is(err, merge.ErrTie) && s.awaitsVote(j) {
+		return false, fmt.Errorf("%w: waiting for the blocks of %s; start that node if it is down", err, j.absent)
+	}
 	if err != nil && ctx.Err() == nil && (j.forced || j.failures >= maxMergeFailures || errors.Is(err, merge.ErrTie)) {
 		s.log.Warn("failed to merge blocks, uploading a local block unmerged", "tenant", j.Tenant, "mint", j.MinTime, "err", err)
 		var unmergedErr error
@@ -84,6 +90,13 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	return uploaded, errors.Join(unread, s.notify(ctx, j.Window, bucket, b))
 }
 
+// awaitsVote reports whether a member may still decide a tie. An upload of both values cannot be undone.
+// A member that has just returned needs time to replay its WAL and write its block.
+func (s *Shipper) awaitsVote(j job) bool {
+	return !j.forced && time.Since(j.absentAt) < s.cfg.builderTimeout() &&
+		s.cfg.Now().Sub(time.UnixMilli(j.MaxTime)) < maxTieWindows*s.cfg.BlockDuration
+}
+
 func (s *Shipper) setBuilding(state *sourceState, w Window) {
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
@@ -94,11 +107,11 @@ func (s *Shipper) isOwnWaiting(in input) bool { return in.node == s.cfg.Node && 
 
 // listInputs returns the window's blocks on all members that use the given bucket, and whether another
 // member is building the window. This node's blocks come last, so that the other members verify their
-// blocks while this node opens its own.
-func (s *Shipper) listInputs(ctx context.Context, w Window, bucket string) (inputs []input, busy bool) {
+// blocks while this node opens its own. It records an absent member in the job.
+func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs []input, busy bool) {
 	var others map[string]Holding
 	if s.cfg.Members != nil {
-		others = s.cfg.Members.Holdings(ctx, w)
+		others = s.cfg.Members.Holdings(ctx, j.Window)
 	}
 	add := func(node string, h Holding) {
 		for _, b := range h.Blocks {
@@ -106,12 +119,15 @@ func (s *Shipper) listInputs(ctx context.Context, w Window, bucket string) (inpu
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(others)) {
-		if h := others[node]; h.Bucket == bucket {
+		switch h := others[node]; h.Bucket {
+		case bucket:
 			busy = busy || h.Building
 			add(node, h)
+		case "":
+			j.absent, j.absentAt = node, time.Now()
 		}
 	}
-	add(s.cfg.Node, s.Holding(w))
+	add(s.cfg.Node, s.Holding(j.Window))
 	return inputs, busy
 }
 

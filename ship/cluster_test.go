@@ -163,9 +163,11 @@ func askPeers[A any](p peers, call string, ask func(*member) A) map[string]A {
 		if n == p.self {
 			continue
 		}
+		var answer A
 		if _, err := p.reach(call, n.cfg.Node); err == nil {
-			out[n.cfg.Node] = ask(n)
+			answer = ask(n)
 		}
+		out[n.cfg.Node] = answer
 	}
 	return out
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // Members calls the Shipper methods of the same names on the other members. Offers and Holdings return
-// the responses by node name, and omit the members that did not respond.
+// the responses by node name. A member that did not respond has the zero value.
 type Members interface {
 	Offers(ctx context.Context) map[string]Offer
 	Holdings(ctx context.Context, w Window) map[string]Holding

@@ -50,6 +50,9 @@ type attempt struct {
 	// last reported progress.
 	awaited candidate
 	since   time.Time
+	// The absent field is the last member that could not list its blocks, and absentAt is when.
+	absent   string
+	absentAt time.Time
 }
 
 // updateWindows drops shipped blocks from a tenant's waiting blocks, and groups the rest into windows.

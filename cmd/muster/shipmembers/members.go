@@ -73,8 +73,12 @@ func (m *Members) Holdings(ctx context.Context, w ship.Window) map[string]ship.H
 }
 
 func askOthers[Q, A any](ctx context.Context, self string, q members.Question[Q, A], query Q, selected func(node string) bool) map[string]A {
-	answers, _ := q.AskSome(ctx, query, func(node string) bool { return node != self && selected(node) })
+	answers, missing := q.AskSome(ctx, query, func(node string) bool { return node != self && selected(node) })
 	out := map[string]A{}
+	for _, node := range missing {
+		var none A
+		out[node] = none
+	}
 	for _, a := range answers {
 		out[a.Node] = a.Body
 	}
