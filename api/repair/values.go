@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
@@ -188,14 +189,18 @@ func (f *windowFetch) settle(ctx context.Context, d dispute) (waiting string, er
 }
 
 // resolve settles a dispute. If a silent replica may still decide a tie, a replica polls again after
-// each window. A backfill fails instead, because nothing compares its samples later.
+// each window. A backfill fails instead, because nothing compares its samples later. While the cluster
+// version allows no rulings, a replica postpones the poll in the same way.
 func (f *windowFetch) resolve(ctx context.Context, d dispute) error {
-	waiting, err := f.settle(ctx, d)
-	switch {
-	case waiting == "":
-		return err
-	case f.forBackfill:
-		return fmt.Errorf("replicas have different values for %s, and a replica that may decide between them is not responding", waiting)
+	if f.st.Supports(state.Rulings) {
+		switch waiting, err := f.settle(ctx, d); {
+		case waiting == "":
+			return err
+		case f.forBackfill:
+			return fmt.Errorf("replicas have different values for %s, and a replica that may decide between them is not responding", waiting)
+		}
+	} else if f.forBackfill {
+		return nil
 	}
 	minutes, now := slices.Sorted(maps.Keys(d.minutes)), time.Now().UnixMilli()
 	f.recordRefusal(d.key.Tenant, minutes, ring.Period{Begin: min(minutes[0]*time.Minute.Milliseconds(), now), End: now})

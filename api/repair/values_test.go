@@ -16,9 +16,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 )
+
+func onNewestVersion(t *testing.T, nodes int, rf uint32, f func(t *testing.T, b *testCluster)) {
+	onVersion5(t, nodes, rf, func(t *testing.T, b *testCluster) {
+		if b.State().Version() < state.NewestVersion {
+			b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
+		}
+		f(t, b)
+	})
+}
 
 // contested is a series whose replicas get different values for one timestamp.
 type contested struct {
@@ -132,7 +143,7 @@ func TestARefusedValueIsReplacedOnceItsWindowIsCompared(t *testing.T) {
 	for _, values := range [][]float64{{5, 5, 9}, {2, 5, 5}, {9, 5, 5, 9, 5}} {
 		for _, histograms := range []bool{false, true} {
 			t.Run(fmt.Sprint(values, histograms), func(t *testing.T) {
-				onVersion5(t, len(values), uint32(len(values)), func(t *testing.T, b *testCluster) {
+				onNewestVersion(t, len(values), uint32(len(values)), func(t *testing.T, b *testCluster) {
 					c := b.contest(histograms, values...)
 					require.Contains(t, fmt.Sprint(c.differences()), "contested")
 					c.closeWindow()
@@ -148,7 +159,7 @@ func TestARefusedValueIsReplacedOnceItsWindowIsCompared(t *testing.T) {
 
 // The acknowledged value reaches n3 late, and is stored out of order.
 func TestARefusedValueLosesOnAReplicaThatHasBothValues(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 5, 9)
 		for _, p := range b.nodes {
 			c.put(p, time.Second, 1)
@@ -163,7 +174,7 @@ func TestARefusedValueLosesOnAReplicaThatHasBothValues(t *testing.T) {
 func TestARefusedValueIsNotBackfilled(t *testing.T) {
 	for _, values := range [][]float64{{9, 5, 5}, {5, 9, 5}, {5, 5, 9}} {
 		t.Run(fmt.Sprint(values), func(t *testing.T) {
-			onVersion5(t, 4, 3, func(t *testing.T, b *testCluster) {
+			onNewestVersion(t, 4, 3, func(t *testing.T, b *testCluster) {
 				c := b.contest(false, values...)
 				b.remove(c.replicas[0])
 				c.requireAnswer(5)
@@ -177,7 +188,7 @@ func TestARefusedValueIsNotBackfilled(t *testing.T) {
 }
 
 func TestARefusedValueGetsNoMajorityFromBackfills(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 5, 9)
 		b.loseDisk(0, time.Now())
 		b.assign()
@@ -196,7 +207,7 @@ func TestARefusedValueGetsNoMajorityFromBackfills(t *testing.T) {
 }
 
 func TestARefusedValueGetsNoMajorityFromARemovalWithTwoReplicas(t *testing.T) {
-	onVersion5(t, 3, 2, func(_ *testing.T, b *testCluster) {
+	onNewestVersion(t, 3, 2, func(_ *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 9)
 		c.requireAnswer(0)
 		b.remove(c.replicas[0])
@@ -207,7 +218,7 @@ func TestARefusedValueGetsNoMajorityFromARemovalWithTwoReplicas(t *testing.T) {
 func TestARefusedValueGetsNoMajorityFromRepairs(t *testing.T) {
 	for _, gap := range []bool{false, true} {
 		t.Run(fmt.Sprint("gap ", gap), func(t *testing.T) {
-			onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+			onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
 				c, n3 := b.contest(false, 9, 5, 0), b.nodes[2]
 				if gap {
 					require.NoError(t, n3.DB.Gaps().Declare(c.at, time.Now()))
@@ -227,7 +238,7 @@ func TestARefusedValueGetsNoMajorityFromRepairs(t *testing.T) {
 }
 
 func TestARefusedValueLosesWhenTheDecidingReplicaReturns(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c, n3 := b.contest(false, 5, 5, 9), b.nodes[2]
 		b.down["n1"] = true
 		b.missing("n2", "n3", c.at, 1)
@@ -249,7 +260,7 @@ func TestARefusedValueLosesWhenTheDecidingReplicaReturns(t *testing.T) {
 
 // No window comparison covers a slot that has moved.
 func TestARefusedValueIsReplacedOnANewReplica(t *testing.T) {
-	onVersion5(t, 4, 3, func(t *testing.T, b *testCluster) {
+	onNewestVersion(t, 4, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 5, 5)
 		b.beginRemoval(c.replicas[0])
 		added := b.nodes[slices.IndexFunc(b.nodes, func(p *testNode) bool { return !slices.Contains(c.replicas, p) })]
@@ -262,7 +273,7 @@ func TestARefusedValueIsReplacedOnANewReplica(t *testing.T) {
 }
 
 func TestTwoAcknowledgedValuesStayCompleteThroughLostDisks(t *testing.T) {
-	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+	onNewestVersion(t, 3, 3, func(t *testing.T, b *testCluster) {
 		c := b.contest(false, 5, 5, 5)
 		for _, p := range b.nodes {
 			c.put(p, time.Second, 1)

@@ -82,6 +82,9 @@ const (
 	// RecoveredEpochs records the time that a cluster recovery lost as epochs, and lets returning nodes
 	// report the stores and tenants of that time.
 	RecoveredEpochs Feature = 6
+	// Rulings lets repairs store the results of polls on conflicting values. An older node would take a
+	// ruling for a second accepted value, and return the greater value as complete.
+	Rulings Feature = 6
 	// DeferredShards lets a change of a tenant's shards wait until the new slots are available.
 	DeferredShards Feature = 6
 	// TenantWindows records when each tenant had which out-of-order and future windows. An older node
