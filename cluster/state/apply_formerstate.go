@@ -116,11 +116,15 @@ func recoverStores(e *edit, l *clusterpb.LostHistory, stores []*clusterpb.Store,
 	return nil
 }
 
-// recoverTenant adds a tenant that was created in the lost time, unless its ID has been used since. It
-// reports whether it did.
+// recoverTenant adds a tenant that was created or undeleted in the lost time, unless its ID has been used
+// since. It reports whether it did.
 func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTenant) bool {
 	t := copyOf(former.GetTenant())
 	to, deleted := e.next.RouteOf(t.GetId()), e.next.Tombstone(t.GetId())
+	if !former.GetDeleted() && deleted.GetIncarnation() == t.GetIncarnation() && t.GetVersion() > deleted.GetRevision() {
+		_, refusal := undeleteTenant(e, &clusterpb.UndeleteTenant{Id: t.GetId()})
+		return refusal == nil
+	}
 	if former.GetDeleted() || t.GetIncarnation() <= l.GetAfter() || e.next.Tenant(t.GetId()) != nil || deleted.GetIncarnation() >= t.GetIncarnation() {
 		return false
 	}
@@ -150,6 +154,17 @@ func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 	}
 	e.setTenant(t)
 	return true
+}
+
+// restartDeletionDelays keeps the data of deleted tenants for another deletion delay, so that a returning
+// node can report that they were undeleted.
+func restartDeletionDelays(e *edit) {
+	until := min(e.timeMs+e.next.DeletionDelay(), maxTime)
+	for _, ts := range e.next.expiredDeletions(until) {
+		next := copyOf(ts)
+		next.UntilMs = until
+		e.next.tombstones = insert(e, e.next.tombstones, []byte(ts.GetTenant()), kindTombstone, next)
+	}
 }
 
 // existedDuring reports whether a ring, which may be nil, has epochs for the lost time.

@@ -56,6 +56,7 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte, survivor *clusterpb.Member) {
 	l := &clusterpb.LostHistory{After: known, Before: e.rev, TimeMs: e.timeMs, SinceMs: max(min(knownMs, e.timeMs), 0)}
 	if l.HasEpochs = e.next.Supports(RecoveredEpochs); l.GetHasEpochs() {
+		restartDeletionDelays(e)
 		for _, m := range e.next.members {
 			if s := addFormerStore(l, m.GetStore()); m == survivor {
 				s.Reported, s.Revision = true, known
