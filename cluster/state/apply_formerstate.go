@@ -188,8 +188,13 @@ func correctTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 		listed := slices.ContainsFunc(l.GetTenants(), func(lost *clusterpb.LostTenant) bool {
 			return lost.GetId() == was.GetId() && lost.GetIncarnation() == was.GetIncarnation()
 		})
-		if t != nil && !listed && !former.GetDeleted() && former.GetQuorum() > 0 && (same || was.GetIncarnation() > l.GetAfter()) {
-			l.Tenants = append(l.Tenants, &clusterpb.LostTenant{Id: was.GetId(), Incarnation: was.GetIncarnation()})
+		if t != nil && !former.GetDeleted() && former.GetQuorum() > 0 && (same || was.GetIncarnation() > l.GetAfter()) {
+			if !listed {
+				l.Tenants = append(l.Tenants, &clusterpb.LostTenant{Id: was.GetId(), Incarnation: was.GetIncarnation()})
+			}
+			if next := copyOf(t); addLostWindows(e, l, next, was) {
+				e.updateTenantWithData(next)
+			}
 		}
 		return
 	}
@@ -201,17 +206,24 @@ func correctTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 		next.Drops = MergeDrops(t.GetDrops(), was.GetDrops())
 	}
 	next.ExpiredBeforeMs = max(t.GetExpiredBeforeMs(), was.GetExpiredBeforeMs())
+	one.Restart = addLostWindows(e, l, next, was) || one.Restart
+	corrections[ringID(during)] = one
+	e.updateTenantWithData(next)
+}
+
+// addLostWindows adds to next the wider windows that the tenant had in the lost time, and reports whether
+// there were any.
+func addLostWindows(e *edit, l *clusterpb.LostHistory, next, was *clusterpb.Tenant) (added bool) {
 	for _, p := range was.GetWindows() {
 		written := ring.Period{Begin: max(p.GetBeginMs(), l.GetSinceMs()), End: cmp.Or(p.GetEndMs(), l.GetTimeMs())}
 		known := e.next.ReachOf(next)(written)
 		if written.Begin <= written.End && (written.Begin-p.GetPastMs() < known.Begin || written.End+p.GetFutureMs() > known.End) {
 			lost := &clusterpb.WindowPeriod{PastMs: p.GetPastMs(), FutureMs: p.GetFutureMs(), BeginMs: written.Begin, EndMs: written.End, Replaced: l.GetBefore()}
-			next.Windows, one.Restart = joinWindows(slices.Insert(next.Windows, 0, lost)), true
+			next.Windows, added = joinWindows(slices.Insert(next.Windows, 0, lost)), true
 			e.widenWindow(p.GetPastMs())
 		}
 	}
-	corrections[ringID(during)] = one
-	e.updateTenantWithData(next)
+	return added
 }
 
 // expireRecoveries forgets the stores and tenants of the recoveries whose epochs have expired.
