@@ -90,8 +90,10 @@ func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repea
 		}
 		failAll(s.waiting, out)
 		failAll(s.rejected, out)
+		return err
 	}
-	return err
+	p.deferWaiting()
+	return nil
 }
 
 // lookUpRefs looks up the cached references of all series in the share in one loop, so that the CPU
@@ -442,9 +444,3 @@ func (e *engine) commit(app storage.AppenderV2) error {
 }
 
 var errUnlogged = errors.New("out-of-order samples were not written to the write-behind log")
-
-func failAll(s []deferredSample, out []Outcome) {
-	for i := range s {
-		out[s[i].i] = Failed
-	}
-}

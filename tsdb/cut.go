@@ -10,6 +10,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
+
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 // cutEvery returns the interval at which the DB checks whether a head compaction is due.
@@ -230,6 +232,9 @@ func (e *engine) cutRange(ctx context.Context, mint, maxt int64) error {
 	} else {
 		err = e.runCut(f)
 	}
+	if err == nil && e.owner.Load() != nil { // except in a salvage, series without samples now lose their place
+		err = torn.ForgetSeries(e.dir)
+	}
 	if err != nil {
 		return fmt.Errorf("compact head range [%d, %d]: %w", mint, maxt, err)
 	}
@@ -323,6 +328,9 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 	}
 	if err != nil {
 		return fmt.Errorf("compact out-of-order head: %w", err)
+	}
+	if e.archive.fetched.load().maxt >= e.inOrderSince() { // the new blocks may have the newest sample of a series
+		e.recallFetched()
 	}
 	return nil
 }

@@ -121,7 +121,7 @@ func (e *engine) recallFetched() {
 		}
 	}
 	for _, b := range e.db.Blocks() {
-		if m := b.Meta(); fromHead(m) && !slices.Contains(e.archive.within(since, math.MaxInt64), spanOf(m)) {
+		if m := b.Meta(); (fromHead(m) || m.Compaction.FromOutOfOrder()) && !slices.Contains(e.archive.within(since, math.MaxInt64), spanOf(m)) {
 			add(b.Dir(), spanOf(m))
 		}
 	}
@@ -141,25 +141,69 @@ func (e *engine) inOrderSince() int64 {
 	return min(t, max(head.MaxTime()-d.Milliseconds()/2, endOf(dueWindow(e.offset, e.cfg.Now(), d), d)+1))
 }
 
-// deferFetched postpones a sample for comparison with the stored value if its timestamp equals that
-// of the series' newest sample in a block of fetchedSamples. It reports whether the
-// sample was postponed.
-func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool {
-	if newest, ok := p.fetched.times[p.hash]; !ok || newest != t {
+// isNewest reports whether s has the timestamp of its series' newest sample, and the head cannot tell.
+// That sample is in a recorded block, or is in the out-of-order head only because an early compaction
+// has raised the head's minimum time.
+//
+// A replica that has the original sample in its in-order head accepts a second value for the same
+// timestamp once that timestamp is too old for an in-order append or the series has a newer sample.
+// This replica must make the same decision.
+func (n *newestSamples) isNewest(e *engine, s *deferredSample) bool {
+	newest, ok := n.times[s.hash]
+	found := ok && newest == s.t
+	head, err := newHeadReader(e.db, s.t, math.MaxInt64)
+	if err != nil || !head.load(head.indexes[0], s) {
+		return found
+	}
+	if len(head.metas) > 0 {
 		return false
 	}
-	// A replica that has the original sample in its head accepts a second value for the same timestamp
-	// once that timestamp is too old for an in-order append or the series has a newer sample. This replica
-	// has the original only in a block, but must make the same decision.
-	e := p.engine
-	if t < e.inOrderSince() || t < p.fetched.maxt-e.cfg.BlockDuration.Milliseconds()/2 {
+	if head.load(head.indexes[1], s) && len(head.metas) > 0 {
+		return head.metas[len(head.metas)-1].MaxTime == s.t
+	}
+	return found
+}
+
+// mayBeNewest is the part of the check that needs no allocation. It must precede isNewest.
+func (n *newestSamples) mayBeNewest(e *engine, hash uint64, t int64) bool {
+	newest, ok := n.times[hash]
+	if t > n.maxt || ok && newest > t {
+		return false
+	}
+	if head := e.db.Head(); !ok || newest < t {
+		if from, _ := head.AppendableMinValidTime(); t >= from || t > head.MaxOOOTime() {
+			return false
+		}
+	}
+	return t >= n.maxt-e.cfg.BlockDuration.Milliseconds()/2 && t >= e.inOrderSince()
+}
+
+// deferFetched postpones a sample for comparison with the stored value if isNewest holds for it. It
+// reports whether the sample was postponed.
+func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool {
+	if !p.fetched.mayBeNewest(p.engine, p.hash, t) {
 		return false
 	}
 	s := p.deferSample(ref, t, v)
-	if head, err := newHeadReader(e.db, t, math.MaxInt64); err == nil && head.load(head.indexes[0], &s) && len(head.metas) > 0 {
+	if !p.fetched.isNewest(p.engine, &s) {
 		return false
 	}
-	s.fetched, p.out[p.i] = true, Failed // the sample counts as failed until it is compared with the stored value
-	p.scratch.rejected = append(p.scratch.rejected, s)
+	p.compareLater(s)
 	return true
+}
+
+// deferWaiting does the same as deferFetched for the samples that waited for the commit.
+func (p *pass) deferWaiting() {
+	p.scratch.waiting = slices.DeleteFunc(p.scratch.waiting, func(s deferredSample) bool {
+		newest := p.fetched.mayBeNewest(p.engine, s.hash, s.t) && p.fetched.isNewest(p.engine, &s)
+		if newest {
+			p.compareLater(s)
+		}
+		return newest
+	})
+}
+
+func (p *pass) compareLater(s deferredSample) {
+	s.fetched, p.out[s.i] = true, Failed // the sample counts as failed until it is compared with the stored value
+	p.scratch.rejected = append(p.scratch.rejected, s)
 }

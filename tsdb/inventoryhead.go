@@ -7,9 +7,11 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"syscall"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/manifest"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
@@ -281,9 +283,15 @@ func (v *inventory) unlistHead() error {
 // salvage writes the samples that remain in an incomplete WAL or WBL to blocks, and replaces the engine
 // with one that has new logs (see package torn). After a crash, the manifest or a marker still records
 // the loss, so the salvage is repeated when the tenant is next opened.
+//
+// If the disk has no room for the blocks, salvage returns the old engine, which then serves queries but
+// refuses samples. A later write reopens it.
 func (t *tenant) salvage(e *engine) (*engine, error) {
 	e.giveUp = func(error) { e.release() }
 	active, err := limitedSeries(t.d.ctx, e)
+	if err == nil {
+		err = torn.SaveSeries(t.dir, active)
+	}
 	if err == nil {
 		err = t.files.changeHead(func(h *manifest.Head) error {
 			h.WBL.First, h.Chunks = manifest.Truncating, manifest.Range{}
@@ -294,6 +302,12 @@ func (t *tenant) salvage(e *engine) (*engine, error) {
 		_, err = e.cutAll(t.d.ctx)
 	}
 	if !errors.Is(err, ErrGivenUp) {
+		full := errors.Is(err, oslimit.ErrDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+		if full && torn.Incomplete.Set(t.dir) == nil { // afterOpen clears the manifest's record of the loss
+			e.cfg.Log.Error("no room to salvage an incomplete WAL or WBL, the tenant refuses samples: free disk space", "tenant", t.key.Tenant, "err", err)
+			e.torn = true
+			return e, nil
+		}
 		err = errors.Join(err, e.close())
 	}
 	if err == nil {
@@ -308,13 +322,7 @@ func (t *tenant) salvage(e *engine) (*engine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("salvage samples from incomplete WAL or WBL: %w", err)
 	}
-	if e, err = openEngine(e.cfg, t.dir, *e.settings.Load(), t.archive, false); err != nil {
-		return nil, err
-	}
-	if err := admit(t.d.ctx, e, active); err != nil {
-		return nil, errors.Join(err, e.close())
-	}
-	return e, nil
+	return openEngine(e.cfg, t.dir, *e.settings.Load(), t.archive, false)
 }
 
 // rescue replaces, in the background, an open engine whose WAL or WBL has lost files. The engine's

@@ -21,6 +21,7 @@ const (
 	removingPrefix = ".removing-"     // name prefix of a tenant directory that is being removed
 	maxRepairs     = 2                // one repair of the WAL and one of the WBL
 	closeTimeout   = 30 * time.Second // how long Close waits for readers
+	salvagePause   = 10               // pause after a failed salvage, as a multiple of the time for which it blocked queries
 )
 
 // Open replays the WALs of the tenants passed to SetTenants. If the last shutdown was unclean, it
@@ -183,7 +184,13 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 		e.events.repaired.Store(repaired)
 		t.mu.Lock()
 		t.lastUse = d.cfg.Now() // the head is empty, but the tenant's senders are about to return
+		if e.torn {
+			t.retryAt = time.Now().Add(salvagePause * time.Since(began))
+		}
 		t.mu.Unlock()
+	}
+	if err := readmit(d.ctx, e); err != nil {
+		return nil, errors.Join(err, e.close())
 	}
 	t.syncFailed.Store(false)
 	d.cfg.Log.Info("tenant opened", "tenant", s.Tenant, "incarnation", s.Incarnation,

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 // A Quota limits a tenant's active series across the cluster. This store estimates the cluster-wide
@@ -272,6 +274,19 @@ func limitedSeries(ctx context.Context, e *engine) (series [][]byte, err error) 
 		series = append(series, builder.Labels().Bytes(nil))
 	}
 	return series, all.Err()
+}
+
+// readmit gives the series of a salvaged head their place in the series limit again. It does nothing
+// while the logs are incomplete, because it would reuse the references of lost series.
+func readmit(ctx context.Context, e *engine) error {
+	if e.torn {
+		return nil
+	}
+	series, err := torn.LoadSeries(e.dir)
+	if err != nil {
+		e.cfg.Log.Warn("failed to read salvaged series, the series limit treats them as new", "tenant", e.key.Tenant, "err", err)
+	}
+	return admit(ctx, e, series)
 }
 
 // admit creates head series without samples, regardless of the series limit. They count towards the

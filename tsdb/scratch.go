@@ -133,3 +133,9 @@ func (s *seenTable) grow() {
 		s.index[s.place(e.ref)] = uint32(i + 1)
 	}
 }
+
+func failAll(s []deferredSample, out []Outcome) {
+	for i := range s {
+		out[s[i].i] = Failed
+	}
+}
