@@ -18,6 +18,7 @@ type chaos struct {
 	*cluster
 	random  *rand.Rand
 	longest time.Duration // maximum duration of an outage
+	pause   time.Duration // maximum time between two actions
 }
 
 // The actions table maps names to the faults and operator actions that the simulation picks from. Each

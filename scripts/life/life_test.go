@@ -66,12 +66,15 @@ func TestLife(t *testing.T) {
 		c.startTenants()
 		stopQueries := c.queryContinuously(rand.New(rand.NewPCG(*seedFlag, 1)))
 		defer stopQueries()
-		x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 0)), longest: time.Hour}
+		x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 0)), longest: time.Hour, pause: time.Hour}
 		var first gauges
 		if *daysFlag == 0 {
+			if *actionsFlag == "" { // All actions together last long enough for blocks to be written and to expire.
+				x.pause = 5 * time.Minute
+			}
 			x.play(names, func(played int) bool { return played < len(names) })
 		} else {
-			x.longest = 3 * time.Hour
+			x.longest, x.pause = 3*time.Hour, blockDuration
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < day-4*time.Hour })
 			x.useAllSlots()
 			c.recover()
@@ -109,7 +112,7 @@ func (x *chaos) play(names []string, more func(played int) bool) {
 		if len(order) == 0 {
 			order = x.random.Perm(len(names))
 		}
-		x.sleep(x.upTo(min(x.longest, blockDuration)))
+		x.sleep(x.upTo(x.pause))
 		x.note("action %s", names[order[0]])
 		actions[names[order[0]]](x)
 		if order = order[1:]; !x.oneIn(3) {
