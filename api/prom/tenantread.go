@@ -214,10 +214,13 @@ func (i *tenantRead) addWarnings(v *completeness, p coverage.Part) {
 			v.powerCuts[powerCut{t.Store, p.Period.Begin, p.Period.End}] = true // warn about the entire time range, because the replicas that knew the exact time of the power failure have left
 		}
 	}
+	tenant := v.state.Tenant(i.tenant)
 	for _, s := range p.Stores(coverage.Cut, coverage.Fetched) {
 		for _, a := range i.answers[s] {
 			for _, g := range a.GetGaps() {
-				if gap := coverage.GapOf(g, v.state.ReachOf(v.state.Tenant(i.tenant))); gap.Level != coverage.Damaged && gap.Touches(p.Period) {
+				gap := coverage.GapOf(g, v.state.ReachOf(tenant))
+				survived := p.Verdict == coverage.Accepted && state.SurvivesPowerCut(v.state, tenant, gap.WrittenFrom)
+				if gap.Level != coverage.Damaged && gap.Touches(p.Period) && !survived {
 					v.powerCuts[powerCut{s, g.GetMinTime(), g.GetMaxTime()}] = true
 				}
 			}
