@@ -75,6 +75,9 @@ type cluster struct {
 	// accepting is true while the cluster may have accepted a loss that the ledgers do not record yet.
 	accepting atomic.Bool
 	factors   map[string]int8 // replication factor by ring
+	// unknownUntil is the end of the last recovery from which too few nodes returned to know all tenants.
+	// A new tenant's name may have been in use before then, so its queries may warn of the loss.
+	unknownUntil time.Time
 
 	mu      sync.Mutex
 	nodes   []*node // current members

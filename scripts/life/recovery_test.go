@@ -96,6 +96,9 @@ func (x *chaos) reassemble(first *node, returning []*node, size int, d damage) {
 	x.sleep(2 * x.scrape)
 	x.readAll(first)
 	x.acceptLosses(d, x.checkHealthy)
+	if d.disks > 1 {
+		x.unknownUntil = time.Now()
+	}
 	x.readAll(first)
 	x.operate("tenant", "set", x.tenants[1].name, "--ring", x.tenants[1].ring)
 	for _, t := range x.tenants[:2] {

@@ -122,6 +122,7 @@ func (c *cluster) create(t *tenant, index int, flags ...string) {
 	}
 	c.operate(append([]string{"tenant", "create", t.name, "--retention", t.retention.String(), "--shards", t.shards}, flags...)...)
 	t.cluster, t.copies, t.salt, t.created, t.wake = c, c.factors[t.ring], int64(c.notes), time.Now(), make(chan struct{}, 1)
+	t.lostUntil = c.unknownUntil
 	t.start()
 	c.locked(func() { c.tenants = slices.Insert(c.tenants, index, t) })
 }
