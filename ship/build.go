@@ -23,7 +23,8 @@ const (
 	// blocks unmerged. A full disk must not stop uploads, because only uploads let retention free it.
 	maxMergeFailures = 3
 
-	// maxTieWindows is the age, in block durations, up to which a tied window waits for absent members.
+	// maxTieWindows is the age, in block durations, up to which a window with conflicting values waits for
+	// absent members or for disk space.
 	maxTieWindows = 12
 
 	// The chunk files of a merged block are preallocated at a size between these limits.
@@ -34,6 +35,14 @@ const (
 type input struct {
 	node string
 	HeldBlock
+	voteOnly bool // see merge.Input
+}
+
+// pass configures one reading of the inputs.
+type pass struct {
+	checkSpace func(int64) error // nil allows the use of the disk's reserve
+	dryRun     bool              // run merge.Check instead of merge.Write
+	absent     int               // see merge.Options
 }
 
 // built is a block that is ready for upload. It has no samples if the bucket already has them all.
@@ -67,7 +76,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	}
 	dir := filepath.Join(s.scratchDir(), j.id.String())
 	defer os.RemoveAll(dir)
-	b, unread, err := s.mergeReadable(ctx, dir, j, inputs)
+	b, unread, err := s.mergeReadable(ctx, dir, j, inputs, pass{checkSpace: s.cfg.CheckSpace})
 	if errors.Is(err, merge.ErrTie) && s.awaitsVote(j) {
 		return false, fmt.Errorf("%w: waiting for the blocks of %s; start that node if it is down", err, j.absent)
 	}
@@ -77,6 +86,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 		if b, unmergedErr = s.ownBlock(ctx, dir, state.src, j, inputs); unmergedErr == nil {
 			err = nil
 		}
+		err = errors.Join(err, unmergedErr)
 	}
 	if err != nil {
 		return false, err
@@ -93,8 +103,12 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 // awaitsVote reports whether a member may still decide a tie. An upload of both values cannot be undone.
 // A member that has just returned needs time to replay its WAL and write its block.
 func (s *Shipper) awaitsVote(j job) bool {
-	return !j.forced && time.Since(j.absentAt) < s.cfg.builderTimeout() &&
-		s.cfg.Now().Sub(time.UnixMilli(j.MaxTime)) < maxTieWindows*s.cfg.BlockDuration
+	return s.mayWait(j) && time.Since(j.absentAt) < s.cfg.builderTimeout()
+}
+
+// mayWait reports whether conflicting values may still delay the window's upload.
+func (s *Shipper) mayWait(j job) bool {
+	return !j.forced && s.cfg.Now().Sub(time.UnixMilli(j.MaxTime)) < maxTieWindows*s.cfg.BlockDuration
 }
 
 func (s *Shipper) setBuilding(state *sourceState, w Window) {
@@ -103,7 +117,9 @@ func (s *Shipper) setBuilding(state *sourceState, w Window) {
 	state.building = w
 }
 
-func (s *Shipper) isOwnWaiting(in input) bool { return in.node == s.cfg.Node && !in.Shipped }
+func (s *Shipper) isOwnWaiting(in input) bool {
+	return in.node == s.cfg.Node && !in.Shipped && !in.voteOnly
+}
 
 // listInputs returns the window's blocks on all members that use the given bucket, and whether another
 // member is building the window. This node's blocks come last, so that the other members verify their
@@ -115,9 +131,10 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 	}
 	add := func(node string, h Holding) {
 		for _, b := range h.Blocks {
-			inputs = append(inputs, input{node, b})
+			inputs = append(inputs, input{node: node, HeldBlock: b})
 		}
 	}
+	j.unlisted = 0
 	for _, node := range slices.Sorted(maps.Keys(others)) {
 		switch h := others[node]; h.Bucket {
 		case bucket:
@@ -125,6 +142,7 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 			add(node, h)
 		case "":
 			j.absent, j.absentAt = node, time.Now()
+			j.unlisted++
 		}
 	}
 	add(s.cfg.Node, s.Holding(j.Window))
@@ -134,9 +152,9 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 // mergeReadable merges the inputs. If one cannot be read to its end, the merge starts again without
 // it, and without the other blocks of the same member. That member ships them itself. The unread
 // result holds the errors of this node's own blocks.
-func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs []input) (b built, unread, err error) {
+func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs []input, p pass) (b built, unread, err error) {
 	for slices.ContainsFunc(inputs, s.isOwnWaiting) {
-		b, err = s.merge(ctx, dir, j, inputs, s.cfg.CheckSpace)
+		b, err = s.merge(ctx, dir, j, inputs, p)
 		var failed *merge.InputError
 		if !errors.As(err, &failed) || ctx.Err() != nil {
 			return b, unread, err
@@ -146,34 +164,37 @@ func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs [
 			unread = errors.Join(unread, fmt.Errorf("read block %s: %w", bad.ID, err))
 		} else {
 			s.log.Warn("failed to read a member's block, merging without that member", "tenant", j.Tenant, "member", bad.node, "block", bad.ID.String(), "err", err)
+			j.absent, j.absentAt = bad.node, time.Now()
+			p.absent++
 		}
 		inputs = slices.DeleteFunc(slices.Clone(inputs), func(in input) bool { return in == bad || in.node == bad.node && in.node != s.cfg.Node })
 	}
 	return built{}, nil, unread
 }
 
-// merge makes one attempt to merge the inputs into dir. The checkSpace function may be nil.
-func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, checkSpace func(int64) error) (built, error) {
+// merge makes one attempt to merge the inputs into dir.
+func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, p pass) (built, error) {
 	ctx, cancel := context.WithCancel(ctx) // canceling closes the members' streams
 	defer cancel()
 	var size int64
 	for _, in := range inputs {
-		if !in.Shipped {
+		if !in.Shipped && !in.voteOnly {
 			size += in.Bytes
 		}
 	}
 	o := merge.Options{Merge: s.cfg.Merge, SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: func(needed int64) error {
-		if s.progress.Add(1); checkSpace == nil {
+		if s.progress.Add(1); p.checkSpace == nil {
 			return nil
 		}
-		return checkSpace(needed)
+		return p.checkSpace(needed)
 	}}
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(s.scratchDir(), 0o700), o.Progress(o.SegmentBytes)); err != nil {
+	o.Absent, o.AwaitVotes = p.absent, s.awaitsVote(j)
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(s.scratchDir(), 0o700), o.Progress(o.SegmentBytes)); err != nil && !p.dryRun {
 		return built{}, err
 	}
 	sets := make([]merge.Input, len(inputs))
 	for i, in := range inputs {
-		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Fetched: in.Fetched, Samples: in.Samples}
+		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Fetched: in.Fetched, VoteOnly: in.voteOnly, Samples: in.Samples}
 		if in.node != s.cfg.Node {
 			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID)
 			if sets[i].Series = series; err != nil {
@@ -187,29 +208,62 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		}
 		defer block.Close()
 	}
+	if p.dryRun {
+		return built{}, merge.Check(ctx, sets, o)
+	}
 	result, err := merge.Write(ctx, dir, j.id, sets, o)
 	return built{result.Block, fmt.Sprint(result.Checksum), inputs}, err
 }
 
-// ownBlock returns one of this node's waiting blocks for upload as it is, which needs no disk space. A
-// block with labels that must be renamed is copied instead, using the disk's reserve if necessary.
-func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, inputs []input) (_ built, err error) {
+// ownBlock returns the first of this node's waiting blocks that can be uploaded unmerged. A block with an
+// outvoted value is copied without it, using the disk's reserve if necessary. If that fails, the block
+// waits for a limited time, in which other uploads can free the disk.
+func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, inputs []input) (b built, err error) {
 	for _, in := range inputs {
 		if !s.isOwnWaiting(in) {
 			continue
 		}
-		var b openBlock
-		if b, err = s.open(ctx, src, in.ID); err != nil {
+		voters := slices.Clone(inputs)
+		for i := range voters {
+			voters[i].voteOnly = voters[i] != in
+		}
+		_, _, err = s.mergeReadable(ctx, dir, j, voters, pass{dryRun: true, absent: j.unlisted})
+		switch {
+		case ctx.Err() != nil:
+			return built{}, ctx.Err()
+		case errors.Is(err, merge.ErrTie):
 			continue
+		case errors.Is(err, merge.ErrOutvoted):
+			conflict := err
+			if b, _, err = s.mergeReadable(ctx, dir, j, voters, pass{absent: j.unlisted}); err == nil {
+				return b, nil
+			}
+			if ctx.Err() != nil || s.mayWait(j) {
+				continue
+			}
+			s.log.Warn("failed to copy a block, uploading it with an outvoted value", "tenant", j.Tenant, "conflict", conflict, "err", err)
 		}
-		names, _, err := b.querier.LabelNames(ctx, nil)
-		collides := slices.ContainsFunc(exported.NamesOf(src.Labels), func(name string) bool { return slices.Contains(names, name) })
-		if err = errors.Join(err, b.Close()); err != nil || collides {
-			return s.merge(ctx, dir, j, []input{in}, nil)
+		if b, err = s.wholeBlock(ctx, dir, src, j, in); err == nil {
+			return b, nil
 		}
-		return built{b.Block, in.ID.String(), []input{in}}, nil
 	}
 	return built{}, err
+}
+
+// wholeBlock returns a local block for upload as it is, which needs no disk space. A block with labels
+// that must be renamed is copied instead, using the disk's reserve if necessary.
+func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job, in input) (built, error) {
+	b, err := s.open(ctx, src, in.ID)
+	if err != nil {
+		return built{}, err
+	}
+	names, _, err := b.querier.LabelNames(ctx, nil)
+	collides := slices.ContainsFunc(exported.NamesOf(src.Labels), func(name string) bool { return slices.Contains(names, name) })
+	if err = errors.Join(err, b.Close()); err != nil || collides {
+		return s.merge(ctx, dir, j, []input{in}, pass{})
+	}
+	_ = os.RemoveAll(dir) // frees the space of a failed copy during the upload
+	return built{b.Block, in.ID.String(), []input{in}}, nil
 }
 
 var errInputsChanged = errors.New("the blocks have changed since an upload failed, so the next attempt uses a new block ID")
@@ -250,7 +304,7 @@ const notifyTimeout = 30 * time.Second
 func (s *Shipper) notify(ctx context.Context, w Window, bucket string, b built) error {
 	shipped := map[string][]ulid.ULID{}
 	for _, in := range b.inputs {
-		if !in.Shipped {
+		if !in.Shipped && !in.voteOnly {
 			shipped[in.node] = append(shipped[in.node], in.ID)
 		}
 	}

@@ -50,9 +50,10 @@ type attempt struct {
 	// last reported progress.
 	awaited candidate
 	since   time.Time
-	// The absent field is the last member that could not list its blocks, and absentAt is when.
+	// The absent field is the last member that could not list or send its blocks, and absentAt is when.
 	absent   string
 	absentAt time.Time
+	unlisted int // number of members that did not list their blocks for the last build
 }
 
 // updateWindows drops shipped blocks from a tenant's waiting blocks, and groups the rest into windows.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
@@ -28,6 +29,9 @@ type Input struct {
 	Shipped bool
 	// Fetched is true for a copy of other nodes' samples, which has no vote.
 	Fetched bool
+	// VoteOnly is set on all inputs but one, to copy that one without its outvoted values. The samples
+	// of such an input are neither written nor subtracted.
+	VoteOnly bool
 	// Samples is the number of samples according to the block's meta.json.
 	Samples uint64
 }
@@ -57,6 +61,10 @@ type Options struct {
 	// Progress is called at the start and after every progressEvery series, with the disk space that
 	// the block may still need before the next call. An error from it ends the merge.
 	Progress func(neededBytes int64) error
+	// Absent is the number of nodes whose votes the VoteOnly inputs lack. A value that is tied, or that
+	// depends on these votes, causes ErrTie if AwaitVotes is true, and is kept otherwise.
+	Absent     int
+	AwaitVotes bool
 }
 
 const progressEvery = 1024
@@ -92,6 +100,19 @@ func Write(ctx context.Context, dir string, id ulid.ULID, inputs []Input, o Opti
 }
 
 func writeSeries(ctx context.Context, w *blockdir.Writer, inputs []Input, o Options, written *checksum) error {
+	return eachSeries(ctx, inputs, o, func() int64 { return o.SegmentBytes + w.EntryBytes() }, func(s *series) error {
+		out, err := s.unshipped()
+		if err != nil {
+			return err
+		}
+		written.add(s.labels, out)
+		return w.Add(s.labels, out)
+	})
+}
+
+// eachSeries calls visit for each series of the inputs, in label order.
+func eachSeries(ctx context.Context, inputs []Input, o Options, neededBytes func() int64, visit func(*series) error) error {
+	filter := slices.ContainsFunc(inputs, func(in Input) bool { return in.VoteOnly })
 	cursors := make([]*cursor, len(inputs))
 	for i, in := range inputs {
 		cursors[i] = &cursor{Input: in, index: i}
@@ -103,7 +124,7 @@ func writeSeries(ctx context.Context, w *blockdir.Writer, inputs []Input, o Opti
 	s := series{merge: o.Merge}
 	for n := 0; ; n++ {
 		if n%progressEvery == 0 {
-			if err := errors.Join(ctx.Err(), o.Progress(o.SegmentBytes+w.EntryBytes())); err != nil {
+			if err := errors.Join(ctx.Err(), o.Progress(neededBytes())); err != nil {
 				return err
 			}
 		}
@@ -113,15 +134,18 @@ func writeSeries(ctx context.Context, w *blockdir.Writer, inputs []Input, o Opti
 			return nil
 		}
 		s.reset()
+		s.labels = ls
 		for _, c := range cursors {
 			if err := c.readSeries(ls, &s); err != nil {
 				return err
 			}
 		}
-		out, err := s.unshipped()
+		var err error
+		if filter {
+			err = s.dropOutvoted(o)
+		}
 		if err == nil {
-			written.add(ls, out)
-			err = w.Add(ls, out)
+			err = visit(&s)
 		}
 		if err != nil {
 			return fmt.Errorf("series %s: %w", ls, err)

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -17,6 +18,7 @@ import (
 type chunk struct {
 	chunks.Meta
 	waiting, shipped, voters uint32
+	voteOnly                 bool // whether only VoteOnly inputs have the chunk
 }
 
 func compareChunks(a, b chunk) int {
@@ -29,6 +31,9 @@ func compareChunks(a, b chunk) int {
 // series merges one series at a time, reusing its buffers.
 type series struct {
 	merge Samples
+
+	labels   labels.Labels
+	outvoted bool // whether dropOutvoted has removed a sample of any series
 
 	nodes []string // nodes that have the series; a node's index is its bit in a chunk
 	in    []chunk
@@ -49,7 +54,7 @@ func (s *series) add(m chunks.Meta, from *Input) {
 	if i < 0 {
 		i, s.nodes = len(s.nodes), append(s.nodes, from.Node)
 	}
-	c, bit := chunk{Meta: m}, uint32(1)<<(i%32)
+	c, bit := chunk{Meta: m, voteOnly: from.VoteOnly}, uint32(1)<<(i%32)
 	if from.Shipped {
 		c.shipped = bit
 	} else {
@@ -93,6 +98,7 @@ func distinct(all []chunk) []chunk {
 		if n := len(out) - 1; n >= 0 && compareChunks(out[n], c) == 0 {
 			out[n].waiting, out[n].shipped = out[n].waiting|c.waiting, out[n].shipped|c.shipped
 			out[n].voters |= c.voters
+			out[n].voteOnly = out[n].voteOnly && c.voteOnly
 		} else {
 			out = append(out, c)
 		}
@@ -131,12 +137,16 @@ func (s *series) mergeGroup(group []chunk) (_ []chunks.Meta, err error) {
 		}
 		left = &without{left, &s.reader, s.inBucket}
 	}
-	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return left }}
-	merged, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
+	merged, err := encodeSamples(left)
 	if votes, ok := winners.(interface{ Tied() bool }); ok && votes.Tied() {
 		return nil, ErrTie
 	}
 	return merged, err
+}
+
+func encodeSamples(it chunkenc.Iterator) ([]chunks.Meta, error) {
+	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return it }}
+	return storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
 }
 
 // appendHeld appends the chunk as the given nodes hold it, in the form that Samples takes.
