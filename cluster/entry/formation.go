@@ -45,12 +45,14 @@ type Formation struct {
 	// NewestSample returns the timestamp of the newest sample that this node has stored, or 0. It may be nil.
 	NewestSample func() int64
 
-	promise atomic.Pointer[Promise] // this node's commitment to let a specific node create the cluster; written only under the Raft host's lock
+	hasFormerState atomic.Bool
+	promise        atomic.Pointer[Promise] // this node's commitment to let a specific node create the cluster; written only under the Raft host's lock
 }
 
 // Resume restores this node's cluster membership, if any, after a start. The caller holds the Raft
 // host's lock.
 func (f *Formation) Resume(ctx context.Context) error {
+	f.findFormerState()
 	if err := f.loadPromise(); err != nil {
 		return err
 	}

@@ -31,7 +31,8 @@ func (f *Formation) formerStatePath() string { return filepath.Join(f.DataDir, "
 // that were committed without this node learning so. Raft must be stopped. A state that may lack changes
 // that the node once had proves nothing, and is not saved.
 func (f *Formation) saveFormerState() error {
-	if f.Generation.Outdated() != "" || f.Raft.FSM.Doubted() != "" {
+	defer f.findFormerState()
+	if f.HasFormerState() || f.Raft.State().Cluster() == nil || f.Generation.Outdated() != "" || f.Raft.FSM.Doubted() != "" {
 		return nil
 	}
 	store, err := f.Raft.OpenStore()
@@ -53,10 +54,13 @@ func (f *Formation) saveFormerState() error {
 	})
 }
 
-// hasFormerState reports whether a former control state is waiting to be reported.
-func (f *Formation) hasFormerState() bool {
+// HasFormerState reports whether a former control state is waiting to be reported. Until then, the
+// cluster may have a shorter retention than this node's samples were stored with.
+func (f *Formation) HasFormerState() bool { return f.hasFormerState.Load() }
+
+func (f *Formation) findFormerState() {
 	_, err := os.Stat(f.formerStatePath())
-	return err == nil
+	f.hasFormerState.Store(err == nil)
 }
 
 // readFormerState returns the former control state, or an empty state if there is none or it is damaged.
@@ -79,16 +83,14 @@ func (f *Formation) readFormerState() (*state.Archive, error) {
 
 // ReportFormerState sends the reports that the cluster's recoveries need from this node, until ctx is done.
 func (f *Formation) ReportFormerState(ctx context.Context, c Cluster) {
-	saved := f.hasFormerState()
 	report := func() {
-		if !saved && !slices.ContainsFunc(f.Raft.State().Cluster().GetLostHistory(), f.owesReport) {
+		if !f.HasFormerState() && !slices.ContainsFunc(f.Raft.State().Cluster().GetLostHistory(), f.owesReport) {
 			return
 		}
 		if _, err := c.Barrier(ctx); err != nil {
 			return
 		}
-		err := f.report(ctx, c)
-		if saved = saved && err != nil; err != nil && ctx.Err() == nil {
+		if err := f.report(ctx, c); err != nil && ctx.Err() == nil {
 			f.Log.Warn("cannot report the former control state, retrying", "err", err)
 		}
 	}
@@ -126,12 +128,13 @@ func (f *Formation) report(ctx context.Context, c Cluster) error {
 			}
 		}
 	}
+	defer f.findFormerState()
 	return os.RemoveAll(f.formerStatePath())
 }
 
 // awaitReport waits until the former control state has been reported.
 func (f *Formation) awaitReport(ctx context.Context) error {
-	for f.hasFormerState() {
+	for f.HasFormerState() {
 		if err := f.Raft.Pause(ctx); err != nil {
 			return fmt.Errorf("join: this node is active, and is still reporting its former control state in the background: %w", err)
 		}
@@ -152,7 +155,7 @@ func reportOf(former *state.Archive, st *state.State, l *clusterpb.LostHistory, 
 	}
 	for _, s := range was.Stores() {
 		one := &clusterpb.Store{Id: s.GetId(), Node: s.GetNode()}
-		if was.Holder(state.StoreOf(s.GetNumber())) != nil {
+		if was.Holder(state.StoreOf(s.GetNumber())) != nil || s.GetAwaited() > l.GetAfter() {
 			part.Members = append(part.Members, one)
 		} else if known := st.StoreByID(s.GetId()); known == nil || state.FormerStore(l, known.GetNumber()) != nil {
 			part.Departed = append(part.Departed, one)
@@ -162,8 +165,16 @@ func reportOf(former *state.Archive, st *state.State, l *clusterpb.LostHistory, 
 	was.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		one := &clusterpb.FormerTenant{Tenant: proto.CloneOf(t), Deleted: was.Tenant(t.GetId()) == nil, Quorum: uint32(lowestQuorum(was, t, l.GetAfter()))}
 		one.Tenant.PastRoutes, one.Tenant.Windows = nil, slices.Concat(was.Cluster().GetWindows(), t.GetWindows())
-		if state.ShorterRetention(was.TenantConfig(t).ConfiguredRetention, st.TenantConfig(cmp.Or(st.TenantWithData(t.GetId()), t)).ConfiguredRetention) {
+		then, is := was.TenantConfig(t), st.TenantConfig(cmp.Or(st.TenantWithData(t.GetId()), t))
+		if state.ShorterRetention(then.ConfiguredRetention, is.ConfiguredRetention) {
 			one.Tenant.ExpiredBeforeMs = max(was.ExpiredBefore(t, now), 0)
+		}
+		spec := cmp.Or(one.Tenant.Spec, &clusterpb.TenantSpec{}) // a longer retention may come from lost defaults
+		if state.ShorterRetention(is.ConfiguredRetention, then.ConfiguredRetention) {
+			one.Tenant.Spec, spec.RetentionMs = spec, &then.ConfiguredRetention
+		}
+		if state.ShorterRetention(is.ConfiguredBucketRetention, then.ConfiguredBucketRetention) {
+			one.Tenant.Spec, spec.BucketRetentionMs = spec, &then.ConfiguredBucketRetention
 		}
 		if size += one.SizeVT(); size > maxReportBytes {
 			part, size = &clusterpb.ReportFormerState{Revision: was.Revision()}, one.SizeVT()

@@ -293,10 +293,8 @@ func (f *Formation) joinAgain(ctx context.Context, r JoinRequest, token pki.Toke
 	if err := f.Raft.Stop(); err != nil {
 		f.Log.Error("stopping raft failed", "err", err)
 	}
-	if held := f.Raft.State().Cluster(); held != nil && held.GetIncarnation() < answer.GetClusterIncarnation() {
-		if err := f.saveFormerState(); err != nil {
-			return fmt.Errorf("restart this node and join again: save its former control state: %w", err)
-		}
+	if err := f.saveFormerState(); err != nil {
+		return fmt.Errorf("restart this node and join again: save its former control state: %w", err)
 	}
 	backup, err := f.moveControlState()
 	if err != nil {

@@ -206,9 +206,24 @@ func correctTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 		next.Drops = MergeDrops(t.GetDrops(), was.GetDrops())
 	}
 	next.ExpiredBeforeMs = max(t.GetExpiredBeforeMs(), was.GetExpiredBeforeMs())
+	one.Restart = t.GetVersion() < l.GetBefore() && raiseRetentions(e, next, was.GetSpec()) || one.Restart
 	one.Restart = addLostWindows(e, l, next, was) || one.Restart
 	corrections[ringID(during)] = one
 	e.updateTenantWithData(next)
+}
+
+// raiseRetentions gives next the longer retentions of a lost spec, which may be nil, and reports whether
+// the local retention changed.
+func raiseRetentions(e *edit, next *clusterpb.Tenant, was *clusterpb.TenantSpec) (local bool) {
+	is, spec := e.next.TenantConfig(next), cmp.Or(next.Spec, &clusterpb.TenantSpec{})
+	if local = was != nil && was.RetentionMs != nil && ShorterRetention(is.ConfiguredRetention, was.GetRetentionMs()); local {
+		next.ExpiredBeforeMs = max(next.GetExpiredBeforeMs(), e.next.recordedExpiry(next))
+		next.Spec, spec.RetentionMs = spec, new(was.GetRetentionMs())
+	}
+	if was != nil && was.BucketRetentionMs != nil && ShorterRetention(is.ConfiguredBucketRetention, was.GetBucketRetentionMs()) {
+		next.Spec, spec.BucketRetentionMs = spec, new(was.GetBucketRetentionMs())
+	}
+	return local
 }
 
 // addLostWindows adds to next the wider windows that the tenant had in the lost time, and reports whether

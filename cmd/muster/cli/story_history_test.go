@@ -90,12 +90,16 @@ func rejoinAll(b *bed, through int, nodes ...int) {
 	}
 }
 
-// restoreOlderBackup takes a backup, calls after, stops all nodes, and restores the backup on a new node,
-// whose index it returns.
+// restoreOlderBackup takes a backup, calls after, and then restoreBackup.
 func restoreOlderBackup(b *bed, after func()) int {
-	file := filepath.Join(b.dir, "b.snapshot")
-	b.cli(0, "snapshot", "save", file)
+	b.cli(0, "snapshot", "save", filepath.Join(b.dir, "b.snapshot"))
 	after()
+	return restoreBackup(b)
+}
+
+// restoreBackup stops all nodes and restores the backup on a new node, whose index it returns.
+func restoreBackup(b *bed) int {
+	file := filepath.Join(b.dir, "b.snapshot")
 	for i := range b.nodes {
 		b.stop(i)
 	}
@@ -178,6 +182,21 @@ func TestARestoreRecoversNodesShardsAndTenantsFromTheReturningNodes(t *testing.T
 			b.cli(fresh, "tenant", "delete", id, "--now")
 			testkit.Until(t, "the tenant's directories are gone", func() bool { return len(matches(t, filepath.Join(b.dir, "n[123]", "tenants", id+".*"))) == 0 })
 		}
+	})
+}
+
+func TestOneBackupIsRestoredTwiceWithoutLosingTenantsOrRetentions(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b, now := slottedBed(t, 3, 3, 32), time.Now().UnixMilli()
+		b.write(0, "a", batch("m", 100, now)...)
+		first := restoreOlderBackup(b, func() { b.cli(0, "settings", "set", "tenant_defaults.retention=40d") })
+		rejoinAll(b, first, 0, 1, 2)
+		b.write(0, "between", batch("m", 100, now)...)
+		second := restoreBackup(b)
+		rejoinAll(b, second, 0, 1, 2, first)
+		awaitCount(b, second, "a", now, 100)
+		awaitCount(b, second, "between", now, 100)
+		require.Contains(t, b.cli(second, "tenant", "show", "a", "-o", "json"), `"retention": "40d"`)
 	})
 }
 

@@ -21,7 +21,7 @@ func (n *Node) now() time.Time {
 // zero time while nothing may be deleted, for example until a leader has confirmed this node's
 // control state.
 func (n *Node) deletionTime() time.Time {
-	if !n.StateConfirmed.Load() {
+	if !n.StateConfirmed.Load() || n.Cluster.HasFormerState() {
 		return time.Time{}
 	}
 	return n.Cluster.DeletionTime()
