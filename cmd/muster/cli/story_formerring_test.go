@@ -163,7 +163,7 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 		return nil
 	})
 	st := f.nodes[0].node.Cluster.State()
-	slack := time.Duration(st.WidestWindow())*time.Millisecond + 2*time.Minute // allowance for clock skew and network delay
+	slack := time.Duration(st.TenantConfig(st.Tenant(formerTenant)).FutureWindow)*time.Millisecond + 2*time.Minute // allowance for clock skew and network delay
 	past := time.UnixMilli(st.Tenant(formerTenant).GetPastRoutes()[0].GetClosedMs()).Add(slack)
 	f.stop(f.old[0])
 	f.stop(f.old[1])
