@@ -76,7 +76,7 @@ func TestATenantThatWasUndeletedSurvivesARecovery(t *testing.T) {
 func TestTheLossOfATenantCoversItsOutOfOrderWindow(t *testing.T) {
 	r := newRecovery(t)
 	r.lose(func() {
-		r.Apply(&clusterpb.PutTenant{Id: "importer", Spec: &clusterpb.TenantSpec{OutOfOrderWindowMs: new(int64(7 * state.Day))}})
+		r.Apply(&clusterpb.PutTenant{Id: "importer", Spec: &clusterpb.TenantSpec{OutOfOrderWindowMs: new(7 * state.Day)}})
 		r.now = r.now.Add(time.Hour)
 	})
 	r.PutTenant("importer")
