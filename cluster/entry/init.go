@@ -337,7 +337,7 @@ func (f *Formation) prepareFromSnapshot(r InitRequest) (*NewCluster, *state.Stat
 		return nil, nil, err
 	}
 	known := max(st.Revision(), r.FromSnapshot.Header.Index)
-	// Skip one more revision per millisecond of the backup's age, to pass those of any earlier restore.
+	// Skip one more revision per millisecond of the backup's age, to pass the revisions of any earlier restore.
 	age := uint64(max(made.now.Sub(r.FromSnapshot.Header.Time).Milliseconds(), 0))
 	next, res := st.Apply(known+state.RevisionGap+age, &clusterpb.Command{
 		Actor: r.Actor, Source: r.Source, TimeMs: max(made.now.UnixMilli(), 0),
