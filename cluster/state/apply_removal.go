@@ -50,7 +50,7 @@ func removeMember(e *edit, c *clusterpb.RemoveMember) (uint64, *clusterpb.Refusa
 	e.changed.Members, e.changed.Rings = true, true
 	detail := fmt.Sprintf("store %d left %d slots", m.GetStore(), slots)
 	if emptied {
-		detail = fmt.Sprintf("store %d is %s", m.GetStore(), e.next.StoreLocation(StoreOf(m.GetStore())))
+		detail = fmt.Sprintf("store %d is %s", m.GetStore(), e.next.eventLocation(StoreOf(m.GetStore())))
 	} else if c.GetForce() {
 		detail = fmt.Sprintf("by force: store %d is lost, with its part of %d slots", m.GetStore(), slots)
 	}

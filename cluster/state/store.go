@@ -43,6 +43,14 @@ func (s *memberSet) BucketIsEnough(n ring.Store) bool {
 
 // StoreLocation returns a human-readable description of where a store's data is.
 func (s *State) StoreLocation(n ring.Store) string {
+	if st := s.Store(n); isAwaited(st, st.GetNode()) && s.Holder(n) == nil {
+		return "awaited since a recovery"
+	}
+	return s.eventLocation(n)
+}
+
+// eventLocation is like StoreLocation for events, whose texts cannot change.
+func (s *State) eventLocation(n ring.Store) string {
 	st := s.Store(n)
 	var nodes []string
 	for _, c := range st.GetCustodians() {
