@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -23,8 +24,8 @@ const (
 	// blocks unmerged. A full disk must not stop uploads, because only uploads let retention free it.
 	maxMergeFailures = 3
 
-	// maxTieWindows is the age, in block durations, up to which a window with conflicting values waits for
-	// absent members or for disk space.
+	// maxTieWindows is the age, in block durations, up to which a window that may have conflicting values
+	// waits for absent members or for disk space.
 	maxTieWindows = 12
 
 	// The chunk files of a merged block are preallocated at a size between these limits.
@@ -77,8 +78,8 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	dir := filepath.Join(s.scratchDir(), j.id.String())
 	defer os.RemoveAll(dir)
 	b, unread, err := s.mergeReadable(ctx, dir, j, inputs, pass{checkSpace: s.cfg.CheckSpace})
-	if errors.Is(err, merge.ErrTie) && s.awaitsVote(j) {
-		return false, fmt.Errorf("%w: waiting for the blocks of %s; start that node if it is down", err, j.absent)
+	if voters := s.awaitedVoters(j); errors.Is(err, errNoVote) || errors.Is(err, merge.ErrTie) && len(voters) > 0 {
+		return false, fmt.Errorf("%w: waiting for the blocks of %s; start the nodes that are down", err, strings.Join(voters, ", "))
 	}
 	if err != nil && ctx.Err() == nil && (j.forced || j.failures >= maxMergeFailures || errors.Is(err, merge.ErrTie)) {
 		s.log.Warn("failed to merge blocks, uploading a local block unmerged", "tenant", j.Tenant, "mint", j.MinTime, "err", err)
@@ -100,10 +101,26 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	return uploaded, errors.Join(unread, s.notify(ctx, j.Window, bucket, b))
 }
 
-// awaitsVote reports whether a member may still decide a tie. An upload of both values cannot be undone.
-// A member that has just returned needs time to replay its WAL and write its block.
-func (s *Shipper) awaitsVote(j job) bool {
-	return s.mayWait(j) && time.Since(j.absentAt) < s.cfg.builderTimeout()
+var errNoVote = errors.New("too few replicas to check for conflicting values")
+
+// awaitedVoters returns the recently absent members that the window still waits for, because an upload
+// cannot be undone. A member that has just returned needs time to replay its WAL and write its block.
+func (s *Shipper) awaitedVoters(j job) (nodes []string) {
+	for node, at := range j.absentAt {
+		if s.mayWait(j) && time.Since(at) < s.cfg.builderTimeout() {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
+// lacksVoters reports whether the awaited members without an input could outvote the inputs.
+func (s *Shipper) lacksVoters(j job, inputs []input) bool {
+	absent := slices.DeleteFunc(s.awaitedVoters(j), func(node string) bool {
+		return slices.ContainsFunc(inputs, func(in input) bool { return in.node == node })
+	})
+	return len(absent) > 0 && s.cfg.Members.CanOutvote(j.Window, absent)
 }
 
 // mayWait reports whether conflicting values may still delay the window's upload.
@@ -141,7 +158,7 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 			busy = busy || h.Building
 			add(node, h)
 		case "":
-			j.absent, j.absentAt = node, time.Now()
+			j.absentAt[node] = time.Now()
 			j.unlisted++
 		}
 	}
@@ -154,6 +171,9 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 // result holds the errors of this node's own blocks.
 func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs []input, p pass) (b built, unread, err error) {
 	for slices.ContainsFunc(inputs, s.isOwnWaiting) {
+		if s.lacksVoters(j, inputs) {
+			return built{}, unread, errNoVote
+		}
 		b, err = s.merge(ctx, dir, j, inputs, p)
 		var failed *merge.InputError
 		if !errors.As(err, &failed) || ctx.Err() != nil {
@@ -164,7 +184,7 @@ func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs [
 			unread = errors.Join(unread, fmt.Errorf("read block %s: %w", bad.ID, err))
 		} else {
 			s.log.Warn("failed to read a member's block, merging without that member", "tenant", j.Tenant, "member", bad.node, "block", bad.ID.String(), "err", err)
-			j.absent, j.absentAt = bad.node, time.Now()
+			j.absentAt[bad.node] = time.Now()
 			p.absent++
 		}
 		inputs = slices.DeleteFunc(slices.Clone(inputs), func(in input) bool { return in == bad || in.node == bad.node && in.node != s.cfg.Node })
@@ -188,7 +208,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		}
 		return p.checkSpace(needed)
 	}}
-	o.Absent, o.AwaitVotes = p.absent, s.awaitsVote(j)
+	o.Absent, o.AwaitVotes = p.absent, len(s.awaitedVoters(j)) > 0
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(s.scratchDir(), 0o700), o.Progress(o.SegmentBytes)); err != nil && !p.dryRun {
 		return built{}, err
 	}
@@ -231,7 +251,7 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 		switch {
 		case ctx.Err() != nil:
 			return built{}, ctx.Err()
-		case errors.Is(err, merge.ErrTie):
+		case errors.Is(err, merge.ErrTie), errors.Is(err, errNoVote):
 			continue
 		case errors.Is(err, merge.ErrOutvoted):
 			conflict := err

@@ -37,6 +37,7 @@ type member struct {
 	src     Source
 	bucket  *recorder
 	down    bool
+	idle    bool // responds to members, but builds nothing
 }
 
 // openCluster opens or creates a cluster in dir.
@@ -100,7 +101,7 @@ func (c *cluster) run(t *testing.T, d time.Duration) {
 	defer cancel()
 	var nodes sync.WaitGroup
 	for _, n := range c.nodes {
-		if !n.down {
+		if !n.down && !n.idle {
 			nodes.Go(func() { _ = n.Run(ctx) })
 		}
 	}
@@ -177,6 +178,9 @@ func (p peers) Offers(context.Context) map[string]Offer { return askPeers(p, "of
 func (p peers) Holdings(_ context.Context, w Window) map[string]Holding {
 	return askPeers(p, "holding", func(n *member) Holding { return n.Holding(w) })
 }
+
+// CanOutvote follows replicate, in which any two nodes share a series.
+func (peers) CanOutvote(_ Window, absent []string) bool { return len(absent) > 1 }
 
 func (p peers) MarkShipped(_ context.Context, node string, notice Notice) error {
 	n, err := p.reach("notice", node)

@@ -23,7 +23,10 @@
 // builder subtracts the blocks that are already shipped, and at worst uploads the window twice.
 //
 // A member that is down, runs an older release or uses another bucket is left out, and ships its
-// blocks itself. A block fetched from other replicas is shipped without an upload if its meta.json
+// blocks itself. If the absent members form a write quorum, the builder waits a day for them, because
+// it may only have a value that they refused.
+//
+// A block fetched from other replicas is shipped without an upload if its meta.json
 // records that its samples are in this bucket (blockdir.MarkShipped).
 //
 // The ledger is valid for only one bucket, which is identified by a marker object (identity.go). A

@@ -27,6 +27,9 @@ import (
 type Members interface {
 	Offers(ctx context.Context) map[string]Offer
 	Holdings(ctx context.Context, w Window) map[string]Holding
+	// CanOutvote reports whether the given members alone can have acknowledged a sample of the window, so
+	// that the other members may only have a value that was refused. It sends no request.
+	CanOutvote(w Window, absent []string) bool
 	// OpenBlock returns a stream that ends when ctx is canceled.
 	OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error)
 	MarkShipped(ctx context.Context, node string, n Notice) error

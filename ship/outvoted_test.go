@@ -37,12 +37,51 @@ func TestAnOutvotedValueIsNotUploadedWithAnUnmergedBlock(t *testing.T) {
 	}
 }
 
-func TestTheMajorityUploadsItsValueAfterALoneReplica(t *testing.T) {
+func TestALoneReplicaWaitsForTheVotesOfTheOthers(t *testing.T) {
+	for _, cause := range []string{"down", "unreadable", "no block yet"} {
+		t.Run(cause, func(t *testing.T) {
+			withClusters(t, func(t *testing.T, c *cluster, mint int64) {
+				others, contested := c.nodes[1:3], cause != "no block yet"
+				c.nodes[0].contest(t, mint, "m", 9)
+				for _, n := range others {
+					require.NoError(t, os.RemoveAll(onlyBlock(t, n.src.Dir)))
+					if n.down, n.idle = cause != "unreadable", true; contested {
+						n.contest(t, mint, "m", 5)
+					}
+				}
+				c.fault = func(call, node string) error {
+					if call == "open" && (node == "n2" || node == "n3") && others[0].idle {
+						return errors.New("connection reset")
+					}
+					return nil
+				}
+				c.run(t, 2*time.Hour)
+				for _, n := range others {
+					n.down, n.idle = false, false
+				}
+				c.run(t, 21*time.Minute)
+				for _, n := range others {
+					if !contested {
+						n.contest(t, mint, "m", 5)
+					}
+				}
+				c.run(t, 21*time.Minute)
+				require.Contains(t, c.uploaded(t), `"m"} 5`)
+				require.NotContains(t, c.uploaded(t), `"m"} 9`)
+				require.Equal(t, make([]int, len(c.nodes)), c.pending(t))
+			})
+		})
+	}
+}
+
+// The replica may have the last copy of acknowledged samples, so it cannot wait indefinitely.
+func TestALoneReplicaUploadsAfterADay(t *testing.T) {
 	withClusters(t, func(t *testing.T, c *cluster, mint int64) {
 		for i, v := range []float64{9, 5, 5} {
 			c.nodes[i].contest(t, mint, "m", v)
 			c.nodes[i].down = i > 0
 		}
+		time.Sleep(23 * time.Hour)
 		c.run(t, 22*time.Minute)
 		require.Contains(t, c.uploaded(t), `"m"} 9`)
 		c.nodes[1].down, c.nodes[2].down = false, false

@@ -50,9 +50,8 @@ type attempt struct {
 	// last reported progress.
 	awaited candidate
 	since   time.Time
-	// The absent field is the last member that could not list or send its blocks, and absentAt is when.
-	absent   string
-	absentAt time.Time
+	// absentAt holds the last time at which each member could not list or send its blocks.
+	absentAt map[string]time.Time
 	unlisted int // number of members that did not list their blocks for the last build
 }
 
@@ -70,7 +69,7 @@ func (s *Shipper) updateWindows(state *sourceState) {
 		for ; n < len(rest) && rest[n].MinTime < w.MaxTime; n++ { // a block from before a change of the block duration may extend the window
 			w.MaxTime = max(w.MaxTime, floor(rest[n].MaxTime-1)+d)
 		}
-		a := cmp.Or(old[w], &attempt{})
+		a := cmp.Or(old[w], &attempt{absentAt: map[string]time.Time{}})
 		a.blocks, a.due = n, slices.ContainsFunc(rest[:n], func(b blockdir.Block) bool { return s.cfg.isDue(b, w.MaxTime) })
 		if state.windows == nil {
 			state.windows = map[Window]*attempt{}

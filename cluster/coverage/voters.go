@@ -3,6 +3,8 @@ package coverage
 import (
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
 
@@ -23,4 +25,23 @@ func AbsentVoters(parts []Part, series ring.Key, t int64, counted []ring.Store) 
 		most = max(most, absent)
 	}
 	return most, silent
+}
+
+// CanOutvote reports whether the absent members alone can have acknowledged a sample of a tenant for
+// which another member stored a refused value. With a write quorum of one, no stored value was refused.
+func CanOutvote(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64, absent []string) bool {
+	v := View{State: st, Now: now, Tenant: t.GetId(), Copies: func(of ring.Store) []Copy {
+		if m := st.Holder(of); m != nil {
+			return []Copy{{Node: of, Silent: slices.Contains(absent, m.GetName())}}
+		}
+		return nil
+	}}
+	for _, s := range UnexpiredSources(st, t, p, now, min(now, p.Begin)) { // expired samples are still uploaded
+		for _, part := range v.Faults(s) {
+			if part.Span != nil && part.Span.Quorum > 1 && len(part.Stores(Silent)) >= part.Span.Quorum && len(part.Stores(Whole)) > 0 {
+				return true
+			}
+		}
+	}
+	return false
 }

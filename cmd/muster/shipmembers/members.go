@@ -2,8 +2,7 @@
 // them can merge and upload the blocks of all. Package ship describes the protocol.
 //
 // Lists of blocks and notices are exchanged as reports (package members), and the blocks' series are
-// streamed by the Read service. A member that runs an older release or has no bucket rejects the
-// reports, and is left out.
+// streamed by the Read service. A member that runs an older release or has no bucket is left out.
 package shipmembers
 
 import (
@@ -54,6 +53,21 @@ func (m *Members) Connect(local *ship.Shipper, group *members.Group, reader *pro
 		return struct{}{}, local.MarkShipped(n)
 	}).Within(timeout)
 	reader.ServeBlocks(local.OpenBlock)
+}
+
+// Abstain lets a node without a bucket respond to builders, so that they do not wait for its blocks.
+func Abstain(group *members.Group) {
+	members.Handle(group, "ship-holding", func(context.Context, ship.Window) (ship.Holding, error) {
+		return ship.Holding{Bucket: "none"}, nil
+	})
+}
+
+// CanOutvote implements ship.Members. Below cluster version 6, a member that rejects the reports may run
+// an older release, and nobody waits for it.
+func (m *Members) CanOutvote(w ship.Window, absent []string) bool {
+	st := m.state()
+	t := st.TenantWithData(w.Tenant)
+	return t != nil && st.Supports(state.Rulings) && coverage.CanOutvote(st, t, coverage.PeriodOf(w.MinTime, w.MaxTime-1), time.Now().UnixMilli(), absent)
 }
 
 // Offers implements ship.Members.
