@@ -67,7 +67,7 @@ life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=
 
 .PHONY: check
 check: format vet lint vulnerabilities generated ## check formatting, vet, lint, known vulnerabilities, generated files, import rules and size limits
-	$(GO) test -run 'TestImports|TestFiles' .
+	$(GO) test ./scripts/repocheck
 
 .PHONY: format
 format: ## fail if a file is not formatted

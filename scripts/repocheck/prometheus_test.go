@@ -1,4 +1,4 @@
-package muster
+package repocheck
 
 import (
 	"os"
@@ -13,6 +13,7 @@ import (
 // The documentation page on upgrading the Prometheus dependency must name only files and tests that
 // exist, and must name the same module version as go.mod.
 func TestFilesAndTestsOfThePrometheusPageExist(t *testing.T) {
+	t.Chdir(root)
 	read := func(path string) string {
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)

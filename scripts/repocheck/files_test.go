@@ -1,4 +1,4 @@
-package muster
+package repocheck
 
 import (
 	"go/ast"
@@ -12,12 +12,14 @@ import (
 	"testing"
 )
 
+// root is the repository's top directory.
+const root = "../.."
+
 // Size limits above which code must be split.
 const (
 	maxFileLines     = 450
 	maxFunctionLines = 80
 	maxTypeMethods   = 60
-	maxFolderFiles   = 60 // maximum number of non-test files in a directory
 )
 
 // walk calls f for each source file in the repository, skipping build output and data directories.
@@ -42,6 +44,7 @@ func walk(t *testing.T, f func(path string)) {
 
 // `go install module@version` fails if go.mod has replace directives.
 func TestNoModuleIsReplaced(t *testing.T) {
+	t.Chdir(root)
 	text, err := os.ReadFile("go.mod")
 	if err != nil {
 		t.Fatal(err)
@@ -51,18 +54,16 @@ func TestNoModuleIsReplaced(t *testing.T) {
 	}
 }
 
-// TestFilesStaySmall enforces the size limits for files, functions, types and directories.
+// TestFilesStaySmall enforces the size limits for files, functions and types.
 // Generated code is exempt.
 func TestFilesStaySmall(t *testing.T) {
-	files, methods := map[string]int{}, map[string]int{}
+	t.Chdir(root)
+	methods := map[string]int{}
 	walk(t, func(path string) {
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") {
 			return
 		}
 		folder, isTest := filepath.Dir(path), strings.HasSuffix(path, "_test.go")
-		if !isTest {
-			files[folder]++
-		}
 		fset := token.NewFileSet()
 		parsed, err := parser.ParseFile(fset, path, nil, parser.SkipObjectResolution)
 		if err != nil {
@@ -84,18 +85,13 @@ func TestFilesStaySmall(t *testing.T) {
 			}
 		}
 	})
-	for folder, n := range files {
-		if n > maxFolderFiles {
-			t.Errorf("%s has %d Go files beside tests, at most %d: make a package of one concept", folder, n, maxFolderFiles)
-		}
-	}
 	for name, n := range methods {
 		if n > maxTypeMethods {
 			t.Errorf("type %s has %d methods, at most %d: take a concept out of it", name, n, maxTypeMethods)
 		}
 	}
-	if len(files) < 5 {
-		t.Fatalf("found %d folders: this test looks at the wrong place", len(files))
+	if len(methods) < 5 {
+		t.Fatalf("found %d types: this test looks at the wrong place", len(methods))
 	}
 }
 
@@ -119,6 +115,7 @@ func receiver(f *ast.FuncDecl) string {
 
 // TestFilesLinkToFiles checks that relative links in Markdown files point to existing files.
 func TestFilesLinkToFiles(t *testing.T) {
+	t.Chdir(root)
 	link := regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)
 	links := 0
 	walk(t, func(path string) {

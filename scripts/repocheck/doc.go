@@ -1,0 +1,2 @@
+// Package repocheck tests the repository itself: import layers, size limits, comments and links.
+package repocheck
