@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -81,7 +81,7 @@ func ReadRelabelTrial(r *http.Request) (t RelabelTrial, err error) {
 		if len(text) > maxTrialText {
 			return t, bad(field, "%s has %d bytes: want at most %d", field, len(text), maxTrialText)
 		}
-		if err := budget.CheckExpression(text); err != nil {
+		if err := querylimit.CheckExpression(text); err != nil {
 			return t, bad(field, "%s: %v", field, err)
 		}
 		ls, err := p.ParseMetric(text)

@@ -10,8 +10,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 

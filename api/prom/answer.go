@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // response holds the data of a successful API response, and the resources to release after it has

@@ -13,10 +13,11 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // defaultLookback is the PromQL lookback delta for requests that do not set lookback_delta.
@@ -76,7 +77,7 @@ type API struct {
 	experimentalParser parser.Parser
 	startTime          time.Time
 	engines            *engineCache
-	gate               *budget.Gate
+	gate               *querylimit.Gate
 	metrics            *metrics
 	readPoint          readPoint
 	running            runningQueries
@@ -100,7 +101,7 @@ func New(cfg Config) *API {
 		}),
 		readPoint: readPoint{fetch: cfg.ReadPoint, now: cfg.Now, timing: cfg.Timing},
 	}
-	a.gate = budget.NewGate(func() int { return int(a.limits().Concurrency) })
+	a.gate = querylimit.NewGate(func() int { return int(a.limits().Concurrency) })
 	a.metrics = newMetrics(a, cfg.Reg)
 	a.engines.withMaxSamples(int(a.limits().Samples)) // create the engine now, so that its metrics exist before the first query
 	return a

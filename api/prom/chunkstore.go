@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // encPacked is the encoding of a pseudo chunk whose data is a sequence of chunks in the query's spill

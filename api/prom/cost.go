@@ -4,7 +4,7 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // Estimated memory use of a query, in bytes. The values are slightly higher than measured, because

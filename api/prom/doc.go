@@ -35,7 +35,7 @@
 // Each request is listed while it runs (runningqueries.go). ClusterQueries lists and cancels the
 // running queries of all members.
 //
-// A query reserves memory from api/budget before using it: cost.go charges for the series that it
+// A query reserves memory from tsdb/budget before using it: cost.go charges for the series that it
 // reads, and meter.go for their evaluation. The bytes of chunks stay out of the heap (chunkstore.go).
 // While other queries hold the memory, a query waits and runs again (run.go).
 //

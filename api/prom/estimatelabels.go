@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // To count the groups of an enclosing aggregation exactly, the memory estimate may evaluate a

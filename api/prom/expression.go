@@ -6,13 +6,15 @@ import (
 	"net/http"
 
 	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/muster-metrics/muster/api/querylimit"
 )
 
 // parse parses the `query` parameter. Experimental functions and aggregations are allowed only if
 // the tenant has query.experimental_functions enabled.
 func (a *API) parse(q *query, r *http.Request) (parser.Expr, error) {
 	text, s := r.FormValue("query"), q.scope
-	if err := q.patterns.AddExpressions(text); err != nil {
+	if err := querylimit.AddExpressions(&q.patterns, text); err != nil {
 		return nil, badParam("query", err)
 	}
 	expr, err := a.parser.ParseExpr(text)

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // maxForm is the maximum size of a POST body. Even a long query is only a few kilobytes.

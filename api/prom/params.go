@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/api/querylimit"
 )
 
 // maxPoints is Prometheus' limit on the number of steps in a range query: slightly more than a week
@@ -109,7 +111,7 @@ func limitParam(r *http.Request) (int, error) {
 
 // selectors parses each match[] parameter into a list of matchers.
 func (a *API) selectors(q *query, r *http.Request) ([][]*labels.Matcher, error) {
-	if err := q.patterns.AddExpressions(r.Form["match[]"]...); err != nil {
+	if err := querylimit.AddExpressions(&q.patterns, r.Form["match[]"]...); err != nil {
 		return nil, badParam("match[]", err)
 	}
 	sets, err := a.parser.ParseMetricSelectors(r.Form["match[]"])

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/api/remoteread"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // decodeRemoteRead decodes a remote read request and returns the handler that answers it. It

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -170,7 +170,7 @@ func TestAQueryThatWaitsCanBeCancelled(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		api := shown(t).members[0].api
-		api.gate = budget.NewGate(func() int { return 1 })
+		api.gate = querylimit.NewGate(func() int { return 1 })
 		leave, err := api.gate.Start(t.Context(), "b")
 		require.NoError(t, err)
 		answer := make(chan reply, 1)
@@ -211,7 +211,7 @@ func TestEveryRouteWaitsAtTheGateAndCanBeCancelled(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 1, 1)
 		a, operator := b.members[0].api, Caller{Operator: true, Name: "test"}
-		a.gate = budget.NewGate(func() int { return 1 })
+		a.gate = querylimit.NewGate(func() int { return 1 })
 		leave, err := a.gate.Start(t.Context(), "b")
 		require.NoError(t, err)
 		defer leave()

@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // occupy uses up a tenant's share of a node's memory until the returned account is closed.

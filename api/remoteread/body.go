@@ -6,7 +6,7 @@ import (
 
 	"github.com/golang/snappy"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // pageBytes is the size of a page before compression. Snappy compresses blocks of this size

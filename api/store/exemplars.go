@@ -13,8 +13,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // Exemplars streams the exemplars of the series that the query selects, tenant by tenant, sorted by
@@ -29,7 +30,7 @@ func (s *Server) Exemplars(in *storepb.ExemplarsRequest, stream grpc.ServerStrea
 	}
 	account := s.openAccount(ctx)
 	defer account.Close()
-	if err := (&budget.Patterns{Account: account}).AddExpressions(in.Query); errors.Is(err, budget.ErrMemory) {
+	if err := querylimit.AddExpressions(&budget.Patterns{Account: account}, in.Query); errors.Is(err, budget.ErrMemory) {
 		return budget.StatusError(ctx, "parse the query", err)
 	} else if err != nil {
 		return status.Errorf(codes.InvalidArgument, "query: %v", err)

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // boundTenant returns the tenant to which the caller's certificate is bound, or "" if the caller

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 func TestCallsAreChargedToTheMemoryOfTheNode(t *testing.T) {

@@ -16,13 +16,14 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/infopb"
 	"github.com/muster-metrics/muster/proto/statuspb"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // Data is the node's own storage. It is implemented by *tsdb.DB.
@@ -91,7 +92,7 @@ type Server struct {
 	cfg     Config
 	data    Data
 	log     *slog.Logger
-	gate    *budget.Gate
+	gate    *querylimit.Gate
 	metrics *metrics
 	parser  parser.Parser
 }
@@ -101,7 +102,7 @@ func New(cfg Config, data Data, log *slog.Logger, reg prometheus.Registerer) *Se
 	cfg.Concurrency = cmp.Or(cfg.Concurrency, 32)
 	return &Server{
 		cfg: cfg, data: data, log: cmp.Or(log, slog.New(slog.DiscardHandler)), metrics: newMetrics(reg),
-		gate: budget.NewGate(func() int { return 2 * cfg.Concurrency }), parser: parser.NewParser(parser.Options{}),
+		gate: querylimit.NewGate(func() int { return 2 * cfg.Concurrency }), parser: parser.NewParser(parser.Options{}),
 	}
 }
 

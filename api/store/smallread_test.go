@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // A call that holds only one message at a time, even of the maximum size, needs so little memory that

@@ -4,8 +4,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/statuspb"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 const (

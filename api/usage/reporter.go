@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -66,7 +66,7 @@ type Reporter struct {
 	operatorCache, tenantCache cardinalityCache
 	// The operators and tenants gates limit how many cardinality reports are merged concurrently
 	// for each kind of caller.
-	operators, tenants *budget.Gate
+	operators, tenants *querylimit.Gate
 
 	list   members.Question[listQuery, listAnswer]
 	tenant members.Question[tenantQuery, tenantAnswer]

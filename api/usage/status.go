@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb/census"
 )
@@ -46,7 +46,7 @@ const maxMerges = 2
 // prometheusLimit is the largest value of the limit parameter that Prometheus accepts.
 const prometheusLimit = 10_000
 
-func newMergeGate() *budget.Gate { return budget.NewGate(func() int { return maxMerges }) }
+func newMergeGate() *querylimit.Gate { return querylimit.NewGate(func() int { return maxMerges }) }
 
 // NamedCount is a name with a count, such as a metric name and its number of series.
 type NamedCount struct {

@@ -1,19 +1,18 @@
-package budget
+package querylimit
 
 import (
 	"fmt"
 	"strings"
 
 	"github.com/prometheus/prometheus/util/strutil"
+
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 // Limits on a PromQL expression, checked before it is parsed. The parser cannot be interrupted, and
 // its run time is quadratic in the nesting depth. A long chain of operators also counts as deep
 // nesting.
 const (
-	// MaxExpression is the maximum length of an expression in bytes. It is high because dashboards
-	// can put thousands of values into one selector.
-	MaxExpression = 256 << 10
 	// maxCode is the maximum number of bytes outside strings, comments and white space.
 	maxCode = 64 << 10
 	// maxOperators is the maximum number of operators, each of which adds a level to the syntax
@@ -29,11 +28,11 @@ const codeByteCost = 128
 
 // CheckExpression returns an error if a PromQL expression is too long, too deeply nested or too
 // expensive to parse. All other errors are left to the parser.
-func CheckExpression(text string) error { return new(Patterns).AddExpressions(text) }
+func CheckExpression(text string) error { return AddExpressions(new(budget.Patterns), text) }
 
-func (p *Patterns) addExpression(text string) error {
-	if len(text) > MaxExpression {
-		return fmt.Errorf("the expression has %d bytes, the limit is %d: use a shorter selector or several queries", len(text), MaxExpression)
+func addExpression(p *budget.Patterns, text string) error {
+	if len(text) > budget.MaxExpression {
+		return fmt.Errorf("the expression has %d bytes, the limit is %d: use a shorter selector or several queries", len(text), budget.MaxExpression)
 	}
 	code, operators, open := 0, 0, 0
 	var before byte // previous byte outside white space and comments
@@ -107,17 +106,17 @@ func stringEnd(text string, i int) int {
 	return i
 }
 
-var errSelectors = fmt.Errorf("the selectors total more than %d bytes: send them in separate requests", MaxExpression)
+var errSelectors = fmt.Errorf("the selectors total more than %d bytes: send them in separate requests", budget.MaxExpression)
 
 // AddExpressions checks all expressions or selectors of one request like CheckExpression, and
 // charges for the memory needed to parse them.
-func (p *Patterns) AddExpressions(texts ...string) error {
+func AddExpressions(p *budget.Patterns, texts ...string) error {
 	all := 0
 	for _, text := range texts {
-		if err := p.addExpression(text); err != nil {
+		if err := addExpression(p, text); err != nil {
 			return err
 		}
-		if all += len(text); all > MaxExpression {
+		if all += len(text); all > budget.MaxExpression {
 			return errSelectors
 		}
 	}

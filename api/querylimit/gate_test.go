@@ -1,4 +1,4 @@
-package budget
+package querylimit
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 func gateOf(n int) *Gate { return NewGate(func() int { return n }) }
@@ -96,17 +98,17 @@ func TestTheQueueIsBounded(t *testing.T) {
 		done, err := g.Start(t.Context(), "a")
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
-		refused := make(chan error, maxWaiting)
-		for range maxWaiting {
+		refused := make(chan error, budget.MaxWaiting)
+		for range budget.MaxWaiting {
 			go func() {
-				if _, err := g.Start(ctx, "a"); errors.Is(err, ErrGateFull) {
+				if _, err := g.Start(ctx, "a"); errors.Is(err, budget.ErrGateFull) {
 					refused <- err
 				}
 			}()
 		}
 		synctest.Wait()
-		require.Equal(t, maxWaiting/2, g.Waiting())
-		require.Len(t, refused, maxWaiting/2)
+		require.Equal(t, budget.MaxWaiting/2, g.Waiting())
+		require.Len(t, refused, budget.MaxWaiting/2)
 		cancel()
 		synctest.Wait()
 		done()

@@ -1,10 +1,10 @@
-// Package budget limits the resources that reads use on a node, so that queries never cause writes
+// Package budget limits the memory that reads use on a node, so that queries never cause writes
 // to fail. All reads are charged to it: PromQL queries, reads between members, and Thanos StoreAPI
 // calls.
 //
 // Memory is the part of the node's memory budget that reads may use, and an Account tracks the
-// memory charged by one read. Gate limits the number of concurrent reads. Both are shared fairly
-// between tenants. Patterns and ParseMatchers charge for expressions before they are parsed, and
+// memory charged by one read. The memory is shared fairly between tenants. Patterns and
+// ParseMatchers charge for regular expressions before they are parsed, and
 // Account.Querier charges for lookups in a TSDB index. Only heap memory is charged: bulk data goes
 // to a temporary file (Account.Spill).
 //

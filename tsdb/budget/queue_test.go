@@ -178,7 +178,7 @@ func TestOneTenantCannotFillTheMemoryQueue(t *testing.T) {
 	add := func(tenant string) bool { return q.add(&waiter{account: &Account{tenant: tenant}}) }
 	for add("a") {
 	}
-	require.Len(t, q.waiting, maxWaiting/2)
+	require.Len(t, q.waiting, MaxWaiting/2)
 	require.True(t, add("b"))
 	require.Equal(t, "b", q.waiting[1].account.tenant)
 }

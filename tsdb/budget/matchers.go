@@ -6,6 +6,10 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// MaxExpression is the maximum length of a request's expressions or matchers in bytes. It is high
+// because dashboards can put thousands of values into one selector.
+const MaxExpression = 256 << 10
+
 // maxMatchers is the maximum number of matchers in one read, each of which the TSDB must intersect.
 const maxMatchers = 1000
 

@@ -3,6 +3,7 @@ package budget
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 )
@@ -154,7 +155,7 @@ func (q *queue) add(w *waiter) bool {
 			own, w.round = own+1, max(w.round, other.round+1)
 		}
 	}
-	if own >= maxWaiting-len(q.waiting) {
+	if own >= MaxWaiting-len(q.waiting) {
 		return false
 	}
 	at, _ := slices.BinarySearchFunc(q.waiting, w.round+1, func(other *waiter, round uint64) int { return cmp.Compare(other.round, round) })
@@ -166,3 +167,9 @@ func (q *queue) add(w *waiter) bool {
 func (q *queue) delays(tenant string) bool {
 	return q.stalled || slices.ContainsFunc(q.waiting, func(w *waiter) bool { return w.account.tenant == tenant })
 }
+
+// ErrGateFull is returned for a read that is refused because too many reads are already queued.
+var ErrGateFull = errors.New("too many queries are queued: retry later, or send fewer queries at once")
+
+// MaxWaiting is the maximum number of queued reads. Each holds a goroutine and a connection.
+const MaxWaiting = 1024
