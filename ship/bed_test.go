@@ -19,7 +19,6 @@ import (
 	"github.com/thanos-io/objstore"
 	"go.uber.org/goleak"
 
-	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -175,7 +174,7 @@ func (b *bed) restart(t *testing.T) {
 	b.ledger, err = OpenLedger(filepath.Join(b.data, "ledger"))
 	must(t, err)
 	b.reg = prometheus.NewRegistry()
-	b.shipper = New(Config{Merge: prom.MergeChunks, Bucket: b.bucket, Ledger: b.ledger, Sources: func() []Source { return b.sources }, Reg: b.reg})
+	b.shipper = New(Config{Bucket: b.bucket, Ledger: b.ledger, Sources: func() []Source { return b.sources }, Reg: b.reg})
 }
 
 func (b *bed) sync(t *testing.T) int {

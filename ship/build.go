@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -202,7 +203,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 			size += in.Bytes
 		}
 	}
-	o := merge.Options{Merge: s.cfg.Merge, SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: func(needed int64) error {
+	o := merge.Options{Merge: dedup.MergeChunks, SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: func(needed int64) error {
 		if s.progress.Add(1); p.checkSpace == nil {
 			return nil
 		}

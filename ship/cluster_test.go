@@ -18,7 +18,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -55,7 +54,7 @@ func openCluster(dir string, size int) (*cluster, error) {
 			return nil, err
 		}
 		m.Shipper = New(Config{
-			Node: name, Members: peers{m}, Merge: prom.MergeChunks, Bucket: m.bucket, Ledger: ledger, Sources: func() []Source { return []Source{m.src} },
+			Node: name, Members: peers{m}, Bucket: m.bucket, Ledger: ledger, Sources: func() []Source { return []Source{m.src} },
 			Uploads: &Uploads{Bucket: m.bucket, Cluster: func() string { return "c1" }, Store: name},
 		})
 		c.nodes = append(c.nodes, m)

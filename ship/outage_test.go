@@ -22,7 +22,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -32,7 +31,7 @@ func (b *bed) monitor(t *testing.T, bucket objstore.Bucket) *MonitoredBucket {
 	t.Helper()
 	b.restart(t)
 	m := Monitor(bucket, "muster/probe/n1")
-	b.shipper = New(Config{Merge: prom.MergeChunks, Bucket: m, Ledger: b.ledger, Sources: func() []Source { return b.sources }})
+	b.shipper = New(Config{Bucket: m, Ledger: b.ledger, Sources: func() []Source { return b.sources }})
 	return m
 }
 

@@ -16,7 +16,6 @@ import (
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
@@ -31,8 +30,6 @@ type Config struct {
 	Node string
 	// Members reaches the other nodes. If it is nil, this node ships only its own blocks.
 	Members Members
-	// Merge chooses the samples of overlapping chunks. Required.
-	Merge merge.Samples
 	// CheckSpace returns an error unless a merge may write the given number of bytes to the disk of the
 	// ledger. If it is nil, no check is made.
 	CheckSpace func(bytes int64) error

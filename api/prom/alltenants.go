@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // allTenantsSet iterates over the series of many tenants, one tenant at a time, and adds the tenant
@@ -25,8 +26,8 @@ type allTenantsSet struct {
 	sorted    bool
 
 	prefetched []pendingTenant
-	buffered   []*replica
-	current    *replica
+	buffered   []*dedup.Series
+	current    *dedup.Series
 }
 
 // pendingTenant is a tenant whose selects have been sent but not read yet.
@@ -78,14 +79,14 @@ func (s *allTenantsSet) readNext() {
 	next := s.prefetched[0]
 	s.prefetched = s.prefetched[1:]
 	s.prefetch()
-	var out []*replica
+	var out []*dedup.Series
 	renamed := false
 	b := labels.NewBuilder(labels.EmptyLabels())
 	for _, set := range next.sets {
 		for set.Next() {
-			r := set.At().(*replica)
-			renamed = renamed || r.labels.Has(s.label)
-			out = append(out, &replica{operatorLabels(b, r.labels, s.label, next.tenant), r.chunks, r.period, r.votes})
+			r := set.At().(*dedup.Series)
+			renamed = renamed || r.Lset.Has(s.label)
+			out = append(out, &dedup.Series{Lset: operatorLabels(b, r.Lset, s.label, next.tenant), Chunks: r.Chunks, Period: r.Period, Votes: r.Votes})
 		}
 	}
 	if renamed {
@@ -94,17 +95,17 @@ func (s *allTenantsSet) readNext() {
 	s.buffered = append(s.buffered, out...)
 }
 
-func sortReplicas(all []*replica) {
-	slices.SortStableFunc(all, func(a, b *replica) int { return labels.Compare(a.labels, b.labels) })
+func sortReplicas(all []*dedup.Series) {
+	slices.SortStableFunc(all, func(a, b *dedup.Series) int { return labels.Compare(a.Lset, b.Lset) })
 }
 
 // mergeEqual merges series with equal labels.
-func mergeEqual(all []*replica) []*replica {
+func mergeEqual(all []*dedup.Series) []*dedup.Series {
 	sortReplicas(all)
-	var out []*replica
+	var out []*dedup.Series
 	for _, r := range all {
-		if n := len(out); n > 0 && labels.Equal(out[n-1].labels, r.labels) {
-			out[n-1].chunks, out[n-1].votes = append(out[n-1].chunks, r.chunks...), nil // these samples come from different series, not from replicas that disagree, so majority voting must not pick between them
+		if n := len(out); n > 0 && labels.Equal(out[n-1].Lset, r.Lset) {
+			out[n-1].Chunks, out[n-1].Votes = append(out[n-1].Chunks, r.Chunks...), nil // these samples come from different series, not from replicas that disagree, so majority voting must not pick between them
 			continue
 		}
 		out = append(out, r)

@@ -10,8 +10,6 @@ import (
 // Estimated memory use of a query, in bytes. The values are slightly higher than measured, because
 // a query that fails early cannot harm other queries.
 const (
-	replicaCost = 160 // bytes per series received from a store, excluding labels and chunks
-	chunkCost   = 54  // bytes per chunk, excluding its data: 48, and the allocator's rounding
 	// selectedCost is the memory per series in a selector's result, excluding labels. The memory
 	// for the points is reserved separately, in meter.go.
 	selectedCost = 64

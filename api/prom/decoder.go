@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/field"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // Protobuf field numbers of peerpb.SelectResponse, Series and Chunk.
@@ -54,17 +55,17 @@ var (
 // batch can be reused for another response once its series have been read.
 type batch struct {
 	encoded   selectResponse
-	series    []replica
-	chunks    []chunk // backing array for the chunks of all series in the batch
-	charged   int64   // bytes of query memory that stay reserved until the batch has been read
-	shippedTo []byte  // ID of the bucket that already holds these samples; see peerpb.SelectResponse
+	series    []dedup.Series
+	chunks    []dedup.Chunk // backing array for the chunks of all series in the batch
+	charged   int64         // bytes of query memory that stay reserved until the batch has been read
+	shippedTo []byte        // ID of the bucket that already holds these samples; see peerpb.SelectResponse
 }
 
 // decoder decodes responses into series. The last series of a response may continue in the next
 // response, so it is copied and becomes the first series of the next batch.
 type decoder struct {
-	period     period
-	partial    []replica // last series of the previous response, if any
+	period     dedup.Period
+	partial    []dedup.Series // last series of the previous response, if any
 	provenance *peerpb.Provenance
 }
 
@@ -79,7 +80,7 @@ func (d *decoder) decode(b *batch) (size int64, err error) {
 		case responseShippedTo:
 			b.shippedTo = body
 		case responseSeries:
-			size += int64(len(body)) + replicaCost
+			size += int64(len(body)) + dedup.SeriesCost
 			return d.series(b, body)
 		}
 		return nil
@@ -89,15 +90,15 @@ func (d *decoder) decode(b *batch) (size int64, err error) {
 	}
 	last, copied := b.series[len(b.series)-1], 0
 	if len(b.series) == len(d.partial) { // the response only continued the previous series, whose earlier chunks are already copied
-		copied = len(d.partial[0].chunks)
+		copied = len(d.partial[0].Chunks)
 	} else {
-		last.labels, last.chunks = last.labels.Copy(), slices.Clone(last.chunks)
+		last.Lset, last.Chunks = last.Lset.Copy(), slices.Clone(last.Chunks)
 	}
-	for i := copied; i < len(last.chunks); i++ {
-		last.chunks[i].data = slices.Clone(last.chunks[i].data)
+	for i := copied; i < len(last.Chunks); i++ {
+		last.Chunks[i].Data = slices.Clone(last.Chunks[i].Data)
 	}
 	b.series, d.partial = b.series[:len(b.series)-1], append(d.partial[:0], last)
-	return size + int64(len(b.chunks))*chunkCost, nil
+	return size + int64(len(b.chunks))*dedup.ChunkCost, nil
 }
 
 // series decodes one Series message, which either continues the last series of the batch or starts
@@ -126,15 +127,15 @@ func (d *decoder) series(b *batch, body []byte) error {
 	read := slices.Clip(b.chunks[from:])
 	if len(b.series) > 0 {
 		before := &b.series[len(b.series)-1]
-		switch order := labels.Compare(ls, before.labels); {
+		switch order := labels.Compare(ls, before.Lset); {
 		case order < 0:
-			return fmt.Errorf("%w: %s after %s", errOrder, ls, before.labels)
+			return fmt.Errorf("%w: %s after %s", errOrder, ls, before.Lset)
 		case order == 0:
-			before.chunks = append(before.chunks, read...)
+			before.Chunks = append(before.Chunks, read...)
 			return nil
 		}
 	}
-	b.series = append(b.series, replica{labels: ls, chunks: read, period: d.period})
+	b.series = append(b.series, dedup.Series{Lset: ls, Chunks: read, Period: d.period})
 	return nil
 }
 
@@ -142,24 +143,24 @@ func (d *decoder) series(b *batch, body []byte) error {
 // checks. It is 0 for encodings that muster does not store.
 var minChunk = [256]int{chunkenc.EncXOR: 2, chunkenc.EncHistogram: 3, chunkenc.EncFloatHistogram: 3}
 
-func chunkOf(body []byte) (c chunk, err error) {
+func chunkOf(body []byte) (c dedup.Chunk, err error) {
 	var format uint64
 	err = field.Each(body, func(n field.Number, number uint64, body []byte) error {
 		switch n {
 		case chunkMinTime:
-			c.mint = int64(number)
+			c.MinTime = int64(number)
 		case chunkMaxTime:
-			c.maxt = int64(number)
+			c.MaxTime = int64(number)
 		case chunkFormat:
 			format = number
 		case chunkData:
-			c.data = body
+			c.Data = body
 		}
 		return nil
 	})
-	c.encoding = chunkenc.Encoding(min(format, 255))
-	if size := minChunk[c.encoding]; err == nil && (size == 0 || len(c.data) < size) {
-		err = fmt.Errorf("%w: encoding %d, %d bytes", errChunk, format, len(c.data))
+	c.Encoding = chunkenc.Encoding(min(format, 255))
+	if size := minChunk[c.Encoding]; err == nil && (size == 0 || len(c.Data) < size) {
+		err = fmt.Errorf("%w: encoding %d, %d bytes", errChunk, format, len(c.Data))
 	}
 	return c, err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // For any response that the custom decoder accepts, it must produce the same series as the
@@ -39,16 +40,16 @@ func FuzzDecoderReadsAsTheGeneratedCode(f *testing.F) {
 			require.NotEqual(t, whole, encoded)
 			return
 		}
-		want, got := map[string][]chunk{}, map[string][]chunk{}
+		want, got := map[string][]dedup.Chunk{}, map[string][]dedup.Chunk{}
 		for _, s := range resp.GetSeries() {
 			all := want[string(s.GetLabels())]
 			for _, c := range s.GetChunks() {
-				all = append(all, chunk{c.GetMinTime(), c.GetMaxTime(), chunkenc.Encoding(c.GetEncoding()), false, 0, c.GetData()})
+				all = append(all, dedup.Chunk{MinTime: c.GetMinTime(), MaxTime: c.GetMaxTime(), Encoding: chunkenc.Encoding(c.GetEncoding()), Data: c.GetData()})
 			}
 			want[string(s.GetLabels())] = all
 		}
 		for _, s := range append(b.series, d.partial...) {
-			got[string(tsdb.LabelBytes(s.labels))] = append([]chunk(nil), s.chunks...)
+			got[string(tsdb.LabelBytes(s.Lset))] = append([]dedup.Chunk(nil), s.Chunks...)
 		}
 		require.Equal(t, want, got)
 		require.Equal(t, resp.GetProvenance() != nil, d.provenance != nil)

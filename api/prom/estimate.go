@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // Estimated allocations of the PromQL engine, in bytes.
@@ -281,7 +282,7 @@ func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out sha
 		case "timestamp": // the engine opens iterators for all series at once
 			work := in.series*512 + 3*in.histograms.sum
 			if iterated != nil { // an iterator has its own lists of packed or overlapping chunks
-				work += 2 * iterated.chunks * chunkCost
+				work += 2 * iterated.chunks * dedup.ChunkCost
 			}
 			return out, work
 		case "histogram_quantile", "histogram_fraction": // the engine adds a warning for each invalid le label

@@ -137,7 +137,7 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 	return func() shape {
 		for i, s := range sources {
 			for ; observed[i] < len(s.series); observed[i]++ {
-				observe(promql.Sample{Metric: s.series[observed[i]].labels})
+				observe(promql.Sample{Metric: s.series[observed[i]].Lset})
 			}
 		}
 		in := [2]shape{lhs(), rhs()}

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -219,16 +220,16 @@ func (q *query) readBucket(ctx context.Context, read *tenantRead, s gateway.Sele
 // bucketSeries iterates over the series that a select has read from the bucket.
 type bucketSeries struct {
 	query     *query
-	period    period
+	period    dedup.Period
 	done      chan struct{} // closed when the field remaining is set
 	remaining []*gateway.Series
 	charged   int64 // bytes that stay reserved until the current series has been merged
-	current   replica
+	current   dedup.Series
 }
 
 // startBucket reads a select's series from the bucket in a goroutine, for which querier.Close waits.
 func (q *query) startBucket(ctx context.Context, read *tenantRead, s gateway.Selection, req *peerpb.SelectRequest) *bucketSeries {
-	out := &bucketSeries{query: q, period: period{req.MinTime, req.MaxTime}, done: make(chan struct{})}
+	out := &bucketSeries{query: q, period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}, done: make(chan struct{})}
 	s.Limit, s.Keep = int(req.Limit), q.keepBucketChunks()
 	q.running.Go(func() {
 		defer close(out.done)
@@ -248,7 +249,7 @@ func (q *query) startBucket(ctx context.Context, read *tenantRead, s gateway.Sel
 
 // next returns the next series from the bucket, or nil after the last. It implements the source
 // interface.
-func (s *bucketSeries) next() *replica {
+func (s *bucketSeries) next() *dedup.Series {
 	<-s.done
 	s.query.account.Refund(s.charged)
 	if len(s.remaining) == 0 {
@@ -256,28 +257,28 @@ func (s *bucketSeries) next() *replica {
 	}
 	one := s.remaining[0]
 	s.remaining[0], s.remaining, s.charged = nil, s.remaining[1:], one.Charged
-	all := appendBucketChunks(s.current.chunks[:0], one.Chunks)
-	if !disjoint(all) {
-		all = distinct(all)
+	all := appendBucketChunks(s.current.Chunks[:0], one.Chunks)
+	if !dedup.Disjoint(all) {
+		all = dedup.Distinct(all)
 	}
-	s.current = replica{labels: one.Labels, chunks: all, period: s.period}
+	s.current = dedup.Series{Lset: one.Labels, Chunks: all, Period: s.period}
 	return &s.current
 }
 
 // keepBucketChunks returns a gateway.Selection.Keep function that moves chunks to the spill file.
 func (q *query) keepBucketChunks() func([]gateway.Chunk) ([]gateway.Chunk, bool) {
-	store, all := chunkStore{account: q.account}, []chunk(nil)
+	store, all := dedup.ChunkStore{Account: q.account}, []dedup.Chunk(nil)
 	return func(received []gateway.Chunk) ([]gateway.Chunk, bool) {
-		if all = store.pack(appendBucketChunks(all[:0], received)); len(all) == 0 || all[0].encoding != encPacked {
+		if all = store.Pack(appendBucketChunks(all[:0], received)); len(all) == 0 || all[0].Encoding != dedup.EncPacked {
 			return received, true
 		}
-		return []gateway.Chunk{{MinTime: all[0].mint, MaxTime: all[0].maxt, Encoding: encPacked, Data: all[0].data}}, false
+		return []gateway.Chunk{{MinTime: all[0].MinTime, MaxTime: all[0].MaxTime, Encoding: dedup.EncPacked, Data: all[0].Data}}, false
 	}
 }
 
-func appendBucketChunks(all []chunk, more []gateway.Chunk) []chunk {
+func appendBucketChunks(all []dedup.Chunk, more []gateway.Chunk) []dedup.Chunk {
 	for _, c := range more {
-		all = append(all, chunk{mint: c.MinTime, maxt: c.MaxTime, encoding: c.Encoding, mapped: c.Encoding == encPacked, data: c.Data})
+		all = append(all, dedup.Chunk{MinTime: c.MinTime, MaxTime: c.MaxTime, Encoding: c.Encoding, Mapped: c.Encoding == dedup.EncPacked, Data: c.Data})
 	}
 	return all
 }
@@ -287,7 +288,7 @@ func appendBucketChunks(all []chunk, more []gateway.Chunk) []chunk {
 func (s *replicaSet) withoutBucketVote() {
 	i := slices.IndexFunc(s.active, func(c cursor) bool { _, ok := c.from.(*bucketSeries); return ok })
 	for k := 0; i >= 0 && k < len(s.merged); k++ {
-		s.merged[k].members &^= 1 << (i % 32)
+		s.merged[k].Members &^= 1 << (i % 32)
 	}
 }
 

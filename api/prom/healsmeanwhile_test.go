@@ -13,6 +13,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
@@ -40,7 +41,7 @@ func (d healingData) heal(key tsdb.Key, in diff.Minutes) {
 	theirs, err := d.from.DB.ChunkQuerier(key, mint, maxt)
 	require.NoError(t, err)
 	defer theirs.Close()
-	missing := diff.NewMissing(diff.Series(t.Context(), ours, in), diff.Series(t.Context(), theirs, in), in, MergeChunks)
+	missing := diff.NewMissing(diff.Series(t.Context(), ours, in), diff.Series(t.Context(), theirs, in), in, dedup.MergeChunks)
 	require.NoError(t, d.DB.AddBlock(key, func(dir string) (promtsdb.BlockMeta, error) {
 		meta, _, err := missing.WriteBlock(t.Context(), dir)
 		return meta, err

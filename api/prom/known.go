@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // fingerprintSet identifies the series and chunks that the querying node already has, so that other
@@ -54,15 +55,15 @@ func (s *localSeries) fingerprints(req *peerpb.SelectRequest, others int, accoun
 	if n == 0 || n > maxFingerprints || others == 0 || others > maxRecipients || req.Limit > 0 || !account.Borrow(int64(size*(1+others))) {
 		return nil
 	}
-	k, unpacked := make(fingerprintSet, size), []chunk(nil)
+	k, unpacked := make(fingerprintSet, size), []dedup.Chunk(nil)
 	for _, part := range s.parts {
 		for i := range part {
-			series := k.ofSeries(part[i].labels)
+			series := k.ofSeries(part[i].Lset)
 			if req.SkipChunks {
 				k.add(series)
 			}
-			for _, c := range unpack(part[i].chunks, &unpacked) {
-				k.add(ofChunk(series, c.encoding, c.data))
+			for _, c := range dedup.Unpack(part[i].Chunks, &unpacked) {
+				k.add(ofChunk(series, c.Encoding, c.Data))
 			}
 		}
 	}

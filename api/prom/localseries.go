@@ -10,14 +10,15 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
 // localSeries holds the result of a select on this node's own stores. The chunks point into the
 // storage's memory or the query's spill file, and are valid until the querier is closed.
 type localSeries struct {
-	parts          [][]replica // all series in label order, split into slices of at most maxPart
-	series, chunks int         // total number of series and chunks
+	parts          [][]dedup.Series // all series in label order, split into slices of at most maxPart
+	series, chunks int              // total number of series and chunks
 }
 
 const (
@@ -71,8 +72,8 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequest, set storage.ChunkSeriesSet) error {
 	var (
 		it        chunks.Iterator
-		read      []chunk // chunks of the current series
-		kept      = chunkStore{account: q.account}
+		read      []dedup.Chunk // chunks of the current series
+		kept      = dedup.ChunkStore{Account: q.account}
 		uncharged int64 // bytes read but not yet reserved in the query's memory account
 	)
 	for (req.Limit <= 0 || int64(s.series) < req.Limit) && set.Next() {
@@ -80,15 +81,15 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 		if read = read[:0]; !req.SkipChunks {
 			for it = series.Iterator(it); it.Next(); {
 				m := it.At()
-				read = append(read, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), tsdb.IsMapped(m) && !q.scope.all, 0, m.Chunk.Bytes()})
+				read = append(read, dedup.Chunk{MinTime: m.MinTime, MaxTime: m.MaxTime, Encoding: m.Chunk.Encoding(), Mapped: tsdb.IsMapped(m) && !q.scope.all, Data: m.Chunk.Bytes()})
 			}
 			if err := it.Err(); err != nil {
 				return err
 			}
 		}
-		all, size := kept.keep(nil, read, q.scope.all)
-		s.add(replica{series.Labels(), all, period{req.MinTime, req.MaxTime}, nil})
-		s.chunks, uncharged = s.chunks+len(read), uncharged+replicaCost+size
+		all, size := kept.Keep(nil, read, q.scope.all)
+		s.add(dedup.Series{Lset: series.Labels(), Chunks: all, Period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}})
+		s.chunks, uncharged = s.chunks+len(read), uncharged+dedup.SeriesCost+size
 		if uncharged >= chargeStep {
 			if err := cmp.Or(ctx.Err(), q.charge(uncharged)); err != nil {
 				return err
@@ -99,9 +100,9 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 	return cmp.Or(set.Err(), q.charge(uncharged))
 }
 
-func (s *localSeries) add(r replica) {
+func (s *localSeries) add(r dedup.Series) {
 	if n := len(s.parts); n == 0 || len(s.parts[n-1]) == cap(s.parts[n-1]) {
-		s.parts = append(s.parts, make([]replica, 0, min(s.series+1, maxPart)))
+		s.parts = append(s.parts, make([]dedup.Series, 0, min(s.series+1, maxPart)))
 	}
 	last := &s.parts[len(s.parts)-1]
 	*last = append(*last, r)
@@ -109,7 +110,7 @@ func (s *localSeries) add(r replica) {
 }
 
 // next returns the next local series, or nil after the last. It implements the source interface.
-func (s *localSeries) next() *replica {
+func (s *localSeries) next() *dedup.Series {
 	if len(s.parts) == 0 {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // memberStream iterates over a member's response to one select as it arrives. A goroutine reads
@@ -35,7 +36,7 @@ func (q *query) startStream(ctx context.Context, node string, read *tenantRead, 
 }
 
 func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.SelectRequest) (*peerpb.Provenance, error) {
-	d, b := decoder{period: period{req.MinTime, req.MaxTime}}, &batch{}
+	d, b := decoder{period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}, &batch{}
 	err := f.query.api.members.selectSeries(ctx, node, req, func(resp *selectResponse) error {
 		b.encoded = *resp
 		size, err := d.decode(b)
@@ -79,7 +80,7 @@ func (f *memberStream) push(ctx context.Context, b *batch) error {
 }
 
 // next returns the member's next series, or nil after the last. It implements the source interface.
-func (f *memberStream) next() *replica {
+func (f *memberStream) next() *dedup.Series {
 	for f.current == nil || f.read == len(f.current.series) {
 		if b := f.current; b != nil {
 			f.query.account.Refund(b.charged)

@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // meter charges a query for the PromQL engine's memory before the engine allocates it. It wraps the
@@ -127,7 +129,7 @@ type meteredSet struct {
 
 func (s meteredSet) Next() bool {
 	if s.SeriesSet.Next() {
-		r := s.At().(*replica)
+		r := s.At().(*dedup.Series)
 		if s.into.add(r); s.meter.keepsSeries {
 			s.into.series = append(s.into.series, r)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // querier is a storage.Querier that reads one time range from the members. Close cancels any reads
@@ -89,17 +90,17 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template *peerpb.SelectRequest) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
-		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit, MarkCopies: q.votes.mode == countVotes,
+		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit, MarkCopies: q.votes.Mode == dedup.CountVotes,
 	}
 	read, nodes := q.startRead(t, req.MinTime, req.MaxTime)
-	set := &replicaSet{ctx: ctx, read: read, query: q.query, limit: int(req.Limit), kept: chunkStore{account: q.account}}
+	set := &replicaSet{ctx: ctx, read: read, query: q.query, limit: int(req.Limit), kept: dedup.ChunkStore{Account: q.account}}
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
 	if len(others) < len(nodes) {
 		own := q.readOwn(ctx, read, req)
 		if err := q.failure(); err != nil {
 			return storage.ErrSeriesSet(err)
 		}
-		if q.votes.mode != countVotes {
+		if q.votes.Mode != dedup.CountVotes {
 			req.Known = own.fingerprints(req, len(others), q.account)
 			set.borrowed = int64(len(req.Known) * (1 + len(others)))
 		}

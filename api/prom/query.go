@@ -20,6 +20,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // scope determines which tenants' series a query can see.
@@ -43,7 +44,7 @@ type query struct {
 	account   *budget.Account // tracks the memory that this query uses
 	patterns  budget.Patterns // the query's regular expressions, whose memory is charged to its account
 	stepBytes int64           // estimated memory of the evaluation, if it has several steps
-	votes     votes
+	votes     dedup.Votes
 	bucket    bucketReads
 
 	mu            sync.Mutex
@@ -206,13 +207,13 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	}
 	v.stateChanged = v.state.Revision() != q.state.Revision()
 	v.outdated = q.hasNewTenants(v.state)
-	v.disputed, v.bucketNotes = q.votes.disputed.Load(), q.bucket.warnings()
+	v.disputed, v.bucketNotes = q.votes.Disputed.Load(), q.bucket.warnings()
 	now := q.api.cfg.Now().UnixMilli()
 	v.lostTenant = len(all) == 0 && v.state.Tenant(q.scope.tenant) == nil && coverage.MayLackTenants(v.state, q.oldest)
 	for _, i := range all {
 		i.check(&v, now)
 	}
-	v.tiedSeries = q.votes.undecided(failedCount + v.lostVotes)
+	v.tiedSeries = q.votes.Undecided(failedCount + v.lostVotes)
 	v.undecided = len(v.tiedSeries) > 0
 	if len(v.missing) > 0 {
 		v.missing = append(v.missing, q.memberErrors()...)

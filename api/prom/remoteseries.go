@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // RemoteSeries is a storage.ChunkSeriesSet that streams another member's series in label order,
@@ -20,7 +20,7 @@ import (
 type RemoteSeries struct {
 	stream    grpc.ServerStreamingClient[peerpb.SelectResponse]
 	decoder   decoder
-	buffered  []replica
+	buffered  []dedup.Series
 	ended     bool
 	err       error
 	shippedTo string // ID of the bucket that already holds the samples, according to the most recent response
@@ -32,7 +32,7 @@ func SelectRemote(ctx context.Context, conn grpc.ClientConnInterface, req *peerp
 	if err != nil {
 		return nil, err
 	}
-	return &RemoteSeries{stream: stream, decoder: decoder{period: period{req.MinTime, req.MaxTime}}}, nil
+	return &RemoteSeries{stream: stream, decoder: decoder{period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}}, nil
 }
 
 // Next implements storage.ChunkSeriesSet.
@@ -67,29 +67,17 @@ func (r *RemoteSeries) receive() {
 // At implements storage.ChunkSeriesSet. It copies the labels, because a TSDB may retain them.
 func (r *RemoteSeries) At() storage.ChunkSeries {
 	s := r.buffered[0]
-	return &storage.ChunkSeriesEntry{Lset: s.labels.Copy(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
-		metas := make([]chunks.Meta, len(s.chunks))
-		for i, c := range s.chunks {
-			data, err := chunkenc.FromData(c.encoding, c.data)
+	return &storage.ChunkSeriesEntry{Lset: s.Lset.Copy(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
+		metas := make([]chunks.Meta, len(s.Chunks))
+		for i, c := range s.Chunks {
+			data, err := chunkenc.FromData(c.Encoding, c.Data)
 			if err != nil { // unreachable: the decoder rejects unknown encodings
 				return storage.NewListChunkSeriesIterator()
 			}
-			metas[i] = chunks.Meta{MinTime: c.mint, MaxTime: c.maxt, Chunk: data}
+			metas[i] = chunks.Meta{MinTime: c.MinTime, MaxTime: c.MaxTime, Chunk: data}
 		}
 		return storage.NewListChunkSeriesIterator(metas...)
 	}}
-}
-
-// MergeChunks returns an iterator that merges overlapping chunks in the same way as a query does.
-// Each chunk's Ref is either 0 or has one bit for each member that holds the chunk. Of conflicting
-// values for a timestamp, the majority's value wins (see vote.Poll), and the greatest in a tie. The
-// iterator has a method Tied() bool, which reports whether there was a tie.
-func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
-	series := replica{chunks: make([]chunk, len(all)), period: period{math.MinInt64, math.MaxInt64}, votes: &votes{mode: countVotes}}
-	for i, m := range all {
-		series.chunks[i] = chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), false, uint32(m.Ref), m.Chunk.Bytes()}
-	}
-	return series.Iterator(nil)
 }
 
 // Stores returns the stores that the series came from, with the time ranges in which they may have

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // source iterates over one member's result for a select, in label order.
@@ -18,13 +19,13 @@ type source interface {
 	// next returns the next series, or nil after the last series. The series and its bytes are
 	// valid until the following call. The method must not be called again after it has returned
 	// nil.
-	next() *replica
+	next() *dedup.Series
 }
 
 // cursor is one member's stream of series, together with the series at which it is positioned.
 type cursor struct {
 	from source
-	at   *replica
+	at   *dedup.Series
 	// The kept field is true if the member's series stay valid until the querier is closed and
 	// their memory is already reserved, so that they need not be copied.
 	kept bool
@@ -40,14 +41,14 @@ type replicaSet struct {
 
 	active  []cursor // cursors positioned at the current series; initially all cursors
 	waiting []cursor // cursors positioned at later series, in descending label order
-	current *replica
+	current *dedup.Series
 	count   int
 
 	borrowed int64 // bytes of the fingerprints, which are refunded once all members have responded
 
-	merged, unpacked []chunk // scratch space for the chunks of the series being merged
-	replicas         slab[replica]
-	kept             chunkStore
+	merged, unpacked []dedup.Chunk // scratch space for the chunks of the series being merged
+	replicas         dedup.Slab[dedup.Series]
+	kept             dedup.ChunkStore
 }
 
 // Next advances to the next series. Series beyond the limit are read and discarded, because each
@@ -59,7 +60,7 @@ func (s *replicaSet) Next() bool {
 	for s.advance() {
 		if s.count++; s.limit <= 0 || s.count <= s.limit {
 			size := max(s.merge(), 0)
-			return s.query.charge(size+selectedCost+int64(s.current.labels.ByteSize())) == nil
+			return s.query.charge(size+selectedCost+int64(s.current.Lset.ByteSize())) == nil
 		}
 	}
 	s.query.account.Refund(s.borrowed)
@@ -74,11 +75,11 @@ func (s *replicaSet) advance() bool {
 		if c.at = c.from.next(); c.at == nil {
 			continue
 		}
-		place, _ := slices.BinarySearchFunc(s.waiting, c.at.labels, func(w cursor, ls labels.Labels) int { return labels.Compare(ls, w.at.labels) })
+		place, _ := slices.BinarySearchFunc(s.waiting, c.at.Lset, func(w cursor, ls labels.Labels) int { return labels.Compare(ls, w.at.Lset) })
 		s.waiting = slices.Insert(s.waiting, place, c)
 	}
 	s.active = s.active[:0]
-	for n := len(s.waiting) - 1; n >= 0 && (len(s.active) == 0 || labels.Equal(s.waiting[n].at.labels, s.active[0].at.labels)); n-- {
+	for n := len(s.waiting) - 1; n >= 0 && (len(s.active) == 0 || labels.Equal(s.waiting[n].at.Lset, s.active[0].at.Lset)); n-- {
 		s.active, s.waiting = append(s.active, s.waiting[n]), s.waiting[:n]
 	}
 	return len(s.active) > 0
@@ -93,42 +94,42 @@ func (s *replicaSet) merge() (size int64) {
 	}
 	s.merged = s.merged[:0]
 	if s.current = s.active[0].at; !s.active[0].kept {
-		name := s.kept.bytes.keep(tsdb.LabelBytes(s.current.labels)...)
+		name := s.kept.Bytes.Keep(tsdb.LabelBytes(s.current.Lset)...)
 		ls := tsdb.ViewLabels(unsafe.String(unsafe.SliceData(name), len(name)))
-		s.current, size = &s.replicas.keep(replica{labels: ls, period: s.current.period})[0], replicaCost+int64(len(name))
+		s.current, size = &s.replicas.Keep(dedup.Series{Lset: ls, Period: s.current.Period})[0], dedup.SeriesCost+int64(len(name))
 	}
-	var own []chunk
-	if s.query.votes.mode == countVotes {
+	var own []dedup.Chunk
+	if s.query.votes.Mode == dedup.CountVotes {
 		s.mergeWithMembers()
 		s.withoutBucketVote()
-	} else if own = s.current.chunks; !s.addMissing() {
+	} else if own = s.current.Chunks; !s.addMissing() {
 		return size
 	}
-	if !s.kept.chunks.shares(len(s.current.chunks)) { // the new list replaces a list that can then be freed
-		size -= int64(len(s.current.chunks)) * chunkCost
+	if !s.kept.Chunks.Shares(len(s.current.Chunks)) { // the new list replaces a list that can then be freed
+		size -= int64(len(s.current.Chunks)) * dedup.ChunkCost
 	}
-	all, added := s.kept.keep(own, s.merged, true)
-	s.current.chunks = all
+	all, added := s.kept.Keep(own, s.merged, true)
+	s.current.Chunks = all
 	return size + added
 }
 
 // addMissing collects in s.merged the chunks that are not kept yet, and reports whether there are any.
 func (s *replicaSet) addMissing() bool {
-	var own []chunk
+	var own []dedup.Chunk
 	for i, from := range s.active {
 		if from.kept {
-			own = unpack(from.at.chunks, &s.unpacked)
-			if slices.ContainsFunc(own, chunk.isRuling) {
-				s.current.votes = &s.query.votes
+			own = dedup.Unpack(from.at.Chunks, &s.unpacked)
+			if slices.ContainsFunc(own, dedup.Chunk.IsRuling) {
+				s.current.Votes = &s.query.votes
 			}
 			continue
 		}
 		_, isBucket := from.from.(*bucketSeries) // its blocks may come from different members
-		for k, c := range from.at.chunks {
-			isIn := func(all []chunk) bool { return k < len(all) && c.equal(all[k]) }
-			if !isIn(own) && !slices.ContainsFunc(s.active[:i], func(o cursor) bool { return isIn(o.at.chunks) }) {
-				if s.merged = append(s.merged, c); i > 0 || isBucket || c.isRuling() { // the members have different chunks, so their values may conflict
-					s.current.votes = &s.query.votes
+		for k, c := range from.at.Chunks {
+			isIn := func(all []dedup.Chunk) bool { return k < len(all) && c.Equal(all[k]) }
+			if !isIn(own) && !slices.ContainsFunc(s.active[:i], func(o cursor) bool { return isIn(o.at.Chunks) }) {
+				if s.merged = append(s.merged, c); i > 0 || isBucket || c.IsRuling() { // the members have different chunks, so their values may conflict
+					s.current.Votes = &s.query.votes
 				}
 			}
 		}
@@ -139,3 +140,15 @@ func (s *replicaSet) addMissing() bool {
 func (s *replicaSet) At() storage.Series                { return s.current }
 func (s *replicaSet) Err() error                        { return errors.Join(s.ctx.Err(), s.query.failure()) }
 func (s *replicaSet) Warnings() annotations.Annotations { return nil }
+
+// mergeWithMembers is used instead of replicaSet.addMissing when a query is rerun to resolve
+// conflicting values by majority. It collects all chunks, and records which members have each.
+func (s *replicaSet) mergeWithMembers() {
+	for i, from := range s.active {
+		for _, c := range dedup.Unpack(from.at.Chunks, &s.unpacked) {
+			c.Members = 1 << (i % 32)
+			s.merged = append(s.merged, c)
+		}
+	}
+	s.merged, s.current.Votes = dedup.Distinct(s.merged), &s.query.votes
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // execution holds the state that all attempts to answer one request share.
@@ -34,11 +35,11 @@ const minMemberBackoff, maxMemberBackoff = 50 * time.Millisecond, 2 * time.Secon
 func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
 	x := &execution{api: a, scope: s, endpoint: e, request: r, listed: listed}
 	defer x.leaveGate()
-	for retried, mode, backoff := false, detectDisputes, minMemberBackoff; ; {
+	for retried, mode, backoff := false, dedup.DetectDisputes, minMemberBackoff; ; {
 		out, v, err := x.runWithMemory(ctx, mode)
 		switch {
-		case err != nil && mode == countVotes && ctx.Err() == nil: // the rerun that resolves conflicting values by majority reads more data, and may have exceeded a limit
-			mode = skipVotes
+		case err != nil && mode == dedup.CountVotes && ctx.Err() == nil: // the rerun that resolves conflicting values by majority reads more data, and may have exceeded a limit
+			mode = dedup.SkipVotes
 			continue
 		case err != nil:
 			return out, v, err
@@ -49,8 +50,8 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 			continue
 		case v.outdated && !retried:
 			retried = true
-		case v.disputed && mode == detectDisputes:
-			mode = countVotes
+		case v.disputed && mode == dedup.DetectDisputes:
+			mode = dedup.CountVotes
 		default:
 			out.account.Trim()
 			return out, v, nil
@@ -62,7 +63,7 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 // runWithMemory computes the response. While other reads leave too little memory, it discards the
 // attempt, waits for a reservation, and starts again. Memory is charged before the evaluation, so
 // usually only the selection of series is repeated.
-func (x *execution) runWithMemory(ctx context.Context, mode voteMode) (*response, completeness, error) {
+func (x *execution) runWithMemory(ctx context.Context, mode dedup.VoteMode) (*response, completeness, error) {
 	memory := x.api.cfg.Memory
 	for account := memory.OpenQuery(x.scope.tenant); ; {
 		out, v, err := x.runOnce(ctx, account, mode)
@@ -93,7 +94,7 @@ func (x *execution) withAdvice(err error) error {
 
 // runOnce computes the response once. It concurrently requests the control state revision against
 // which the result must be checked. If it succeeds, the response owns the account.
-func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode voteMode) (*response, completeness, error) {
+func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode dedup.VoteMode) (*response, completeness, error) {
 	if err := x.enterGate(ctx); err != nil {
 		return nil, completeness{}, err
 	}
@@ -105,7 +106,7 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode v
 		read = a.readPoint.request(readCtx)
 	}
 	q := a.newQuery(x.scope, account)
-	q.votes.mode = mode
+	q.votes.Mode = mode
 	x.listed.setAccount(account)
 	out, err := e.handler(a, ctx, q, x.request)
 	if err != nil {

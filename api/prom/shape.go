@@ -7,6 +7,8 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // size describes a per-series byte count in a result: the sum over all series, and the maximum for
@@ -177,10 +179,10 @@ func (g *grouping) hash(ls labels.Labels) (h uint64) {
 // selection describes the series that the engine has read for one selector.
 type selection struct {
 	window     window
-	lookback   float64    // how long a sample stays visible to the selector, in milliseconds
-	rawSamples bool       // whether the query returns the selected samples directly
-	noBuckets  bool       // whether the engine reads only the count and sum of histograms
-	series     []*replica // the selected series; nil unless meter.keepsSeries is set
+	lookback   float64         // how long a sample stays visible to the selector, in milliseconds
+	rawSamples bool            // whether the query returns the selected samples directly
+	noBuckets  bool            // whether the engine reads only the count and sum of histograms
+	series     []*dedup.Series // the selected series; nil unless meter.keepsSeries is set
 
 	shape       shape
 	chunks      float64 // number of chunks in all series
@@ -192,25 +194,25 @@ type selection struct {
 
 	iterator chunkenc.Iterator
 	decoded  histogram.FloatHistogram
-	unpacked []chunk
+	unpacked []dedup.Chunk
 }
 
-func (s *selection) add(r *replica) {
+func (s *selection) add(r *dedup.Series) {
 	var samples, bytes float64
 	s.seriesBuckets.reset()
-	all := unpack(r.chunks, &s.unpacked)
+	all := dedup.Unpack(r.Chunks, &s.unpacked)
 	s.chunks += float64(len(all))
 	for _, c := range all {
 		switch {
-		case c.encoding != chunkenc.EncXOR:
-			samples, bytes = samples+c.samples(), max(bytes, s.addHistograms(c))
-		case len(all)*len(c.data) <= 2048: // assume the minimum of two bits per sample, because reading the real count causes a cache miss
-			samples += float64(4 * len(c.data))
+		case c.Encoding != chunkenc.EncXOR:
+			samples, bytes = samples+samplesOf(c), max(bytes, s.addHistograms(c))
+		case len(all)*len(c.Data) <= 2048: // assume the minimum of two bits per sample, because reading the real count causes a cache miss
+			samples += float64(4 * len(c.Data))
 		default:
-			samples += c.samples()
+			samples += samplesOf(c)
 		}
 	}
-	first, last := r.span()
+	first, last := spanOf(r)
 	span := float64(last) - float64(first) + 1
 	points := s.window.steps
 	if s.rawSamples {
@@ -226,15 +228,15 @@ func (s *selection) add(r *replica) {
 	}
 	s.shape.series++
 	s.shape.points += points
-	s.shape.labels = s.shape.labels.union(each(1, float64(r.labels.ByteSize())))
+	s.shape.labels = s.shape.labels.union(each(1, float64(r.Lset.ByteSize())))
 	s.shape.histograms = s.shape.histograms.union(each(1, bytes))
 	s.shape.buckets = s.buckets.bytes
 }
 
 // addHistograms records the bucket layout that all histograms in a chunk share, and returns the
 // size of one histogram.
-func (s *selection) addHistograms(c chunk) float64 {
-	decodable, err := chunkenc.FromData(c.encoding, c.data)
+func (s *selection) addHistograms(c dedup.Chunk) float64 {
+	decodable, err := chunkenc.FromData(c.Encoding, c.Data)
 	if err != nil || s.noBuckets {
 		return histogramCost
 	}
@@ -247,21 +249,21 @@ func (s *selection) addHistograms(c chunk) float64 {
 	return float64(h.Size())
 }
 
-// samples returns the chunk's sample count, which every encoding stores in its first two bytes.
-func (c chunk) samples() float64 { return float64(binary.BigEndian.Uint16(c.data)) }
+// samplesOf returns the chunk's sample count, which every encoding stores in its first two bytes.
+func samplesOf(c dedup.Chunk) float64 { return float64(binary.BigEndian.Uint16(c.Data)) }
 
 // longestRow estimates the number of samples in a series. Chunks from different replicas may overlap,
 // so it splits them into non-overlapping sequences and returns the largest sample count of any
 // sequence.
-func longestRow(all []chunk) (most float64) {
-	rows := [][]chunk{all}
-	if !disjoint(all) {
-		rows = rowsOf(all)
+func longestRow(all []dedup.Chunk) (most float64) {
+	rows := [][]dedup.Chunk{all}
+	if !dedup.Disjoint(all) {
+		rows = dedup.RowsOf(all)
 	}
 	for _, row := range rows {
 		var n float64
 		for _, c := range row {
-			n += c.samples()
+			n += samplesOf(c)
 		}
 		most = max(most, n)
 	}
@@ -288,7 +290,7 @@ func (s *selection) valueOf(name string) size {
 		return s.shape.labels
 	}
 	for _, r := range s.series {
-		found = found.union(each(1, float64(len(r.labels.Get(name)))))
+		found = found.union(each(1, float64(len(r.Lset.Get(name)))))
 	}
 	if s.values == nil {
 		s.values = map[string]size{}
@@ -307,7 +309,7 @@ func (s *selection) groupsOf(g *grouping) groups {
 	}
 	members := map[uint64]float64{}
 	for _, r := range s.series {
-		h := g.hash(r.labels)
+		h := g.hash(r.Lset)
 		members[h]++
 		found.largest = max(found.largest, members[h])
 	}
@@ -318,12 +320,12 @@ func (s *selection) groupsOf(g *grouping) groups {
 	return found
 }
 
-// span returns the series' first and last timestamps, clamped to the queried time range.
-func (r *replica) span() (first, last int64) {
-	first, last = r.period.maxt, r.period.mint
-	for _, c := range r.chunks {
-		first, last = min(first, c.mint), max(last, c.maxt)
+// spanOf returns the series' first and last timestamps, clamped to the queried time range.
+func spanOf(r *dedup.Series) (first, last int64) {
+	first, last = r.Period.MaxTime, r.Period.MinTime
+	for _, c := range r.Chunks {
+		first, last = min(first, c.MinTime), max(last, c.MaxTime)
 	}
-	first, last = max(first, r.period.mint), min(last, r.period.maxt)
+	first, last = max(first, r.Period.MinTime), min(last, r.Period.MaxTime)
 	return first, max(first, last)
 }

@@ -245,3 +245,14 @@ func nodesOf(st *state.State, stores map[ring.Store]bool) []string {
 	}
 	return out
 }
+
+// lostVotes returns the highest number of replicas of any slot and time range that have lost
+// samples or no longer exist. Like unresponsive replicas, they may have acknowledged a value other
+// than the returned one.
+func lostVotes(parts []coverage.Part) (most int) {
+	for _, p := range parts {
+		p.Targets = nil
+		most = max(most, len(p.Replicas)-len(p.Stores(coverage.Whole, coverage.Silent)))
+	}
+	return most
+}

@@ -133,3 +133,8 @@ func powerCutText(st *state.State, all map[powerCut]bool) string {
 	}
 	return "samples that were written in the last seconds before a power cut may be missing, and no node has them: " + strings.Join(parts, "; ")
 }
+
+func undecidedText(series ...string) string {
+	return "replicas have different values for the same series and timestamp, and the result may contain a value that was refused: " +
+		"no majority is known for " + strings.Join(series, ", ") + "; start the nodes that are not responding, or ask for a shorter range or fewer series"
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
@@ -234,7 +235,7 @@ func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, recei
 		return err
 	}
 	defer ours.Close()
-	missing, samples := diff.NewMissing(diff.Series(ctx, ours, in), theirs, in, prom.MergeChunks), uint64(0)
+	missing, samples := diff.NewMissing(diff.Series(ctx, ours, in), theirs, in, dedup.MergeChunks), uint64(0)
 	missing.OnConflict(onConflict)
 	for more := true; more; {
 		if h.checkSpace != nil {

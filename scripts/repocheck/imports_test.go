@@ -56,9 +56,6 @@ func TestImportsRunDownwards(t *testing.T) {
 		allowed = append(slices.Clone(allowed), folder)
 		if strings.HasSuffix(path, "_test.go") {
 			allowed = append(allowed, "scripts") // tests may import the test helpers in scripts
-			if folder == "ship" {
-				allowed = append(allowed, "api/prom") // the merge function that nodes inject
-			}
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
 		if err != nil {

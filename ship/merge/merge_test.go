@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 // point is a float or histogram sample that implements chunks.Sample.
@@ -94,7 +94,7 @@ func input(node string, shipped bool, points ...point) Input {
 }
 
 func options() Options {
-	return Options{Merge: prom.MergeChunks, SegmentBytes: 64 << 10, Progress: func(int64) error { return nil }}
+	return Options{Merge: dedup.MergeChunks, SegmentBytes: 64 << 10, Progress: func(int64) error { return nil }}
 }
 
 // merged merges blocks with one series, and returns the output's values by timestamp.
@@ -225,7 +225,7 @@ func (f faulty) At() (int64, float64) {
 func TestAFaultOfTheMergeFailsTheVerification(t *testing.T) {
 	for _, drop := range []bool{true, false} {
 		o := options()
-		o.Merge = func(all []chunks.Meta) chunkenc.Iterator { return faulty{prom.MergeChunks(all), drop} }
+		o.Merge = func(all []chunks.Meta) chunkenc.Iterator { return faulty{dedup.MergeChunks(all), drop} }
 		inputs := []Input{input("a", false, point{t: 1}, point{t: 3}), input("b", false, point{t: 2})}
 		_, err := Write(t.Context(), filepath.Join(t.TempDir(), "block"), ulid.Make(), inputs, o)
 		require.ErrorIs(t, err, errMismatch)

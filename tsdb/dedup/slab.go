@@ -1,19 +1,19 @@
-package prom
+package dedup
 
 import "unsafe"
 
-// slab allocates memory for many series at once. Its blocks grow geometrically, so that a small
+// Slab allocates memory for many series at once. Its blocks grow geometrically, so that a small
 // select uses little memory.
-type slab[T any] struct{ buf []T }
+type Slab[T any] struct{ buf []T }
 
 // slabBytes is the maximum size of a slab's block.
 const slabBytes = 32 << 10
 
 // make returns n zero values. The slice's capacity is limited, so that appending to it cannot
 // overwrite other values in the slab.
-func (s *slab[T]) make(n int) []T {
+func (s *Slab[T]) make(n int) []T {
 	const least = 8
-	if !s.shares(n) {
+	if !s.Shares(n) {
 		return make([]T, n)
 	}
 	if len(s.buf)+n > cap(s.buf) {
@@ -24,12 +24,12 @@ func (s *slab[T]) make(n int) []T {
 	return s.buf[from : from+n : from+n]
 }
 
-// shares reports whether n values go into a block. Longer slices are allocated on their own, because
+// Shares reports whether n values go into a block. Longer slices are allocated on their own, because
 // they would leave much of a block unused.
-func (s *slab[T]) shares(n int) bool { return n*int(unsafe.Sizeof(*new(T))) <= slabBytes/8 }
+func (s *Slab[T]) Shares(n int) bool { return n*int(unsafe.Sizeof(*new(T))) <= slabBytes/8 }
 
-// keep returns a copy of the values.
-func (s *slab[T]) keep(all ...T) []T {
+// Keep returns a copy of the values.
+func (s *Slab[T]) Keep(all ...T) []T {
 	out := s.make(len(all))
 	copy(out, all)
 	return out

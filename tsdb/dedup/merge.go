@@ -1,4 +1,4 @@
-package prom
+package dedup
 
 import (
 	"bytes"
@@ -10,71 +10,75 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
-// chunk is an encoded chunk received from a store.
-type chunk struct {
-	mint, maxt int64
-	encoding   chunkenc.Encoding
-	mapped     bool // whether the data is in a block's file or the spill file, rather than in the heap
-	// The members field has one bit for each member that has the chunk. It is set only when the
+// Chunk is an encoded chunk received from a store.
+type Chunk struct {
+	MinTime, MaxTime int64
+	Encoding         chunkenc.Encoding
+	Mapped           bool // whether the data is in a block's file or the spill file, rather than in the heap
+	// Members has one bit for each member that has the chunk. It is set only when the
 	// query is rerun to resolve conflicting values by majority.
-	members uint32
-	data    []byte
+	Members uint32
+	Data    []byte
 }
 
-// replica is a series as held by one store, or the merge of that series from several stores.
-type replica struct {
-	labels labels.Labels
-	chunks []chunk
-	// The period field is the inclusive time range of the samples that the iterator returns.
-	period period
-	// The votes field resolves conflicting values for the same timestamp by majority. If it is nil,
+// Series is a series as held by one store, or the merge of that series from several stores.
+type Series struct {
+	Lset   labels.Labels
+	Chunks []Chunk
+	// Period is the inclusive time range of the samples that the iterator returns.
+	Period Period
+	// Votes resolves conflicting values for the same timestamp by majority. If it is nil,
 	// the greatest value wins.
-	votes *votes
+	Votes *Votes
 }
 
-type period struct{ mint, maxt int64 }
+// Period is an inclusive time range in Unix milliseconds.
+type Period struct{ MinTime, MaxTime int64 }
 
-func (r *replica) Labels() labels.Labels { return r.labels }
+// Labels implements storage.Series.
+func (r *Series) Labels() labels.Labels { return r.Lset }
 
 // Iterator merges the chunks, which may overlap. It returns each timestamp once.
-func (r *replica) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
+func (r *Series) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 	m, ok := reuse.(*mergedIterator)
 	if !ok {
 		m = &mergedIterator{}
 	}
-	m.reset(r.chunks, r.period)
-	m.votes, m.labels = r.votes, r.labels
+	m.reset(r.Chunks, r.Period)
+	m.votes, m.labels = r.Votes, r.Lset
 	return m
 }
 
-func (c chunk) equal(o chunk) bool {
-	return c.mint == o.mint && c.maxt == o.maxt && c.encoding == o.encoding && bytes.Equal(c.data, o.data)
+// Equal reports whether two chunks have the same time range and bytes.
+func (c Chunk) Equal(o Chunk) bool {
+	return c.MinTime == o.MinTime && c.MaxTime == o.MaxTime && c.Encoding == o.Encoding && bytes.Equal(c.Data, o.Data)
 }
 
-// disjoint reports whether the chunks are in time order and do not overlap.
-func disjoint(all []chunk) bool {
+// Disjoint reports whether the chunks are in time order and do not overlap.
+func Disjoint(all []Chunk) bool {
 	for i := range all[min(1, len(all)):] {
-		if all[i+1].mint <= all[i].maxt {
+		if all[i+1].MinTime <= all[i].MaxTime {
 			return false
 		}
 	}
 	return true
 }
 
-// distinct sorts chunks in place and removes duplicates.
-func distinct(all []chunk) []chunk {
-	slices.SortFunc(all, func(a, b chunk) int {
-		return cmp.Or(cmp.Compare(a.mint, b.mint), cmp.Compare(a.maxt, b.maxt),
-			cmp.Compare(a.encoding, b.encoding), bytes.Compare(a.data, b.data))
+// Distinct sorts chunks in place and removes duplicates.
+func Distinct(all []Chunk) []Chunk {
+	slices.SortFunc(all, func(a, b Chunk) int {
+		return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), cmp.Compare(a.MaxTime, b.MaxTime),
+			cmp.Compare(a.Encoding, b.Encoding), bytes.Compare(a.Data, b.Data))
 	})
 	out := all[:0]
 	for _, c := range all {
-		if n := len(out); n > 0 && out[n-1].equal(c) {
-			out[n-1].members |= c.members
+		if n := len(out); n > 0 && out[n-1].Equal(c) {
+			out[n-1].Members |= c.Members
 		} else {
 			out = append(out, c)
 		}
@@ -82,26 +86,26 @@ func distinct(all []chunk) []chunk {
 	return out
 }
 
-// rowsOf arranges chunks into rows, within which no chunks overlap. Replicas often have identical
+// RowsOf arranges chunks into rows, within which no chunks overlap. Replicas often have identical
 // chunks; duplicates are removed so that they are decoded only once.
-func rowsOf(all []chunk) [][]chunk {
-	var rows [][]chunk
+func RowsOf(all []Chunk) [][]Chunk {
+	var rows [][]Chunk
 next:
-	for _, c := range distinct(slices.Clone(all)) {
+	for _, c := range Distinct(slices.Clone(all)) {
 		for i, row := range rows {
-			if row[len(row)-1].maxt < c.mint {
+			if row[len(row)-1].MaxTime < c.MinTime {
 				rows[i] = append(row, c)
 				continue next
 			}
 		}
-		rows = append(rows, []chunk{c})
+		rows = append(rows, []Chunk{c})
 	}
 	return rows
 }
 
 // chunkRow iterates over a sequence of non-overlapping chunks.
 type chunkRow struct {
-	chunks  []chunk
+	chunks  []Chunk
 	it      chunkenc.Iterator // iterator over chunks[0]; nil until that chunk is opened
 	kind    chunkenc.ValueType
 	t       int64
@@ -113,14 +117,14 @@ type chunkRow struct {
 	floats chunkenc.Iterator         // iterator reused for float chunks
 }
 
-func (l *chunkRow) open(c chunk) (chunkenc.Iterator, error) {
-	if c.encoding == chunkenc.EncXOR {
+func (l *chunkRow) open(c Chunk) (chunkenc.Iterator, error) {
+	if c.Encoding == chunkenc.EncXOR {
 		var xor chunkenc.XORChunk
-		xor.Reset(c.data)
+		xor.Reset(c.Data)
 		l.floats = xor.Iterator(l.floats)
 		return l.floats, nil
 	}
-	other, err := chunkenc.FromData(c.encoding, c.data)
+	other, err := chunkenc.FromData(c.Encoding, c.Data)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +135,7 @@ func (l *chunkRow) open(c chunk) (chunkenc.Iterator, error) {
 func (l *chunkRow) next(t int64) {
 	for l.err == nil && len(l.chunks) > 0 {
 		if l.it == nil {
-			if l.chunks[0].maxt < t {
+			if l.chunks[0].MaxTime < t {
 				l.chunks = l.chunks[1:]
 				continue
 			}
@@ -226,35 +230,35 @@ func compareHistograms(a, b *histogram.FloatHistogram) int {
 // mergedIterator iterates over the chunks from several stores and returns each timestamp once.
 type mergedIterator struct {
 	rows           []*chunkRow
-	period         period
+	period         Period
 	current        *chunkRow // chunk sequence that holds the current sample; nil before the first sample and after the last
 	sameChunk      bool      // whether the current sample directly follows the previous one in the same chunk
 	exclusiveUntil int64     // time up to which only the current chunk sequence has samples, capped at the end of the queried range
 	ended          bool
-	votes          *votes
+	votes          *Votes
 	labels         labels.Labels
 
 	singleRow chunkRow     // avoids an allocation in the common case that no chunks overlap
 	rowsBuf   [1]*chunkRow // backing array for the rows field when no chunks overlap
-	unpacked  []chunk      // buffer for the chunks of a series that has packed chunks
+	unpacked  []Chunk      // buffer for the chunks of a series that has packed chunks
 }
 
-func (m *mergedIterator) reset(chunks []chunk, p period) {
+func (m *mergedIterator) reset(chunks []Chunk, p Period) {
 	*m = mergedIterator{period: p, singleRow: chunkRow{floats: m.singleRow.floats}, unpacked: m.unpacked}
-	if chunks = unpack(chunks, &m.unpacked); disjoint(chunks) {
+	if chunks = Unpack(chunks, &m.unpacked); Disjoint(chunks) {
 		m.singleRow.chunks, m.singleRow.t = chunks, math.MinInt64
 		m.rowsBuf[0] = &m.singleRow
 		m.rows = m.rowsBuf[:]
 		return
 	}
-	for _, row := range rowsOf(chunks) {
+	for _, row := range RowsOf(chunks) {
 		m.rows = append(m.rows, &chunkRow{chunks: row, t: math.MinInt64})
 	}
 }
 
 func (m *mergedIterator) Next() chunkenc.ValueType {
 	if m.current == nil {
-		return m.Seek(m.period.mint)
+		return m.Seek(m.period.MinTime)
 	}
 	l, before := m.current, m.current.t
 	if before == math.MaxInt64 {
@@ -276,7 +280,7 @@ func (m *mergedIterator) Next() chunkenc.ValueType {
 type millis = int64
 
 func (m *mergedIterator) Seek(t millis) chunkenc.ValueType {
-	t = max(t, m.period.mint)
+	t = max(t, m.period.MinTime)
 	if m.current != nil && m.current.t >= t {
 		return m.current.kind
 	}
@@ -309,13 +313,13 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 			}
 		}
 	}
-	if m.current == nil || m.current.t > m.period.maxt {
+	if m.current == nil || m.current.t > m.period.MaxTime {
 		return m.end()
 	}
 	if differ && m.votes != nil {
 		m.current = m.votes.choose(m.labels, m.rows, m.current)
 	}
-	m.sameChunk, m.exclusiveUntil = before == m.current && !m.current.skipped, m.period.maxt
+	m.sameChunk, m.exclusiveUntil = before == m.current && !m.current.skipped, m.period.MaxTime
 	for _, l := range m.rows {
 		if l != m.current && l.kind != chunkenc.ValNone {
 			m.exclusiveUntil = min(m.exclusiveUntil, max(l.t, math.MinInt64+1)-1)
@@ -375,4 +379,16 @@ func (m *mergedIterator) Err() error {
 		}
 	}
 	return nil
+}
+
+// MergeChunks returns an iterator that merges overlapping chunks in the same way as a query does.
+// Each chunk's Ref is either 0 or has one bit for each member that holds the chunk. Of conflicting
+// values for a timestamp, the majority's value wins (see vote.Poll), and the greatest in a tie. The
+// iterator has a method Tied() bool, which reports whether there was a tie.
+func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
+	series := Series{Chunks: make([]Chunk, len(all)), Period: Period{math.MinInt64, math.MaxInt64}, Votes: &Votes{Mode: CountVotes}}
+	for i, m := range all {
+		series.Chunks[i] = Chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), false, uint32(m.Ref), m.Chunk.Bytes()}
+	}
+	return series.Iterator(nil)
 }

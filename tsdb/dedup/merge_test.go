@@ -1,4 +1,4 @@
-package prom
+package dedup
 
 import (
 	"maps"
@@ -15,17 +15,22 @@ import (
 )
 
 // floats returns a chunk with the given float samples.
-func floats(t require.TestingT, all ...sample) chunk {
+type sample struct {
+	t int64
+	v float64
+}
+
+func floats(t require.TestingT, all ...sample) Chunk {
 	c := chunkenc.NewXORChunk()
 	app, err := c.Appender()
 	require.NoError(t, err)
 	for _, s := range all {
 		app.Append(0, s.t, s.v)
 	}
-	return chunk{all[0].t, all[len(all)-1].t, chunkenc.EncXOR, false, 0, c.Bytes()}
+	return Chunk{all[0].t, all[len(all)-1].t, chunkenc.EncXOR, false, 0, c.Bytes()}
 }
 
-var always = period{math.MinInt64, math.MaxInt64}
+var always = Period{math.MinInt64, math.MaxInt64}
 
 func drain(t require.TestingT, m *mergedIterator) []sample {
 	var out []sample
@@ -54,7 +59,7 @@ func wins(a, b float64) bool {
 func TestTheMergeMatchesAMapByTime(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		best := map[int64]float64{}
-		var chunks []chunk
+		var chunks []Chunk
 		for range rapid.IntRange(0, 6).Draw(rt, "chunks") {
 			times := rapid.SliceOfNDistinct(rapid.Int64Range(0, 40), 1, 12, rapid.ID[int64]).Draw(rt, "times")
 			slices.Sort(times)
@@ -72,10 +77,10 @@ func TestTheMergeMatchesAMapByTime(t *testing.T) {
 				chunks = append(chunks, c)
 			}
 		}
-		p := period{rapid.Int64Range(-1, 41).Draw(rt, "mint"), rapid.Int64Range(-1, 41).Draw(rt, "maxt")}
+		p := Period{rapid.Int64Range(-1, 41).Draw(rt, "mint"), rapid.Int64Range(-1, 41).Draw(rt, "maxt")}
 		var want []sample
 		for _, ts := range slices.Sorted(maps.Keys(best)) {
-			if p.mint <= ts && ts <= p.maxt {
+			if p.MinTime <= ts && ts <= p.MaxTime {
 				want = append(want, sample{ts, best[ts]})
 			}
 		}
@@ -122,11 +127,11 @@ func TestEqualChunksAreReadOnce(t *testing.T) {
 	a := floats(t, sample{1, 1}, sample{2, 2})
 	b := floats(t, sample{3, 3})
 	longer := floats(t, sample{1, 1}, sample{2, 2}, sample{3, 3})
-	require.Len(t, rowsOf([]chunk{a, b, a, b, a}), 1)
-	require.Len(t, rowsOf([]chunk{a, b, longer}), 2)
+	require.Len(t, RowsOf([]Chunk{a, b, a, b, a}), 1)
+	require.Len(t, RowsOf([]Chunk{a, b, longer}), 2)
 }
 
-func histograms(t require.TestingT, counter bool, at ...int64) chunk {
+func histograms(t require.TestingT, counter bool, at ...int64) Chunk {
 	c := chunkenc.NewHistogramChunk()
 	app, err := c.Appender()
 	require.NoError(t, err)
@@ -138,11 +143,11 @@ func histograms(t require.TestingT, counter bool, at ...int64) chunk {
 		_, _, app, err = app.AppendHistogram(nil, 0, ts, h, false)
 		require.NoError(t, err)
 	}
-	return chunk{at[0], at[len(at)-1], chunkenc.EncHistogram, false, 0, c.Bytes()}
+	return Chunk{at[0], at[len(at)-1], chunkenc.EncHistogram, false, 0, c.Bytes()}
 }
 
 func TestHistogramsMerge(t *testing.T) {
-	m := newMergedIterator([]chunk{
+	m := newMergedIterator([]Chunk{
 		histograms(t, true, 10, 20, 30),
 		histograms(t, true, 20, 30, 40),
 		floats(t, sample{20, math.Inf(1)}, sample{50, 1}),
@@ -174,8 +179,8 @@ func TestDifferentHistogramsOfOneTimeHaveOneWinner(t *testing.T) {
 	require.NoError(t, err)
 	_, _, _, err = app.AppendHistogram(nil, 0, 1, tsdbutil.GenerateTestHistogram(9), false)
 	require.NoError(t, err)
-	large.data = c.Bytes()
-	for _, order := range [][]chunk{{small, large}, {large, small}} {
+	large.Data = c.Bytes()
+	for _, order := range [][]Chunk{{small, large}, {large, small}} {
 		m := newMergedIterator(order, always)
 		require.Equal(t, chunkenc.ValHistogram, m.Next())
 		_, h := m.AtHistogram(nil)
@@ -186,16 +191,16 @@ func TestDifferentHistogramsOfOneTimeHaveOneWinner(t *testing.T) {
 
 func TestABrokenChunkIsAnError(t *testing.T) {
 	c := floats(t, sample{1, 1}, sample{2, 2}, sample{3, 3})
-	c.data = c.data[:len(c.data)-2]
-	m := newMergedIterator([]chunk{c}, always)
+	c.Data = c.Data[:len(c.Data)-2]
+	m := newMergedIterator([]Chunk{c}, always)
 	for m.Next() != chunkenc.ValNone {
 	}
 	require.Error(t, m.Err())
 }
 
 // newMergedIterator returns an iterator that is reused after partially reading another series.
-func newMergedIterator(chunks []chunk, p period) *mergedIterator {
-	used := (&replica{chunks: chunks[:min(1, len(chunks))], period: always}).Iterator(nil)
+func newMergedIterator(chunks []Chunk, p Period) *mergedIterator {
+	used := (&Series{Chunks: chunks[:min(1, len(chunks))], Period: always}).Iterator(nil)
 	used.Next()
-	return (&replica{chunks: chunks, period: p}).Iterator(used).(*mergedIterator)
+	return (&Series{Chunks: chunks, Period: p}).Iterator(used).(*mergedIterator)
 }
