@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/gateway"
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -30,11 +31,11 @@ const defaultSubqueryStep = time.Minute
 type Config struct {
 	// Self is this node's name, and Local reads its own store.
 	Self  string
-	Local *Reader
+	Local *read.Reader
 	// State returns the latest control state, which is never nil.
 	State func() *state.State
 	// Dial connects to the other members' Read service.
-	Dial Dial
+	Dial read.Dial
 	// Gateway reads the times that the members lack from the bucket. It may be nil.
 	Gateway *gateway.Client
 	// BlockDuration is the time range of a local block. Default 2h.
@@ -71,7 +72,7 @@ func (c Config) withDefaults() Config {
 type API struct {
 	cfg     Config
 	log     *slog.Logger
-	members *memberClient
+	members *read.Client
 	parser  parser.Parser
 	// experimentalParser also accepts experimental PromQL functions, as the engine does.
 	experimentalParser parser.Parser
@@ -90,8 +91,8 @@ func New(cfg Config) *API {
 	a := &API{
 		cfg: cfg,
 		log: cfg.Log,
-		members: &memberClient{
-			self: cfg.Self, local: cfg.Local, dial: cfg.Dial, timeout: cfg.MemberTimeout, now: cfg.Now,
+		members: &read.Client{
+			Self: cfg.Self, Local: cfg.Local, Dial: cfg.Dial, Timeout: cfg.MemberTimeout, Now: cfg.Now,
 		},
 		parser: parser.NewParser(parser.Options{}), experimentalParser: experimentalParser, startTime: time.Now(),
 		engines: newEngineCache(promql.EngineOpts{

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
@@ -17,14 +18,14 @@ import (
 // read.
 type truncatingReader struct {
 	peerpb.UnimplementedReadServer
-	from *Reader
+	from *read.Reader
 }
 
 func (c truncatingReader) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
-	return c.from.read(s.Context(), req, func(r *peerpb.SelectResponse) error {
+	return c.from.Select(req, hookedStream{s, func(r *peerpb.SelectResponse) error {
 		r.Provenance = nil
 		return s.Send(r)
-	})
+	}})
 }
 
 // invalidReader is a Read service that sends invalid series.

@@ -25,7 +25,7 @@ func TestOneTenantsWaitingRequestsDoNotRefuseAnotherTenant(t *testing.T) {
 		selector := `m{i!="` + strings.Repeat("x", 20<<10) + `"}` // as long as a dashboard variable with many values
 		m.query("b", selector).requireComplete(t)
 
-		heavy := occupy(t, m.reader.memory, "a")
+		heavy := occupy(t, m.api.cfg.Memory, "a")
 		var running sync.WaitGroup
 		for range 256 {
 			running.Go(func() { ask(t, m.api.Tenant("a"), "query_range", overRange("count("+selector+")", 2000)+"&timeout=5s") })
@@ -66,7 +66,7 @@ func TestADropDoesNotMakeAQueryWaitForAMemberThatItDoesNotNeed(t *testing.T) {
 		b := newWideCluster(t, 3)
 		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 		request, api := largeRequests(t, b)["label values"], b.members[0].api
-		defer occupy(t, b.members[2].reader.memory, "long").Close()
+		defer occupy(t, b.members[2].api.cfg.Memory, "long").Close()
 		duration := func() time.Duration {
 			start := time.Now()
 			got := record(t, api.Tenant("long"), request())

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -81,19 +82,19 @@ func (q *query) selectorsFor(t *clusterpb.Tenant, selectors [][]*labels.Matcher)
 			}
 			continue
 		}
-		out = append(out, &peerpb.Selector{Matchers: matchersPB(ms)})
+		out = append(out, &peerpb.Selector{Matchers: read.EncodeMatchers(ms)})
 	}
 	return out
 }
 
-// fetchExemplars requests a tenant's exemplars from the members and merges the responses.
+// FetchExemplars requests a tenant's exemplars from the members and merges the responses.
 func (q *query) fetchExemplars(ctx context.Context, t *clusterpb.Tenant, req *peerpb.ExemplarsRequest, into *exemplarMerger) {
 	label := ""
 	if q.scope.all {
 		label = q.state.Settings().GetTenantLabel()
 	}
 	q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (from *peerpb.Provenance, err error) {
-		err = q.api.members.fetchExemplars(ctx, node, req, q.account, func(resp *peerpb.ExemplarsResponse) error {
+		err = q.api.members.FetchExemplars(ctx, node, req, q.account, func(resp *peerpb.ExemplarsResponse) error {
 			from = resp.GetProvenance()
 			if err := q.charge(2 * int64(resp.SizeVT())); err != nil {
 				return err
@@ -116,7 +117,7 @@ func (x *exemplarMerger) add(all []*peerpb.SeriesExemplars, label, tenant string
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, s := range all {
-		ls, err := labelsOf(s.GetLabels())
+		ls, err := read.LabelsOf(s.GetLabels())
 		if err != nil {
 			return err
 		}
@@ -134,7 +135,7 @@ func (x *exemplarMerger) add(all []*peerpb.SeriesExemplars, label, tenant string
 			x.series[key] = one
 		}
 		for _, e := range s.GetExemplars() {
-			ls, err := labelsOf(e.GetLabels())
+			ls, err := read.LabelsOf(e.GetLabels())
 			if err != nil {
 				return fmt.Errorf("exemplar of %s: %w", one.SeriesLabels, err)
 			}

@@ -8,16 +8,13 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
 // tenantsAtOnce is the number of tenants that a query across all tenants reads concurrently.
 const tenantsAtOnce = 16
-
-// errTruncated is returned for a response stream that ended before its final message, which lists
-// the stores that the member read.
-var errTruncated = errors.New("response stream ended prematurely")
 
 // eachTenant calls f concurrently for the tenants in the query's scope that match the matchers. It
 // returns an error if the query itself has failed.
@@ -37,22 +34,22 @@ func (q *query) eachTenant(ctx context.Context, ms []*labels.Matcher, f func(ctx
 // tenant between mint and maxt. That function returns the stores from which the member read its
 // response. fanOut returns the record of the read.
 func (q *query) fanOut(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64, request func(node string) (*peerpb.Provenance, error)) *tenantRead {
-	read, nodes := q.startRead(t, mint, maxt)
-	read.markUsed()
+	tracked, nodes := q.startRead(t, mint, maxt)
+	tracked.markUsed()
 	var asked sync.WaitGroup
 	for _, node := range nodes {
 		asked.Go(func() {
 			from, err := request(node)
 			if err == nil && from == nil {
-				err = errTruncated
+				err = read.ErrTruncated
 			}
 			if err != nil {
 				q.memberFailed(ctx, node, err)
 				return
 			}
-			q.memberResponded(read, node, from)
+			q.memberResponded(tracked, node, from)
 		})
 	}
 	asked.Wait()
-	return read
+	return tracked
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/gateway"
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -137,7 +138,7 @@ func (q *query) wroteAs(ctx context.Context, t *clusterpb.Tenant, original, name
 	has := func(ls labels.Labels, without string) bool {
 		ms := exported.Lacking(without)
 		ls.Range(func(l labels.Label) { ms = append(ms, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value)) })
-		req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: model.MetricNameLabel, Matchers: matchersPB(ms)}
+		req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: model.MetricNameLabel, Matchers: read.EncodeMatchers(ms)}
 		return slices.ContainsFunc(q.inquire(ctx, t, req), func(resp *peerpb.LabelsResponse) bool { return len(resp.GetValues()) > 0 })
 	}
 	if q.bucket.lookups.Add(1) <= maxSeriesLookups {
@@ -160,7 +161,7 @@ func (q *query) valuesOnMembers(ctx context.Context, t *clusterpb.Tenant, name s
 	if b.written[key] == nil {
 		b.written[key] = sync.OnceValue(func() []string {
 			var all stringSet
-			req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: name, Matchers: matchersPB(slices.Concat(exported.Having(name), ms))}
+			req := &peerpb.LabelsRequest{MinTime: -coverage.FarTime, MaxTime: coverage.FarTime, Name: name, Matchers: read.EncodeMatchers(slices.Concat(exported.Having(name), ms))}
 			for _, resp := range q.inquire(ctx, t, req) {
 				all.add(resp.GetValues()...)
 			}
@@ -181,7 +182,7 @@ func (q *query) inquire(ctx context.Context, t *clusterpb.Tenant, req *peerpb.La
 	var asked sync.WaitGroup
 	for i, node := range nodes {
 		asked.Go(func() {
-			if resp, err := q.api.members.fetchLabels(ctx, node, req, q.account); err != nil {
+			if resp, err := q.api.members.FetchLabels(ctx, node, req, q.account); err != nil {
 				q.memberFailed(ctx, node, err)
 			} else if q.charge(budget.StringsCost(resp.GetValues())) == nil {
 				out[i] = resp
@@ -193,19 +194,19 @@ func (q *query) inquire(ctx context.Context, t *clusterpb.Tenant, req *peerpb.La
 }
 
 // readBucket runs a read on the gateways, and records its outcome for the completeness check.
-func (q *query) readBucket(ctx context.Context, read *tenantRead, s gateway.Selection, ms []*peerpb.Matcher, run func(gateway.Selection) error) {
+func (q *query) readBucket(ctx context.Context, tracked *tenantRead, s gateway.Selection, ms []*peerpb.Matcher, run func(gateway.Selection) error) {
 	b := &q.bucket
 	b.mu.Lock()
 	err := b.err
 	b.mu.Unlock()
 	if err == nil {
-		if s.Matchers, err = budget.ParseMatchers(nil, ms, matchTypes); err == nil { // no memory account, as in localSeries.read
+		if s.Matchers, err = budget.ParseMatchers(nil, ms, read.MatchTypes); err == nil { // no memory account, as in localSeries.read
 			err = run(s)
 		}
 	}
-	read.mu.Lock()
-	read.bucket = &bucketRead{s.MaxTime, err}
-	read.mu.Unlock()
+	tracked.mu.Lock()
+	tracked.bucket = &bucketRead{s.MaxTime, err}
+	tracked.mu.Unlock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -228,12 +229,12 @@ type bucketSeries struct {
 }
 
 // startBucket reads a select's series from the bucket in a goroutine, for which querier.Close waits.
-func (q *query) startBucket(ctx context.Context, read *tenantRead, s gateway.Selection, req *peerpb.SelectRequest) *bucketSeries {
+func (q *query) startBucket(ctx context.Context, tracked *tenantRead, s gateway.Selection, req *peerpb.SelectRequest) *bucketSeries {
 	out := &bucketSeries{query: q, period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}, done: make(chan struct{})}
 	s.Limit, s.Keep = int(req.Limit), q.keepBucketChunks()
 	q.running.Go(func() {
 		defer close(out.done)
-		q.readBucket(ctx, read, s, req.Matchers, func(s gateway.Selection) (err error) {
+		q.readBucket(ctx, tracked, s, req.Matchers, func(s gateway.Selection) (err error) {
 			if out.remaining, err = q.api.cfg.Gateway.Series(ctx, s, req.SkipChunks); err != nil {
 				return err
 			}
@@ -293,11 +294,11 @@ func (s *replicaSet) withoutBucketVote() {
 }
 
 // bucketLabels returns a tenant's label names or values in the bucket, for the times that the
-// members may lack. The read argument is the members' read of the same request.
-func (q *query) bucketLabels(ctx context.Context, t *clusterpb.Tenant, read *tenantRead, req *peerpb.LabelsRequest) (found []string) {
+// members may lack. The tracked argument is the members' read of the same request.
+func (q *query) bucketLabels(ctx context.Context, t *clusterpb.Tenant, tracked *tenantRead, req *peerpb.LabelsRequest) (found []string) {
 	if s, ok := q.bucketSelection(ctx, t, req.MinTime, req.MaxTime); ok {
 		s.Limit = int(req.Limit)
-		q.readBucket(ctx, read, s, req.Matchers, func(s gateway.Selection) (err error) {
+		q.readBucket(ctx, tracked, s, req.Matchers, func(s gateway.Selection) (err error) {
 			found, err = q.api.cfg.Gateway.Labels(ctx, s, req.Name)
 			return err
 		})

@@ -103,7 +103,7 @@ func removedUntil(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64
 // oldestSample returns the time of a tenant's oldest sample on any member that responds. If this
 // node has a sample at or before enough, it returns that sample's time without a request.
 func (q *query) oldestSample(ctx context.Context, t *clusterpb.Tenant, enough int64) int64 {
-	own := q.api.members.local.data.Status(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}).MinTime
+	own := q.api.cfg.Local.Status(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}).MinTime
 	if own != math.MinInt64 && own <= enough {
 		return own
 	}

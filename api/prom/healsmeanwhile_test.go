@@ -9,8 +9,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/dedup"
@@ -64,37 +63,10 @@ func TestAGapThatEndsDuringAReadCountsForIt(t *testing.T) {
 		require.NoError(t, n1.DB.Gaps().Declare(base.Add(-time.Minute), base))
 		n3.Stop()
 		n2.query("a", "m").requireIncomplete(t)
-		n1.serve(NewReader(n1.ID, n1.see, healingData{n1, n3}, nil))
+		n1.serve(read.NewReader(n1.ID, n1.see, healingData{n1, n3}, nil))
 		if r := n2.query("a", "m"); r.complete {
 			require.Contains(t, string(r.Data), `"7"`, "the answer is called complete")
 		}
 		require.Contains(t, n2.query("a", "m").requireComplete(t), `"7"`)
 	})
-}
-
-// backfillingData is a store that finishes a backfill right after a read has opened the tenant.
-type backfillingData struct {
-	slowStore
-	finished bool
-}
-
-func (d *backfillingData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
-	defer func() { d.finished = true }()
-	return d.slowStore.ChunkQuerier(key, mint, maxt)
-}
-
-func TestABackfillThatEndsDuringAReadDoesNotCountForIt(t *testing.T) {
-	data := &backfillingData{}
-	r := NewReader([16]byte{1}, state.EmptyState, data, nil)
-	r.ReportWatermarks(func(tsdb.Key) []*peerpb.TenantWatermark {
-		if !data.finished {
-			return nil
-		}
-		return []*peerpb.TenantWatermark{{Revision: 7}}
-	})
-	for want := range 2 {
-		answer, err := r.LabelNames(t.Context(), &peerpb.LabelsRequest{Tenant: "a"})
-		require.NoError(t, err)
-		require.Len(t, answer.GetProvenance().GetStores()[0].GetWatermarks(), want)
-	}
 }

@@ -1,21 +1,18 @@
 package prom
 
 import (
-	"context"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
@@ -24,7 +21,7 @@ import (
 // countingReader is a Read service that counts the bytes it sends. If its older field is set, it
 // behaves like an older release and also sends the chunks that the querying node already has.
 type countingReader struct {
-	*Reader
+	*read.Reader
 	older bool
 	sent  *atomic.Int64
 }
@@ -33,11 +30,19 @@ func (c countingReader) Select(req *peerpb.SelectRequest, s grpc.ServerStreaming
 	if c.older {
 		req.Known = nil
 	}
-	return c.read(s.Context(), req, func(r *peerpb.SelectResponse) error {
+	return c.Reader.Select(req, hookedStream{s, func(r *peerpb.SelectResponse) error {
 		c.sent.Add(int64(r.SizeVT()))
 		return s.Send(r)
-	})
+	}})
 }
+
+// hookedStream replaces a stream's Send method.
+type hookedStream struct {
+	grpc.ServerStream
+	send func(*peerpb.SelectResponse) error
+}
+
+func (s hookedStream) Send(r *peerpb.SelectResponse) error { return s.send(r) }
 
 // writeDiffering writes enough series to trigger read-ahead, some of which differ between replicas.
 // It returns the text that a query result must contain for each of the differing series.
@@ -127,7 +132,7 @@ func TestSeriesThatTakeManyResponsesArriveWhole(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3, 3)
 		key, random := b.AddTenant("a"), rand.New(rand.NewPCG(1, 2))
-		for i, count := range []int{1, batchBytes, 2, batchBytes / 8, batchBytes / 2, 3} {
+		for i, count := range []int{1, read.BatchBytes, 2, read.BatchBytes / 8, read.BatchBytes / 2, 3} {
 			samples := make([]sample, count)
 			for k := range samples {
 				samples[k] = sample{ms(time.Minute) + int64(k), random.Float64()}
@@ -138,55 +143,6 @@ func TestSeriesThatTakeManyResponsesArriveWhole(t *testing.T) {
 		}
 		require.Equal(t, b.members[1].query("a", "m[5m]").requireComplete(t), b.members[0].query("a", "m[5m]").requireComplete(t))
 	})
-}
-
-// slowSet returns the same series a given number of times, with a one-second delay before each.
-type slowSet struct {
-	storage.ChunkSeriesSet
-	left   int
-	series storage.ChunkSeries
-}
-
-func (s *slowSet) Next() bool {
-	time.Sleep(time.Second)
-	s.left--
-	return s.left >= 0
-}
-
-func (s *slowSet) At() storage.ChunkSeries { return s.series }
-
-func TestAMemberThatLeavesEverythingOutIsNotSilent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ls, k := labels.FromStrings("a", "b"), make(fingerprintSet, 16)
-		k.add(k.ofSeries(ls))
-		responses := 0
-		b := batcher{labelsOnly: true, known: k, lastSent: time.Now(), send: func(r *peerpb.SelectResponse) error {
-			require.Zero(t, r.SizeVT())
-			responses++
-			return nil
-		}}
-		require.NoError(t, b.sendAll(context.Background(), &slowSet{storage.EmptyChunkSeriesSet(), 20, &storage.ChunkSeriesEntry{Lset: ls}}))
-		require.Equal(t, 20, responses)
-	})
-}
-
-// Members that run different releases must compute the same fingerprints.
-func TestFingerprintsStayTheSame(t *testing.T) {
-	k := make(fingerprintSet, 4*8)
-	series := k.ofSeries(labels.FromStrings("__name__", "up"))
-	k.add(series)
-	k.add(ofChunk(series, 1, []byte{0, 1, 2}))
-	require.Equal(t, "f3d8bc5bf238b32200000000000000000000000000000000f5bd0a40135fd7ec", fmt.Sprintf("%x", []byte(k)))
-}
-
-func TestATableOfAnyFormKnowsOnlyWhatWasAdded(t *testing.T) {
-	for _, size := range []int{0, 7, 8, 13, 8 * 3 * maxProbes} {
-		k, random := make(fingerprintSet, size), rand.New(rand.NewPCG(1, 2))
-		for range 1000 { // add more fingerprints than the table can hold
-			require.False(t, k.has(0) || k.has(math.MaxUint64) || k.has(random.Uint64()))
-			k.add(random.Uint64())
-		}
-	}
 }
 
 func TestAMatcherOfAnyNameListsAllLabels(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -24,11 +25,18 @@ type localSeries struct {
 const (
 	chargeStep = 64 << 10 // bytes to read before reserving them in the query's memory account
 	maxPart    = 512      // maximum number of series per element of localSeries.parts
+
+	// maxFingerprints is the maximum number of fingerprints in one request. Each takes 12 bytes of
+	// the table.
+	maxFingerprints = 4 << 20
+	// maxRecipients is the maximum number of members to which a node sends its fingerprints. With
+	// more members, each shares too few series with the node for this to pay off.
+	maxRecipients = 16
 )
 
 // readOwn reads this node's series. If the read fails, the series read so far are still used, as
 // for any other member.
-func (q *querier) readOwn(ctx context.Context, read *tenantRead, req *peerpb.SelectRequest) *localSeries {
+func (q *querier) readOwn(ctx context.Context, tracked *tenantRead, req *peerpb.SelectRequest) *localSeries {
 	own, node := &localSeries{}, q.api.cfg.Self
 	stores, err := own.read(ctx, q, req)
 	switch {
@@ -36,26 +44,26 @@ func (q *querier) readOwn(ctx context.Context, read *tenantRead, req *peerpb.Sel
 	case err != nil:
 		q.memberFailed(ctx, node, budget.StatusError(ctx, "read tenant "+req.Tenant, err))
 	default:
-		q.memberResponded(read, node, &peerpb.Provenance{Stores: stores, Revision: q.api.members.local.state().Revision()})
+		q.memberResponded(tracked, node, &peerpb.Provenance{Stores: stores, Revision: q.api.cfg.State().Revision()})
 	}
 	return own
 }
 
 // read runs the select on the local stores, and returns the status of each store that it read.
 func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRequest) ([]*peerpb.StoreAnswer, error) {
-	ms, err := budget.ParseMatchers(nil, req.Matchers, matchTypes) // no memory account: the matchers' memory was reserved when the expression was parsed
+	ms, err := budget.ParseMatchers(nil, req.Matchers, read.MatchTypes) // no memory account: the matchers' memory was reserved when the expression was parsed
 	if err != nil {
 		return nil, err
 	}
-	reader, key := q.api.members.local, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	data, stores, err := reader.open(ctx, key, req.MinTime, req.MaxTime)
+	reader, key := q.api.cfg.Local, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
+	data, stores, err := reader.Open(ctx, key, req.MinTime, req.MaxTime)
 	if err != nil {
 		return nil, err
 	}
 	if q.scope.all { // a query across all tenants cannot keep every tenant's querier open until the query ends
-		defer reader.close(data, key)
+		defer reader.Release(data, key)
 	} else {
-		q.closeLater(func() { reader.close(data, key) })
+		q.closeLater(func() { reader.Release(data, key) })
 	}
 	if req.Limit <= 0 {
 		ctx = tsdb.WithReadAhead(ctx, q.account, nil)
@@ -65,7 +73,7 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	}
 	lookups := q.account.Part()
 	defer lookups.Close()
-	return stores, s.keep(ctx, q.query, req, lookups.Querier(data).Select(ctx, true, selectHints(req), ms...))
+	return stores, s.keep(ctx, q.query, req, lookups.Querier(data).Select(ctx, true, read.SelectHints(req), ms...))
 }
 
 // keep adds the series of a set to s and reserves their memory in the query's account.
@@ -119,4 +127,32 @@ func (s *localSeries) next() *dedup.Series {
 		s.parts = s.parts[1:]
 	}
 	return first
+}
+
+// fingerprints returns the fingerprints of the local series to send to the given number of other
+// members, or nil if that is not worthwhile. It also returns nil for a request with a limit,
+// because omitting series would change which series a member returns first. It borrows the set's size
+// from the account, once for this node and once for each member.
+func (s *localSeries) fingerprints(req *peerpb.SelectRequest, others int, account *budget.Account) read.FingerprintSet {
+	n := s.chunks
+	if req.SkipChunks {
+		n = s.series
+	}
+	size := 8 * (n + n/2 + 1)
+	if n == 0 || n > maxFingerprints || others == 0 || others > maxRecipients || req.Limit > 0 || !account.Borrow(int64(size*(1+others))) {
+		return nil
+	}
+	k, unpacked := make(read.FingerprintSet, size), []dedup.Chunk(nil)
+	for _, part := range s.parts {
+		for i := range part {
+			series := k.OfSeries(part[i].Lset)
+			if req.SkipChunks {
+				k.Add(series)
+			}
+			for _, c := range dedup.Unpack(part[i].Chunks, &unpacked) {
+				k.Add(read.ChunkFingerprint(series, c.Encoding, c.Data))
+			}
+		}
+	}
+	return k
 }

@@ -5,30 +5,7 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-
-	"github.com/muster-metrics/muster/proto/peerpb"
 )
-
-var matchTypes = map[peerpb.Matcher_Type]labels.MatchType{
-	peerpb.Matcher_EQ:  labels.MatchEqual,
-	peerpb.Matcher_NEQ: labels.MatchNotEqual,
-	peerpb.Matcher_RE:  labels.MatchRegexp,
-	peerpb.Matcher_NRE: labels.MatchNotRegexp,
-}
-
-func matchersPB(in []*labels.Matcher) []*peerpb.Matcher {
-	out := make([]*peerpb.Matcher, 0, len(in))
-	for _, m := range in {
-		p := &peerpb.Matcher{Name: m.Name, Value: m.Value}
-		for wire, typ := range matchTypes {
-			if typ == m.Type {
-				p.Type = wire
-			}
-		}
-		out = append(out, p)
-	}
-	return out
-}
 
 // matchEverything matches all series. It is used for selects whose only matchers are on the tenant
 // label, which the stores do not contain.

@@ -3,6 +3,7 @@ package prom
 import (
 	"context"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
@@ -12,9 +13,9 @@ import (
 // used.
 type memberStream struct {
 	query      *query
-	full, free chan *batch
-	current    *batch // batch being read; nil before the first series
-	read       int    // number of series already read from the current batch
+	full, free chan *read.Batch
+	current    *read.Batch // batch being read; nil before the first series
+	read       int         // number of series already read from the current batch
 }
 
 // readAhead is the number of decoded batches that are buffered for the engine.
@@ -22,31 +23,31 @@ const readAhead = 2
 
 // startStream sends a select to a node and receives the response in a goroutine. querier.Close
 // waits for that goroutine.
-func (q *query) startStream(ctx context.Context, node string, read *tenantRead, req *peerpb.SelectRequest) *memberStream {
-	f := &memberStream{query: q, full: make(chan *batch, readAhead), free: make(chan *batch, readAhead+1)}
+func (q *query) startStream(ctx context.Context, node string, tracked *tenantRead, req *peerpb.SelectRequest) *memberStream {
+	f := &memberStream{query: q, full: make(chan *read.Batch, readAhead), free: make(chan *read.Batch, readAhead+1)}
 	q.running.Go(func() {
 		defer close(f.full)
 		if from, err := f.receive(ctx, node, req); err != nil {
 			q.memberFailed(ctx, node, err)
 		} else {
-			q.memberResponded(read, node, from)
+			q.memberResponded(tracked, node, from)
 		}
 	})
 	return f
 }
 
 func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.SelectRequest) (*peerpb.Provenance, error) {
-	d, b := decoder{period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}, &batch{}
-	err := f.query.api.members.selectSeries(ctx, node, req, func(resp *selectResponse) error {
-		b.encoded = *resp
-		size, err := d.decode(b)
+	d, b := read.Decoder{Period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}, &read.Batch{}
+	err := f.query.api.members.SelectSeries(ctx, node, req, func(resp *read.EncodedResponse) error {
+		b.Encoded = *resp
+		size, err := d.Decode(b)
 		if err != nil {
 			return err
 		}
 		if err := f.query.charge(size); err != nil {
 			return err
 		}
-		if b.charged += size; len(b.series) == 0 {
+		if b.Charged += size; len(b.Series) == 0 {
 			return nil
 		}
 		if err := f.push(ctx, b); err != nil {
@@ -55,22 +56,22 @@ func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.Sel
 		select {
 		case b = <-f.free:
 		default:
-			b = &batch{}
+			b = &read.Batch{}
 		}
-		*resp = b.encoded
+		*resp = b.Encoded
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	if d.provenance == nil {
-		return nil, errTruncated
+	if d.Provenance == nil {
+		return nil, read.ErrTruncated
 	}
-	b.series = d.partial
-	return d.provenance, f.push(ctx, b)
+	b.Series = d.Partial
+	return d.Provenance, f.push(ctx, b)
 }
 
-func (f *memberStream) push(ctx context.Context, b *batch) error {
+func (f *memberStream) push(ctx context.Context, b *read.Batch) error {
 	select {
 	case f.full <- b:
 		return nil
@@ -81,10 +82,10 @@ func (f *memberStream) push(ctx context.Context, b *batch) error {
 
 // next returns the member's next series, or nil after the last. It implements the source interface.
 func (f *memberStream) next() *dedup.Series {
-	for f.current == nil || f.read == len(f.current.series) {
+	for f.current == nil || f.read == len(f.current.Series) {
 		if b := f.current; b != nil {
-			f.query.account.Refund(b.charged)
-			b.charged = 0
+			f.query.account.Refund(b.Charged)
+			b.Charged = 0
 			select {
 			case f.free <- b:
 			default:
@@ -95,5 +96,5 @@ func (f *memberStream) next() *dedup.Series {
 		}
 	}
 	f.read++
-	return &f.current.series[f.read-1]
+	return &f.current.Series[f.read-1]
 }

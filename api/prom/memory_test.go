@@ -92,7 +92,7 @@ func TestAMemberWithoutMemorySaysSo(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newWideCluster(t, 2)
-		exhaustMemory(t, b.members[1].reader.memory)
+		exhaustMemory(t, b.members[1].api.cfg.Memory)
 		text := b.members[0].query("a", "m").requireIncomplete(t)
 		require.Contains(t, text, "n2: read tenant a")
 		require.Contains(t, text, budget.ErrMemory.Error())

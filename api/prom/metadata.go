@@ -52,13 +52,13 @@ func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*respons
 	return &response{data: out}, nil
 }
 
-// fetchMetadata requests a tenant's metric metadata from the members and merges the responses. It
+// FetchMetadata requests a tenant's metric metadata from the members and merges the responses. It
 // contacts the members that currently hold the tenant, regardless of when the metadata was written.
 func (q *query) fetchMetadata(ctx context.Context, t *clusterpb.Tenant, family string, into *metadataMerger) {
 	now := q.api.cfg.Now().UnixMilli()
 	req := &peerpb.MetadataRequest{Tenant: t.GetId(), Incarnation: t.GetIncarnation(), Family: family}
 	q.fanOut(ctx, t, now, now, func(node string) (*peerpb.Provenance, error) {
-		resp, err := q.api.members.fetchMetadata(ctx, node, req)
+		resp, err := q.api.members.FetchMetadata(ctx, node, req)
 		if err != nil {
 			return nil, err
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -31,7 +32,7 @@ func operatorParts(ms []*labels.Matcher, label string) [][]*peerpb.Matcher {
 		if len(p.Matchers) == 0 {
 			p.Matchers = []*labels.Matcher{matchEverything}
 		}
-		out = append(out, matchersPB(p.Matchers))
+		out = append(out, read.EncodeMatchers(p.Matchers))
 	}
 	return out
 }
@@ -45,7 +46,7 @@ func (q *querier) operatorStrings(ctx context.Context, t *clusterpb.Tenant, temp
 		for _, p := range names.Split(ms, template.Name) {
 			found = append(found, q.tenantLabels(ctx, t, &peerpb.LabelsRequest{
 				MinTime: template.MinTime, MaxTime: template.MaxTime, Name: p.Label, Limit: template.Limit,
-				Matchers: matchersPB(slices.Concat(p.Matchers, more)),
+				Matchers: read.EncodeMatchers(slices.Concat(p.Matchers, more)),
 			})...)
 		}
 		return found

@@ -244,7 +244,7 @@ func TestOrdinaryQueriesNeedABudgetInProportionToPrometheus(t *testing.T) {
 		for _, b := range clusters {
 			b.setBudget(256<<20 + *ordinaryFactor*heap)
 			w, charged := httptest.NewRecorder(), int64(0)
-			client := &observedClient{w, sync.OnceFunc(func() { charged, _ = b.members[0].reader.memory.Used() })}
+			client := &observedClient{w, sync.OnceFunc(func() { charged, _ = b.members[0].api.cfg.Memory.Used() })}
 			b.members[0].api.ServeTenant(client, httptest.NewRequestWithContext(t.Context(), http.MethodGet, q.url(), nil), "a")
 			what := fmt.Sprintf("seed %d, %d nodes, %s over %v by %v, for which Prometheus needs %d MiB", *ordinarySeed, len(b.members), q.expr, q.length, q.step, heap>>20)
 			if t.Logf("%s: charged %d MiB", what, charged>>20); w.Code != http.StatusOK {

@@ -5,39 +5,25 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// hookedStore is a store that runs a callback before each opening of a tenant.
-type hookedStore struct {
-	Data
-	before func(tsdb.Key) error
-}
-
-func (o hookedStore) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
-	if err := o.before(key); err != nil {
-		return nil, err
-	}
-	return o.Data.ChunkQuerier(key, mint, maxt)
-}
-
 func (m *member) replaying(tenant string) {
-	m.reader.data = hookedStore{m, func(key tsdb.Key) error {
+	m.opening = func(key tsdb.Key) error {
 		if key.Tenant == tenant {
 			return tsdb.ErrNotReady
 		}
 		return nil
-	}}
+	}
 }
 
 func TestATenantThatReplaysHereDoesNotHideTheNextOnes(t *testing.T) {
@@ -68,20 +54,6 @@ func (b *testCluster) writeSeries(key tsdb.Key, series int) {
 	for i := range series {
 		b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), sample{ms(time.Minute), 1})
 	}
-}
-
-func TestAMemberGetsTimeToReceiveFingerprints(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := &memberClient{timeout: 10 * time.Second, now: time.Now, dial: func(ctx context.Context, _ string) (*grpc.ClientConn, error) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		}}
-		for _, want := range []time.Duration{22 * time.Second, time.Second} { // after a timeout, a member gets no extra time to receive the chunk fingerprints in a large request
-			began := time.Now()
-			require.ErrorIs(t, m.selectSeries(t.Context(), "n2", &peerpb.SelectRequest{Known: make([]byte, 12<<20)}, nil), errMemberTimeout)
-			require.Equal(t, want, time.Since(began))
-		}
-	})
 }
 
 // stalled is a server stream whose client has stopped reading.
@@ -119,7 +91,7 @@ func TestMemoryThatWasOnlyLentRefusesNoQuery(t *testing.T) {
 			began := make(chan struct{})
 			req := &peerpb.SelectRequest{
 				Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: ms(time.Hour), MaxTime: ms(0), SkipChunks: true,
-				Matchers: matchersPB([]*labels.Matcher{matchEverything}),
+				Matchers: read.EncodeMatchers([]*labels.Matcher{matchEverything}),
 			}
 			reads.Go(func() { _ = m.reader.Select(req, stalled{ctx: ctx, began: sync.OnceFunc(func() { close(began) })}) })
 			<-began

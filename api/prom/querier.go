@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -73,7 +74,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	}
 	ctx = q.untilClosed(ctx)
 	if !q.scope.all {
-		req.Matchers = matchersPB(ms)
+		req.Matchers = read.EncodeMatchers(ms)
 		tenants := q.tenants(nil)
 		if len(tenants) == 0 {
 			return storage.EmptySeriesSet()
@@ -92,11 +93,11 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
 		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit, MarkCopies: q.votes.Mode == dedup.CountVotes,
 	}
-	read, nodes := q.startRead(t, req.MinTime, req.MaxTime)
-	set := &replicaSet{ctx: ctx, read: read, query: q.query, limit: int(req.Limit), kept: dedup.ChunkStore{Account: q.account}}
+	tracked, nodes := q.startRead(t, req.MinTime, req.MaxTime)
+	set := &replicaSet{ctx: ctx, read: tracked, query: q.query, limit: int(req.Limit), kept: dedup.ChunkStore{Account: q.account}}
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
 	if len(others) < len(nodes) {
-		own := q.readOwn(ctx, read, req)
+		own := q.readOwn(ctx, tracked, req)
 		if err := q.failure(); err != nil {
 			return storage.ErrSeriesSet(err)
 		}
@@ -107,10 +108,10 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 		set.active = append(set.active, cursor{from: own, kept: true})
 	}
 	for _, n := range others {
-		set.active = append(set.active, cursor{from: q.startStream(ctx, n, read, req)})
+		set.active = append(set.active, cursor{from: q.startStream(ctx, n, tracked, req)})
 	}
 	if s, ok := q.bucketSelection(ctx, t, req.MinTime, req.MaxTime); ok {
-		set.active = append(set.active, cursor{from: q.startBucket(ctx, read, s, req)})
+		set.active = append(set.active, cursor{from: q.startBucket(ctx, tracked, s, req)})
 	}
 	return set
 }
@@ -141,7 +142,7 @@ func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.
 		label = q.state.Settings().GetTenantLabel()
 		ms, chosen = splitTenant(ms, label)
 	}
-	req := &peerpb.LabelsRequest{MinTime: q.mint, MaxTime: q.maxt, Name: name, Matchers: matchersPB(ms), Limit: int64(limit)}
+	req := &peerpb.LabelsRequest{MinTime: q.mint, MaxTime: q.maxt, Name: name, Matchers: read.EncodeMatchers(ms), Limit: int64(limit)}
 	if label != "" && name == label {
 		req.Name = "" // list a tenant as a value of the tenant label if it has any label names
 	}
@@ -183,8 +184,8 @@ func (q *querier) tenantLabels(ctx context.Context, t *clusterpb.Tenant, templat
 		Matchers: template.Matchers, Name: template.Name, Limit: template.Limit,
 	}
 	w := &stringSet{}
-	read := q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {
-		resp, err := q.api.members.fetchLabels(ctx, node, req, q.account)
+	tracked := q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {
+		resp, err := q.api.members.FetchLabels(ctx, node, req, q.account)
 		if err != nil {
 			return nil, err
 		}
@@ -194,7 +195,7 @@ func (q *querier) tenantLabels(ctx context.Context, t *clusterpb.Tenant, templat
 		w.add(resp.GetValues()...)
 		return resp.GetProvenance(), nil
 	})
-	w.add(q.bucketLabels(ctx, t, read, req)...)
+	w.add(q.bucketLabels(ctx, t, tracked, req)...)
 	return w.sorted()
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -141,7 +142,7 @@ func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, [
 		// Keep reading from this node after a local failure, because one failing tenant does not
 		// imply that the next will fail. However, local tenants are read sequentially and each may
 		// take seconds to fail, so give up after the member timeout.
-		if _, silent := q.failedMembers[n]; !silent || n == q.api.cfg.Self && time.Since(q.localFailedAt) < q.api.members.timeout {
+		if _, silent := q.failedMembers[n]; !silent || n == q.api.cfg.Self && time.Since(q.localFailedAt) < q.api.members.Timeout {
 			targets = append(targets, n)
 		}
 	}
@@ -272,26 +273,10 @@ func (q *query) hasNewTenants(st *state.State) bool {
 	return st.Tenant(q.scope.tenant).GetIncarnation() != q.state.Tenant(q.scope.tenant).GetIncarnation()
 }
 
-// pollState calls the done function every 5ms until it returns true, for at most one second.
-// Control state changes reach live nodes in a fraction of that time.
-func pollState(ctx context.Context, done func() bool) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
 // waitForRevision returns the control state once it has reached the given revision, or the latest
 // state after one second.
 func (a *API) waitForRevision(ctx context.Context, revision uint64) (st *state.State) {
-	pollState(ctx, func() bool {
+	read.PollState(ctx, func() bool {
 		st = a.cfg.State()
 		return st.Revision() >= revision
 	})

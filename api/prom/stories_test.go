@@ -133,15 +133,15 @@ func TestAHungMemberIsSilentAfterItsTime(t *testing.T) {
 			require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").requireComplete(t))
 		}
 		ask(t, asked.api.Tenant("a"), "labels", "").requireComplete(t)
-		require.Equal(t, 200*time.Millisecond, asked.api.members.timeoutFor("n3"))
-		require.Equal(t, 2*time.Second, asked.api.members.timeoutFor("n2"))
+		require.Equal(t, 200*time.Millisecond, asked.api.members.TimeoutFor("n3"))
+		require.Equal(t, 2*time.Second, asked.api.members.TimeoutFor("n2"))
 		b.members[1].Hang()
 		require.Contains(t, asked.query("a", "sum(m)").requireIncomplete(t), "n2, n3")
 
-		asked.api.members.now = func() time.Time { return base.Add(time.Minute) }
+		asked.api.members.Now = func() time.Time { return base.Add(time.Minute) }
 		b.members[2].serve(b.members[2].reader)
 		require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").requireComplete(t), "it is asked again")
-		require.Equal(t, 2*time.Second, asked.api.members.timeoutFor("n3"))
+		require.Equal(t, 2*time.Second, asked.api.members.TimeoutFor("n3"))
 	})
 }
 

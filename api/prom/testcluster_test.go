@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -48,14 +49,20 @@ type member struct {
 	status  func(tsdb.Status) tsdb.Status // overrides the status that the member reports; may be nil
 	broken  error                         // if set, the error that every read returns
 	state   atomic.Pointer[state.State]   // control state that the member sees; nil means the latest
-	reader  *Reader
+	reader  *read.Reader
 	api     *API
-	hook    func() // called whenever another member dials this member
+	opening func(tsdb.Key) error // called before each opening of a tenant; may be nil
+	hook    func()               // called whenever another member dials this member
 }
 
 func (m *member) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	if m.broken != nil {
 		return nil, m.broken
+	}
+	if m.opening != nil {
+		if err := m.opening(key); err != nil {
+			return nil, err
+		}
 	}
 	return m.DB.ChunkQuerier(key, mint, maxt)
 }
@@ -111,7 +118,7 @@ func newTestClusterAt(t testing.TB, clock time.Time, n, rf int, change ...func(*
 func (b *testCluster) start(name string, change ...func(*Config)) *member {
 	m := &member{Node: b.Start(name, tsdb.Config{}), cluster: b}
 	b.members = append(b.members, m)
-	m.reader = NewReader(m.ID, m.see, m, nil)
+	m.reader = read.NewReader(m.ID, m.see, m, nil)
 	m.serve(m.reader)
 	cfg := Config{
 		Self: m.Name, Local: m.reader, State: m.see, Dial: b.dial,

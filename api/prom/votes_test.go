@@ -108,7 +108,7 @@ func TestOnlyDifferentValuesMakeAQueryRunTwice(t *testing.T) {
 		b := newTestCluster(t, 3, 3)
 		key, n1, n3 := b.AddTenant("a"), b.members[0], b.members[2]
 		var reads atomic.Int64
-		n3.reader.data = hookedStore{n3, func(tsdb.Key) error { reads.Add(1); return nil }}
+		n3.opening = func(tsdb.Key) error { reads.Add(1); return nil }
 		b.write(key, disputedSeries, sample{ms(time.Minute), 1})
 		n3.write(key, disputedSeries, sample{ms(time.Second), 2})
 		n1.query("a", "m[5m]").requireComplete(t)

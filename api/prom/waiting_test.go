@@ -61,7 +61,7 @@ func TestAQueryThatSucceedsAloneSucceedsBesideOthers(t *testing.T) {
 			require.Equal(t, http.StatusOK, alone.Code, "%s: %.300s", name, alone.Body)
 
 			for i, m := range b.members { // the other members stay busy for longer
-				time.AfterFunc(time.Duration(i+1)*10*time.Second, occupy(t, m.reader.memory, "long").Close)
+				time.AfterFunc(time.Duration(i+1)*10*time.Second, occupy(t, m.api.cfg.Memory, "long").Close)
 			}
 			var running sync.WaitGroup
 			running.Go(func() { api.ServeTenant(beside, request(), "long") })
@@ -85,14 +85,14 @@ func TestWaitingQueriesBlockNoOtherQuery(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newWideCluster(t, 1)
 		m, large := b.members[0], overRange("count(m)", 2000)
-		heavy := occupy(t, m.reader.memory, "a")
+		heavy := occupy(t, m.api.cfg.Memory, "a")
 		var running sync.WaitGroup
 		codes := make([]int, 2*m.api.limits().Concurrency)
 		for i := range codes {
 			running.Go(func() { codes[i] = ask(t, m.api.Tenant("a"), "query_range", large).code })
 		}
 		synctest.Wait()
-		require.Equal(t, len(codes), m.reader.memory.Waiting())
+		require.Equal(t, len(codes), m.api.cfg.Memory.Waiting())
 
 		start := time.Now()
 		m.query("a", "count(m)").requireComplete(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
-	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -168,12 +168,12 @@ func (f *windowFetch) fetch(ctx context.Context, key tsdb.Key, sources []source)
 	defer cancel()
 	var (
 		minutes  []int64
-		received []*prom.RemoteSeries
+		received []*read.RemoteSeries
 		slots    []func(hash uint64) bool
 	)
 	for _, s := range sources {
 		mint, maxt := s.minutes.Range()
-		set, err := prom.SelectRemote(ctx, s.conn, &peerpb.SelectRequest{
+		set, err := read.SelectRemote(ctx, s.conn, &peerpb.SelectRequest{
 			Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: mint, MaxTime: maxt,
 			Matchers: []*peerpb.Matcher{{}}, // an empty matcher selects all series
 			Slots:    &peerpb.Slots{Total: uint32(s.slots.Total), Set: s.slots.Bits},
@@ -223,7 +223,7 @@ func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
 // write creates blocks from the received samples in the given minutes that are missing from this
 // store. A block is marked as uploaded if every source reported that its samples are already in the
 // bucket.
-func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, received []*prom.RemoteSeries, onConflict func(series uint64, t int64)) error {
+func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, received []*read.RemoteSeries, onConflict func(series uint64, t int64)) error {
 	sets := make([]storage.ChunkSeriesSet, len(received))
 	for i, set := range received {
 		sets[i] = set
@@ -247,7 +247,7 @@ func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, recei
 			meta, more, err = missing.WriteBlock(ctx, dir)
 			samples = meta.Stats.NumSamples
 			blockdir.Fetched.Mark(&meta)
-			blockdir.MarkShipped(&meta, prom.SharedBucket(received))
+			blockdir.MarkShipped(&meta, read.SharedBucket(received))
 			return meta, err
 		})
 		if err != nil {

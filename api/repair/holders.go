@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -176,7 +176,7 @@ func (f *holderFetch) silentNodes(view coverage.View, stores ...ring.Store) (nod
 // had not responded. The local store is evaluated in the same way as for a query.
 func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.Health) (copies []coverage.Copy) {
 	if s == f.self {
-		answer := prom.StoreAnswer(nil, f.cfg.Data.Status(key))
+		answer := read.StoreAnswer(nil, f.cfg.Data.Status(key))
 		answer.Watermarks = f.cfg.Watermarks.Answer(key)
 		own := coverage.CopyOf(s, answer, f.st.ReachOf(f.st.TenantWithData(key.Tenant)))
 		own.Silent = own.Silent || !f.announced[f.cfg.Node]

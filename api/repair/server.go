@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
@@ -68,7 +68,7 @@ type Server struct {
 	misses Misses
 	kept   *adopted.Stores // stores kept for departed nodes; may be nil
 	// The shippedTo field reports which samples of this node are in the bucket. It may be nil.
-	shippedTo prom.ShippedTo
+	shippedTo read.ShippedTo
 	// digestSem allows one digest computation at a time, so that other members cannot saturate this
 	// node's CPUs.
 	digestSem chan struct{}
@@ -82,7 +82,7 @@ func NewServer(state func() *state.State, data Data, marks *Watermarks, misses M
 
 // WithBucket makes the server withhold dropped samples that the bucket has (see withholds), and
 // returns s. Call it before the first request.
-func (s *Server) WithBucket(shippedTo prom.ShippedTo) *Server {
+func (s *Server) WithBucket(shippedTo read.ShippedTo) *Server {
 	s.shippedTo = shippedTo
 	return s
 }
@@ -143,7 +143,7 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 			all, err = digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
 		}
 		<-s.digestSem
-		out.Store = prom.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
+		out.Store = read.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
 		if len(r.GetStore()) == 0 {
 			out.Store.Watermarks = watermarks
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -16,7 +16,7 @@ import (
 func TestAFetchedBlockIsShippedOnlyIfAllItsSourcesAre(t *testing.T) {
 	// The helper "in" returns a callback that reports the samples as uploaded to the bucket on its first
 	// calls (as many as the calls argument), and as not uploaded afterwards.
-	in := func(bucket string, calls int64) prom.ShippedTo {
+	in := func(bucket string, calls int64) read.ShippedTo {
 		var called atomic.Int64
 		return func(tsdb.Key, int64, int64) string {
 			if called.Add(1) > calls {
@@ -27,7 +27,7 @@ func TestAFetchedBlockIsShippedOnlyIfAllItsSourcesAre(t *testing.T) {
 	}
 	const always = 1000
 	for name, c := range map[string]struct {
-		n1, n3  prom.ShippedTo
+		n1, n3  read.ShippedTo
 		shipped bool
 	}{
 		"both have uploaded":           {in("b", always), in("b", always), true},
@@ -44,7 +44,7 @@ func TestAFetchedBlockIsShippedOnlyIfAllItsSourcesAre(t *testing.T) {
 				from := time.Now().Add(-time.Hour).Truncate(time.Minute)
 				b.write(0, from, 30, "n2", "n3")
 				b.write(1, from, 30, "n2", "n1")
-				for i, to := range map[int]prom.ShippedTo{0: c.n1, 2: c.n3} {
+				for i, to := range map[int]read.ShippedTo{0: c.n1, 2: c.n3} {
 					b.nodes[i].reader.ReportShipped(to)
 				}
 				b.fetchFromAll(from.UnixMilli(), func(chunkenc.Iterator) {})

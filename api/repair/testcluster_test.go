@@ -24,7 +24,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/api/custody"
-	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -57,7 +57,7 @@ type testNode struct {
 	*apitest.Node
 	missed *fakeMisses
 	healer *Healer
-	reader *prom.Reader
+	reader *read.Reader
 
 	keptDir   string
 	kept      *adopted.Stores
@@ -142,7 +142,7 @@ func (b *testCluster) slowState() *state.State {
 // serve makes a node's store and the given Repair service reachable for the other nodes.
 func (b *testCluster) serve(p *testNode, service peerpb.RepairServer, opts ...grpc.ServerOption) {
 	srv := grpc.NewServer(append(opts, grpc.WaitForHandlers(true))...)
-	p.reader = prom.NewReader(p.ID, b.State, p.DB, nil)
+	p.reader = read.NewReader(p.ID, b.State, p.DB, nil)
 	p.reader.ReadAdopted(p.custodian)
 	p.reader.ReportWatermarks(p.marks.Answer)
 	p.reader.Register(srv)

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
-	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
@@ -82,7 +82,7 @@ func (f *windowFetch) poll(ctx context.Context, d dispute, each func(conflict) e
 	for _, m := range st.Members() {
 		copies[ring.Store(m.GetStore())] = []coverage.Copy{{Node: ring.Store(m.GetStore()), Silent: true}}
 	}
-	copies[self] = []coverage.Copy{coverage.CopyOf(self, prom.StoreAnswer(nil, f.cfg.Data.Status(d.key)), st.ReachOf(tenant))}
+	copies[self] = []coverage.Copy{coverage.CopyOf(self, read.StoreAnswer(nil, f.cfg.Data.Status(d.key)), st.ReachOf(tenant))}
 	holders := coverage.Stores(st, tenant, period)
 	for _, p := range f.peers(st) {
 		if f.timedOut[p.node] || !holders[p.store] && !slices.Contains(d.sources, p.node) {
@@ -122,8 +122,8 @@ func (f *windowFetch) requestVotes(ctx context.Context, p peer, d dispute, perio
 	if err != nil {
 		return nil, nil, err
 	}
-	request := func(slots ring.SlotSet) (*prom.RemoteSeries, error) {
-		return prom.SelectRemote(ctx, timeoutConn{conn, cmp.Or(f.recvTimeout, defaultRecvTimeout)}, &peerpb.SelectRequest{
+	request := func(slots ring.SlotSet) (*read.RemoteSeries, error) {
+		return read.SelectRemote(ctx, timeoutConn{conn, cmp.Or(f.recvTimeout, defaultRecvTimeout)}, &peerpb.SelectRequest{
 			Tenant: d.key.Tenant, Incarnation: d.key.Incarnation, MinTime: period.Begin, MaxTime: period.End,
 			Matchers: []*peerpb.Matcher{{}}, Slots: &peerpb.Slots{Total: uint32(slots.Total), Set: slots.Bits}, MarkCopies: true,
 		})

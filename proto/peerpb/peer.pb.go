@@ -706,7 +706,7 @@ type SelectRequest struct {
 	// version 4.
 	Slots *Slots `protobuf:"bytes,8,opt,name=slots,proto3" json:"slots,omitempty"`
 	// Fingerprints of the chunks that the caller already has, or of its series with skip_chunks (see
-	// api/prom/known.go). The server may omit them, and may send empty responses to show progress.
+	// cluster/read/known.go). The server may omit them, and may send empty responses to show progress.
 	// Older releases send everything.
 	Known []byte `protobuf:"bytes,9,opt,name=known,proto3" json:"known,omitempty"`
 	// The ULID of a block, 16 bytes. If it is set, the response has all series of that block, with the

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/api/members"
-	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ship"
@@ -41,7 +41,7 @@ type Members struct {
 }
 
 // Connect registers the handlers through which other members call the local shipper.
-func (m *Members) Connect(local *ship.Shipper, group *members.Group, reader *prom.Reader, dial Dial, st func() *state.State) {
+func (m *Members) Connect(local *ship.Shipper, group *members.Group, reader *read.Reader, dial Dial, st func() *state.State) {
 	m.self, m.dial, m.state = group.Self(), dial, st
 	m.offers = members.Handle(group, "ship-offer", func(context.Context, struct{}) (ship.Offer, error) {
 		return local.Offer(), nil
@@ -105,7 +105,7 @@ func (m *Members) OpenBlock(ctx context.Context, node string, key tsdb.Key, id u
 	if err != nil {
 		return nil, err
 	}
-	return prom.SelectRemote(ctx, repair.WithRecvTimeout(conn), &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:]})
+	return read.SelectRemote(ctx, repair.WithRecvTimeout(conn), &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:]})
 }
 
 // MarkShipped implements ship.Members.

@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"errors"
@@ -25,20 +25,20 @@ const (
 	chunkMinTime, chunkMaxTime, chunkFormat, chunkData    = 1, 2, 3, 4
 )
 
-// selectResponse is an encoded peerpb.SelectResponse. Series decoded from it point into its memory.
-type selectResponse []byte
+// EncodedResponse is an encoded peerpb.SelectResponse. Series decoded from it point into its memory.
+type EncodedResponse []byte
 
 // callOptions holds the gRPC options for read calls to other members.
 var callOptions = []grpc.CallOption{
 	grpc.MaxCallRecvMsgSize(maxResponse), grpc.ForceCodecV2(codec{encoding.GetCodecV2(protocodec.Name)}),
 }
 
-// codec wraps the protobuf codec. It does not decode a selectResponse, but copies the bytes into
+// codec wraps the protobuf codec. It does not decode a EncodedResponse, but copies the bytes into
 // the response's existing buffer.
 type codec struct{ encoding.CodecV2 }
 
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if r, ok := v.(*selectResponse); ok {
+	if r, ok := v.(*EncodedResponse); ok {
 		*r = slices.Grow((*r)[:0], data.Len())[:data.Len()]
 		data.CopyTo(*r)
 		return nil
@@ -51,32 +51,32 @@ var (
 	errChunk = errors.New("malformed chunk")
 )
 
-// batch holds one encoded response and the series that end in it, which point into its memory. A
+// Batch holds one encoded response and the series that end in it, which point into its memory. A
 // batch can be reused for another response once its series have been read.
-type batch struct {
-	encoded   selectResponse
-	series    []dedup.Series
+type Batch struct {
+	Encoded   EncodedResponse
+	Series    []dedup.Series
 	chunks    []dedup.Chunk // backing array for the chunks of all series in the batch
-	charged   int64         // bytes of query memory that stay reserved until the batch has been read
+	Charged   int64         // bytes of query memory that stay reserved until the batch has been read
 	shippedTo []byte        // ID of the bucket that already holds these samples; see peerpb.SelectResponse
 }
 
-// decoder decodes responses into series. The last series of a response may continue in the next
+// Decoder decodes responses into series. The last series of a response may continue in the next
 // response, so it is copied and becomes the first series of the next batch.
-type decoder struct {
-	period     dedup.Period
-	partial    []dedup.Series // last series of the previous response, if any
-	provenance *peerpb.Provenance
+type Decoder struct {
+	Period     dedup.Period
+	Partial    []dedup.Series // last series of the previous response, if any
+	Provenance *peerpb.Provenance
 }
 
-// decode parses the series in a batch and returns their estimated memory use in bytes.
-func (d *decoder) decode(b *batch) (size int64, err error) {
-	b.series, b.chunks, b.shippedTo = append(b.series[:0], d.partial...), b.chunks[:0], nil
-	err = field.Each(b.encoded, func(n field.Number, _ uint64, body []byte) error {
+// Decode parses the series in a batch and returns their estimated memory use in bytes.
+func (d *Decoder) Decode(b *Batch) (size int64, err error) {
+	b.Series, b.chunks, b.shippedTo = append(b.Series[:0], d.Partial...), b.chunks[:0], nil
+	err = field.Each(b.Encoded, func(n field.Number, _ uint64, body []byte) error {
 		switch n {
 		case responseProvenance:
-			d.provenance = &peerpb.Provenance{}
-			return d.provenance.UnmarshalVT(body)
+			d.Provenance = &peerpb.Provenance{}
+			return d.Provenance.UnmarshalVT(body)
 		case responseShippedTo:
 			b.shippedTo = body
 		case responseSeries:
@@ -85,25 +85,25 @@ func (d *decoder) decode(b *batch) (size int64, err error) {
 		}
 		return nil
 	})
-	if err != nil || len(b.series) == 0 {
+	if err != nil || len(b.Series) == 0 {
 		return 0, err
 	}
-	last, copied := b.series[len(b.series)-1], 0
-	if len(b.series) == len(d.partial) { // the response only continued the previous series, whose earlier chunks are already copied
-		copied = len(d.partial[0].Chunks)
+	last, copied := b.Series[len(b.Series)-1], 0
+	if len(b.Series) == len(d.Partial) { // the response only continued the previous series, whose earlier chunks are already copied
+		copied = len(d.Partial[0].Chunks)
 	} else {
 		last.Lset, last.Chunks = last.Lset.Copy(), slices.Clone(last.Chunks)
 	}
 	for i := copied; i < len(last.Chunks); i++ {
 		last.Chunks[i].Data = slices.Clone(last.Chunks[i].Data)
 	}
-	b.series, d.partial = b.series[:len(b.series)-1], append(d.partial[:0], last)
+	b.Series, d.Partial = b.Series[:len(b.Series)-1], append(d.Partial[:0], last)
 	return size + int64(len(b.chunks))*dedup.ChunkCost, nil
 }
 
 // series decodes one Series message, which either continues the last series of the batch or starts
 // a new series.
-func (d *decoder) series(b *batch, body []byte) error {
+func (d *Decoder) series(b *Batch, body []byte) error {
 	var name []byte
 	from := len(b.chunks)
 	err := field.Each(body, func(n field.Number, _ uint64, body []byte) error {
@@ -125,8 +125,8 @@ func (d *decoder) series(b *batch, body []byte) error {
 		return fmt.Errorf("series %s: %w", ls, err)
 	}
 	read := slices.Clip(b.chunks[from:])
-	if len(b.series) > 0 {
-		before := &b.series[len(b.series)-1]
+	if len(b.Series) > 0 {
+		before := &b.Series[len(b.Series)-1]
 		switch order := labels.Compare(ls, before.Lset); {
 		case order < 0:
 			return fmt.Errorf("%w: %s after %s", errOrder, ls, before.Lset)
@@ -135,7 +135,7 @@ func (d *decoder) series(b *batch, body []byte) error {
 			return nil
 		}
 	}
-	b.series = append(b.series, dedup.Series{Lset: ls, Chunks: read, Period: d.period})
+	b.Series = append(b.Series, dedup.Series{Lset: ls, Chunks: read, Period: d.Period})
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"cmp"
@@ -80,8 +80,9 @@ func (r *Reader) LimitMemory(memory *budget.Memory) { r.memory = memory }
 // Register adds the service to the gRPC server of the cluster port.
 func (r *Reader) Register(to grpc.ServiceRegistrar) { peerpb.RegisterReadServer(to, r) }
 
+// Sizes in bytes.
 const (
-	batchBytes = 30 << 10 // target size of one response; above 32 KiB, gRPC takes and clears a 1 MiB buffer
+	BatchBytes = 30 << 10 // target size of one response; above 32 KiB, gRPC takes and clears a 1 MiB buffer
 	seriesCost = 64       // estimated size of a series, excluding labels and chunks
 )
 
@@ -113,7 +114,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	defer borrowed.Close()
 	lookups := r.memory.Open(req.Tenant)
 	defer lookups.Close()
-	ms, err := budget.ParseMatchers(lookups, req.Matchers, matchTypes)
+	ms, err := budget.ParseMatchers(lookups, req.Matchers, MatchTypes)
 	if err != nil {
 		return err
 	}
@@ -125,7 +126,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 		req.Known = nil
 	}
 	if req.Limit <= 0 && req.Slots == nil { // read ahead only if every series that the TSDB finds will be used
-		ctx = tsdb.WithReadAhead(ctx, borrowed, fingerprintSet(req.Known).unwanted())
+		ctx = tsdb.WithReadAhead(ctx, borrowed, FingerprintSet(req.Known).unwanted())
 	}
 	if req.MarkCopies {
 		ctx = vote.WithMarkedCopies(ctx)
@@ -136,7 +137,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
 		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit, known: req.Known, lastSent: time.Now()}
-		return b.sendAll(ctx, filter(lookups.Querier(q).Select(ctx, true, selectHints(req), ms...)))
+		return b.sendAll(ctx, filter(lookups.Querier(q).Select(ctx, true, SelectHints(req), ms...)))
 	})
 	if err != nil {
 		return err
@@ -147,10 +148,10 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 // forRepair is the context key that marks a read as a repair or backfill fetch by another store.
 type forRepair struct{}
 
-// selectHints returns the TSDB hints for a request. The limit is not passed on, because the TSDB
+// SelectHints returns the TSDB hints for a request. The limit is not passed on, because the TSDB
 // would return arbitrary series, and every member must send its first series in label order for the
 // merged result to be correct. Chunks may overlap, since the requester merges them anyway.
-func selectHints(req *peerpb.SelectRequest) *storage.SelectHints {
+func SelectHints(req *peerpb.SelectRequest) *storage.SelectHints {
 	hints := &storage.SelectHints{Start: req.MinTime, End: req.MaxTime, DisableTrimming: true, Func: tsdb.AsStored}
 	if req.SkipChunks {
 		hints.Func = "series"
@@ -164,26 +165,27 @@ func (r *Reader) withTenant(ctx context.Context, key tsdb.Key, mint, maxt int64,
 	// Sending the header signals to the requesting member that this node is alive, however long the
 	// read takes. It fails for local queries, which do not need it.
 	_ = grpc.SendHeader(ctx, nil)
-	q, stores, err := r.open(ctx, key, mint, maxt)
+	q, stores, err := r.Open(ctx, key, mint, maxt)
 	if err != nil {
 		return nil, err
 	}
-	defer r.close(q, key)
+	defer r.Release(q, key)
 	if err := f(q); err != nil {
 		return nil, budget.StatusError(ctx, "read tenant "+key.Tenant, err)
 	}
 	return &peerpb.Provenance{Stores: stores, Revision: r.state().Revision()}, nil
 }
 
-func (r *Reader) close(q storage.ChunkQuerier, key tsdb.Key) {
+// Release closes a querier that Open has returned.
+func (r *Reader) Release(q storage.ChunkQuerier, key tsdb.Key) {
 	if err := q.Close(); err != nil {
 		r.log.Warn("failed to close querier", "tenant", key.Tenant, "err", err)
 	}
 }
 
-// open returns a querier for a tenant, and the status of each store that it covers, including the
+// Open returns a querier for a tenant, and the status of each store that it covers, including the
 // time ranges in which the store may have lost samples.
-func (r *Reader) open(ctx context.Context, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, []*peerpb.StoreAnswer, error) {
+func (r *Reader) Open(ctx context.Context, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, []*peerpb.StoreAnswer, error) {
 	// List the departed nodes' stores before opening any of them, because their blocks may be
 	// removed in the meantime if this node is no longer assigned to keep them.
 	var keptStores []adopted.SealedStore
@@ -239,7 +241,7 @@ func (r *Reader) openTenant(ctx context.Context, key tsdb.Key, mint, maxt int64)
 	if ctx.Value(forRepair{}) != nil {
 		open = r.data.RepairQuerier
 	}
-	pollState(ctx, func() bool {
+	PollState(ctx, func() bool {
 		q, err = open(key, mint, maxt)
 		if !errors.Is(err, tsdb.ErrUnknownTenant) {
 			return true
@@ -265,7 +267,7 @@ func (r *Reader) LabelValues(ctx context.Context, req *peerpb.LabelsRequest) (*p
 // names no label. It closes the account.
 func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest, account *budget.Account) (*peerpb.LabelsResponse, error) {
 	defer account.Close()
-	ms, err := budget.ParseMatchers(account, req.Matchers, matchTypes)
+	ms, err := budget.ParseMatchers(account, req.Matchers, MatchTypes)
 	if err != nil {
 		return nil, err
 	}
@@ -301,3 +303,22 @@ func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest, account 
 	}
 	return out, nil
 }
+
+// PollState calls the done function every 5ms until it returns true, for at most one second.
+// Control state changes reach live nodes in a fraction of that time.
+func PollState(ctx context.Context, done func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for !done() {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Status returns the status of a tenant in this node's own store.
+func (r *Reader) Status(key tsdb.Key) tsdb.Status { return r.data.Status(key) }

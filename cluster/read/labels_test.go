@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"strings"
@@ -20,7 +20,7 @@ func TestLabelBytesMatchPrometheusLayout(t *testing.T) {
 		if labels.ImplementationName == "stringlabels" {
 			require.Equal(t, string(ls.Bytes(nil)), string(b))
 		}
-		back, err := labelsOf(b)
+		back, err := LabelsOf(b)
 		require.NoError(t, err)
 		require.True(t, labels.Equal(ls, back))
 	}
@@ -32,7 +32,7 @@ func FuzzLabelsOf(f *testing.F) {
 	f.Add([]byte{1, 'a', 255, 255, 255, 255})
 	f.Add([]byte{0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		ls, err := labelsOf(b)
+		ls, err := LabelsOf(b)
 		if err != nil {
 			return
 		}
@@ -41,7 +41,7 @@ func FuzzLabelsOf(f *testing.F) {
 			require.Less(t, before, l.Name)
 			before = l.Name
 		})
-		again, err := labelsOf(tsdb.LabelBytes(ls))
+		again, err := LabelsOf(tsdb.LabelBytes(ls))
 		require.NoError(t, err)
 		require.True(t, labels.Equal(ls, again))
 	})

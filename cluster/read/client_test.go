@@ -1,10 +1,11 @@
-package prom
+package read
 
 import (
 	"context"
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -41,31 +42,31 @@ func (s *slowStore) Exemplars(context.Context, tsdb.Key, int64, int64, ...[]*lab
 func (s *slowStore) Metadata(context.Context, tsdb.Key) ([]tsdb.Metadata, error) { return nil, nil }
 
 // memberBehind returns a client that reaches member n2 through conn.
-func memberBehind(conn *grpc.ClientConn) *memberClient {
-	return &memberClient{
-		self: "n1", timeout: 10 * time.Second, now: time.Now,
-		dial: func(context.Context, string) (*grpc.ClientConn, error) { return conn, nil },
+func memberBehind(conn *grpc.ClientConn) *Client {
+	return &Client{
+		Self: "n1", Timeout: 10 * time.Second, Now: time.Now,
+		Dial: func(context.Context, string) (*grpc.ClientConn, error) { return conn, nil },
 	}
 }
 
 // The reads map has one entry for each kind of read request that members send to each other.
-var reads = map[string]func(ctx context.Context, m *memberClient) error{
-	"select": func(ctx context.Context, m *memberClient) error {
-		return m.selectSeries(ctx, "n2", &peerpb.SelectRequest{}, func(*selectResponse) error { return nil })
+var reads = map[string]func(ctx context.Context, m *Client) error{
+	"select": func(ctx context.Context, m *Client) error {
+		return m.SelectSeries(ctx, "n2", &peerpb.SelectRequest{}, func(*EncodedResponse) error { return nil })
 	},
-	"exemplars": func(ctx context.Context, m *memberClient) error {
-		return m.fetchExemplars(ctx, "n2", &peerpb.ExemplarsRequest{}, nil, func(*peerpb.ExemplarsResponse) error { return nil })
+	"exemplars": func(ctx context.Context, m *Client) error {
+		return m.FetchExemplars(ctx, "n2", &peerpb.ExemplarsRequest{}, nil, func(*peerpb.ExemplarsResponse) error { return nil })
 	},
-	"names": func(ctx context.Context, m *memberClient) error {
-		_, err := m.fetchLabels(ctx, "n2", &peerpb.LabelsRequest{}, nil)
+	"names": func(ctx context.Context, m *Client) error {
+		_, err := m.FetchLabels(ctx, "n2", &peerpb.LabelsRequest{}, nil)
 		return err
 	},
-	"values": func(ctx context.Context, m *memberClient) error {
-		_, err := m.fetchLabels(ctx, "n2", &peerpb.LabelsRequest{Name: "a"}, nil)
+	"values": func(ctx context.Context, m *Client) error {
+		_, err := m.FetchLabels(ctx, "n2", &peerpb.LabelsRequest{Name: "a"}, nil)
 		return err
 	},
-	"metadata": func(ctx context.Context, m *memberClient) error {
-		_, err := m.fetchMetadata(ctx, "n2", &peerpb.MetadataRequest{})
+	"metadata": func(ctx context.Context, m *Client) error {
+		_, err := m.FetchMetadata(ctx, "n2", &peerpb.MetadataRequest{})
 		return err
 	},
 }
@@ -107,4 +108,18 @@ func TestAHungMemberSlowsOneReadDown(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAMemberGetsTimeToReceiveFingerprints(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Client{Timeout: 10 * time.Second, Now: time.Now, Dial: func(ctx context.Context, _ string) (*grpc.ClientConn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}}
+		for _, want := range []time.Duration{22 * time.Second, time.Second} { // after a timeout, a member gets no extra time to receive the chunk fingerprints in a large request
+			began := time.Now()
+			require.ErrorIs(t, m.SelectSeries(t.Context(), "n2", &peerpb.SelectRequest{Known: make([]byte, 12<<20)}, nil), errMemberTimeout)
+			require.Equal(t, want, time.Since(began))
+		}
+	})
 }

@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"context"
@@ -28,33 +28,33 @@ const maxResponse = 64 << 20
 // hungPenalty is how long a member gets a reduced timeout after it has timed out.
 const hungPenalty = 30 * time.Second
 
-// memberClient reads from the members' stores: directly for this node, and over gRPC for all
+// Client reads from the members' stores: directly for this node, and over gRPC for all
 // others.
-type memberClient struct {
-	self    string
-	local   *Reader
-	dial    Dial
-	timeout time.Duration
-	now     func() time.Time
+type Client struct {
+	Self    string
+	Local   *Reader
+	Dial    Dial
+	Timeout time.Duration
+	Now     func() time.Time
 
 	mu          sync.Mutex
 	lastTimeout map[string]time.Time // time of each member's last timeout
 }
 
-// timeoutFor returns how long to wait for a member's first response. A member that timed out
+// TimeoutFor returns how long to wait for a member's first response. A member that timed out
 // recently gets a tenth of the normal timeout, so that it does not slow down every query.
-func (m *memberClient) timeoutFor(node string) time.Duration {
+func (m *Client) TimeoutFor(node string) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if t, ok := m.lastTimeout[node]; ok && m.now().Sub(t) < hungPenalty {
-		return max(m.timeout/10, time.Millisecond)
+	if t, ok := m.lastTimeout[node]; ok && m.Now().Sub(t) < hungPenalty {
+		return max(m.Timeout/10, time.Millisecond)
 	}
-	return m.timeout
+	return m.Timeout
 }
 
 // recordOutcome records whether a member is hung. A member that responded at all is not considered
 // hung, however long the read took.
-func (m *memberClient) recordOutcome(node string, alive bool, err error) {
+func (m *Client) recordOutcome(node string, alive bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -64,34 +64,34 @@ func (m *memberClient) recordOutcome(node string, alive bool, err error) {
 		if m.lastTimeout == nil {
 			m.lastTimeout = map[string]time.Time{}
 		}
-		m.lastTimeout[node] = m.now()
+		m.lastTimeout[node] = m.Now()
 	}
 }
 
-// selectSeries runs a select on another node and calls handle for each response, in order. An error
+// SelectSeries runs a select on another node and calls handle for each response, in order. An error
 // means that the result is incomplete.
-func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, handle func(*selectResponse) error) error {
-	if len(req.Known) > 0 && m.timeoutFor(node) < m.timeout { // a member that timed out recently gets a shorter timeout, which leaves no time to transfer the fingerprints, so omit them
+func (m *Client) SelectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, handle func(*EncodedResponse) error) error {
+	if len(req.Known) > 0 && m.TimeoutFor(node) < m.Timeout { // a member that timed out recently gets a shorter timeout, which leaves no time to transfer the fingerprints, so omit them
 		req = proto.CloneOf(req)
 		req.Known = nil
 	}
 	return call(ctx, m, node, peerpb.Read_Select_FullMethodName, req, handle)
 }
 
-// fetchExemplars requests exemplars from a node and calls handle for each response, in order. An
+// FetchExemplars requests exemplars from a node and calls handle for each response, in order. An
 // error means that the result is incomplete. A read of this node charges the query's account.
-func (m *memberClient) fetchExemplars(ctx context.Context, node string, req *peerpb.ExemplarsRequest, account *budget.Account, handle func(*peerpb.ExemplarsResponse) error) error {
-	if node == m.self {
-		return m.local.readExemplars(ctx, req, account.Part(), handle)
+func (m *Client) FetchExemplars(ctx context.Context, node string, req *peerpb.ExemplarsRequest, account *budget.Account, handle func(*peerpb.ExemplarsResponse) error) error {
+	if node == m.Self {
+		return m.Local.readExemplars(ctx, req, account.Part(), handle)
 	}
 	return call(ctx, m, node, peerpb.Read_Exemplars_FullMethodName, req, handle)
 }
 
-// fetchLabels requests label names from a node, or the values of the label named in the request. A
+// FetchLabels requests label names from a node, or the values of the label named in the request. A
 // read of this node charges the query's account.
-func (m *memberClient) fetchLabels(ctx context.Context, node string, req *peerpb.LabelsRequest, account *budget.Account) (out *peerpb.LabelsResponse, err error) {
-	if node == m.self {
-		return m.local.labels(ctx, req, account.Part())
+func (m *Client) FetchLabels(ctx context.Context, node string, req *peerpb.LabelsRequest, account *budget.Account) (out *peerpb.LabelsResponse, err error) {
+	if node == m.Self {
+		return m.Local.labels(ctx, req, account.Part())
 	}
 	method := peerpb.Read_LabelValues_FullMethodName
 	if req.Name == "" {
@@ -101,10 +101,10 @@ func (m *memberClient) fetchLabels(ctx context.Context, node string, req *peerpb
 	return out, err
 }
 
-// fetchMetadata requests metric metadata from a node.
-func (m *memberClient) fetchMetadata(ctx context.Context, node string, req *peerpb.MetadataRequest) (out *peerpb.MetadataResponse, err error) {
-	if node == m.self {
-		return m.local.Metadata(ctx, req)
+// FetchMetadata requests metric metadata from a node.
+func (m *Client) FetchMetadata(ctx context.Context, node string, req *peerpb.MetadataRequest) (out *peerpb.MetadataResponse, err error) {
+	if node == m.Self {
+		return m.Local.Metadata(ctx, req)
 	}
 	err = call(ctx, m, node, peerpb.Read_Metadata_FullMethodName, req, func(resp *peerpb.MetadataResponse) error { out = resp; return nil })
 	return out, err
@@ -118,13 +118,13 @@ func sendingTime(req any) time.Duration {
 	return time.Duration(len(selection.GetKnown())) * time.Second / bytesPerSecond
 }
 
-// call sends a request to a node and calls handle for each response, in order. A selectResponse is
+// call sends a request to a node and calls handle for each response, in order. A EncodedResponse is
 // reused for the next message, so handle may swap in another buffer. The call is canceled if the
 // node sends nothing for too long.
-func call[T any](ctx context.Context, m *memberClient, node, method string, req any, handle func(*T) error) error {
+func call[T any](ctx context.Context, m *Client, node, method string, req any, handle func(*T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(m.timeoutFor(node)+sendingTime(req), func() { cancel(errMemberTimeout) })
+	timer := time.AfterFunc(m.TimeoutFor(node)+sendingTime(req), func() { cancel(errMemberTimeout) })
 	defer timer.Stop()
 	alive, err := receive(ctx, m, node, method, req, timer, handle)
 	if err != nil && errors.Is(context.Cause(ctx), errMemberTimeout) {
@@ -142,8 +142,8 @@ func call[T any](ctx context.Context, m *memberClient, node, method string, req 
 // shows that the member is alive. Members send the header as soon as they have received the request;
 // older releases send it with the first response. The timeout is paused while the handle callback
 // runs.
-func receive[T any](ctx context.Context, m *memberClient, node, method string, req any, timer *time.Timer, handle func(*T) error) (alive bool, err error) {
-	conn, err := m.dial(ctx, node)
+func receive[T any](ctx context.Context, m *Client, node, method string, req any, timer *time.Timer, handle func(*T) error) (alive bool, err error) {
+	conn, err := m.Dial(ctx, node)
 	if err != nil {
 		return false, err
 	}
@@ -156,7 +156,7 @@ func receive[T any](ctx context.Context, m *memberClient, node, method string, r
 	}
 	if head, _ := stream.Header(); head != nil { // ignore the error here, because RecvMsg returns it too
 		alive = true
-		timer.Reset(m.timeout)
+		timer.Reset(m.Timeout)
 	}
 	for resp := new(T); ; {
 		if err := stream.RecvMsg(resp); errors.Is(err, io.EOF) {
@@ -168,8 +168,8 @@ func receive[T any](ctx context.Context, m *memberClient, node, method string, r
 		if err := handle(resp); err != nil {
 			return alive, err
 		}
-		timer.Reset(m.timeout)
-		if _, reused := any(resp).(*selectResponse); !reused {
+		timer.Reset(m.Timeout)
+		if _, reused := any(resp).(*EncodedResponse); !reused {
 			resp = new(T)
 		}
 	}

@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"fmt"
@@ -31,7 +31,7 @@ func (s *largeSeries) RecvMsg(into any) (err error) {
 			Chunks: []*peerpb.Chunk{{Encoding: uint32(chunkenc.EncHistogram), Data: make([]byte, 256<<10)}},
 		})
 	}
-	*into.(*selectResponse), err = resp.MarshalVT()
+	*into.(*EncodedResponse), err = resp.MarshalVT()
 	return err
 }
 

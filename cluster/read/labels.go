@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"errors"
@@ -17,8 +17,8 @@ const longLength = 255
 
 var errLabels = errors.New("malformed label bytes")
 
-// labelsOf decodes labels in canonical form into a copy.
-func labelsOf(b []byte) (labels.Labels, error) { return viewLabels(string(b)) }
+// LabelsOf decodes labels in canonical form into a copy.
+func LabelsOf(b []byte) (labels.Labels, error) { return viewLabels(string(b)) }
 
 // viewLabels validates labels in canonical form, and returns labels that share the input's memory.
 func viewLabels(all string) (labels.Labels, error) {

@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"context"
@@ -29,7 +29,7 @@ func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest
 	defer account.Close()
 	selectors := make([][]*labels.Matcher, 0, len(req.Selectors))
 	for _, s := range req.Selectors {
-		ms, err := budget.ParseMatchers(account, s.GetMatchers(), matchTypes)
+		ms, err := budget.ParseMatchers(account, s.GetMatchers(), MatchTypes)
 		if err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest
 	return send(&peerpb.ExemplarsResponse{Provenance: provenance})
 }
 
-// sendExemplars sends exemplars in responses of about batchBytes.
+// sendExemplars sends exemplars in responses of about BatchBytes.
 func sendExemplars(all []exemplar.QueryResult, send func(*peerpb.ExemplarsResponse) error) error {
 	out, bytes := &peerpb.ExemplarsResponse{}, 0
 	for _, found := range all {
@@ -59,7 +59,7 @@ func sendExemplars(all []exemplar.QueryResult, send func(*peerpb.ExemplarsRespon
 		out.Series = append(out.Series, one)
 		bytes += len(one.Labels) + seriesCost
 		for _, e := range found.Exemplars {
-			if bytes >= batchBytes {
+			if bytes >= BatchBytes {
 				if err := send(out); err != nil {
 					return err
 				}

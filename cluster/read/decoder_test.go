@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"math"
@@ -27,8 +27,8 @@ func FuzzDecoderReadsAsTheGeneratedCode(f *testing.F) {
 		f.Add(whole[:n])
 	}
 	f.Fuzz(func(t *testing.T, encoded []byte) {
-		d, b := decoder{}, batch{encoded: encoded}
-		_, err := d.decode(&b)
+		d, b := Decoder{}, Batch{Encoded: encoded}
+		_, err := d.Decode(&b)
 		var resp peerpb.SelectResponse
 		if resp.UnmarshalVT(encoded) != nil {
 			if len(encoded) < len(whole) && string(encoded) == string(whole[:len(encoded)]) {
@@ -48,10 +48,10 @@ func FuzzDecoderReadsAsTheGeneratedCode(f *testing.F) {
 			}
 			want[string(s.GetLabels())] = all
 		}
-		for _, s := range append(b.series, d.partial...) {
+		for _, s := range append(b.Series, d.Partial...) {
 			got[string(tsdb.LabelBytes(s.Lset))] = append([]dedup.Chunk(nil), s.Chunks...)
 		}
 		require.Equal(t, want, got)
-		require.Equal(t, resp.GetProvenance() != nil, d.provenance != nil)
+		require.Equal(t, resp.GetProvenance() != nil, d.Provenance != nil)
 	})
 }

@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 // with their chunks as stored. It receives one response at a time, as it is iterated.
 type RemoteSeries struct {
 	stream    grpc.ServerStreamingClient[peerpb.SelectResponse]
-	decoder   decoder
+	decoder   Decoder
 	buffered  []dedup.Series
 	ended     bool
 	err       error
@@ -32,7 +32,7 @@ func SelectRemote(ctx context.Context, conn grpc.ClientConnInterface, req *peerp
 	if err != nil {
 		return nil, err
 	}
-	return &RemoteSeries{stream: stream, decoder: decoder{period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}}, nil
+	return &RemoteSeries{stream: stream, decoder: Decoder{Period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}}, nil
 }
 
 // Next implements storage.ChunkSeriesSet.
@@ -47,17 +47,17 @@ func (r *RemoteSeries) Next() bool {
 }
 
 func (r *RemoteSeries) receive() {
-	var b batch // do not reuse batches: callers may keep the chunks of earlier series
-	err := r.stream.RecvMsg(&b.encoded)
+	var b Batch // do not reuse batches: callers may keep the chunks of earlier series
+	err := r.stream.RecvMsg(&b.Encoded)
 	switch {
-	case errors.Is(err, io.EOF) && r.decoder.provenance != nil:
-		r.buffered, r.ended = r.decoder.partial, true
+	case errors.Is(err, io.EOF) && r.decoder.Provenance != nil:
+		r.buffered, r.ended = r.decoder.Partial, true
 		return
 	case errors.Is(err, io.EOF):
-		err = errTruncated
+		err = ErrTruncated
 	case err == nil:
-		_, err = r.decoder.decode(&b)
-		r.buffered, r.shippedTo = b.series, string(b.shippedTo)
+		_, err = r.decoder.Decode(&b)
+		r.buffered, r.shippedTo = b.Series, string(b.shippedTo)
 	}
 	if err != nil {
 		r.err, r.ended = err, true
@@ -82,10 +82,14 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 
 // Stores returns the stores that the series came from, with the time ranges in which they may have
 // lost samples. The result is available only after all series have been read.
-func (r *RemoteSeries) Stores() []*peerpb.StoreAnswer { return r.decoder.provenance.GetStores() }
+func (r *RemoteSeries) Stores() []*peerpb.StoreAnswer { return r.decoder.Provenance.GetStores() }
 
 // Err returns the error that ended the stream early, if any.
 func (r *RemoteSeries) Err() error { return r.err }
 
 // Warnings implements storage.ChunkSeriesSet.
 func (r *RemoteSeries) Warnings() annotations.Annotations { return nil }
+
+// ErrTruncated is returned for a response stream that ended before its final message, which lists
+// the stores that the member read.
+var ErrTruncated = errors.New("response stream ended prematurely")

@@ -1,4 +1,4 @@
-package prom
+package read
 
 import (
 	"context"
@@ -13,13 +13,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// batcher splits a sorted series set into responses of about batchBytes each. A series that does
+// batcher splits a sorted series set into responses of about BatchBytes each. A series that does
 // not fit continues in the next response.
 type batcher struct {
 	send       func(*peerpb.SelectResponse) error
 	labelsOnly bool // whether to omit chunks
 	limit      int64
-	known      fingerprintSet // fingerprints of the series and chunks to omit, because the querying node already has them
+	known      FingerprintSet // fingerprints of the series and chunks to omit, because the querying node already has them
 	lastSent   time.Time
 
 	encoded, series, chunk []byte // encoding buffers for the current response, series and chunk
@@ -48,7 +48,7 @@ func (b *batcher) sendAll(ctx context.Context, set storage.ChunkSeriesSet) error
 func (b *batcher) add(s storage.ChunkSeries, it chunks.Iterator) (chunks.Iterator, error) {
 	name := tsdb.LabelBytes(s.Labels())
 	b.series = field.AppendBytes(b.series[:0], seriesLabels, name)
-	named, series := len(b.series), b.known.ofSeries(s.Labels())
+	named, series := len(b.series), b.known.OfSeries(s.Labels())
 	if b.labelsOnly {
 		if b.known.has(series) {
 			return it, b.keepAlive()
@@ -60,7 +60,7 @@ func (b *batcher) add(s storage.ChunkSeries, it chunks.Iterator) (chunks.Iterato
 		if b.known.hasChunk(series, m.Chunk) {
 			continue
 		}
-		if len(b.series) > named && len(b.encoded)+len(b.series) >= batchBytes {
+		if len(b.series) > named && len(b.encoded)+len(b.series) >= BatchBytes {
 			if err := b.endSeries(); err != nil {
 				return it, err
 			}
@@ -96,7 +96,7 @@ func (b *batcher) keepAlive() error {
 
 // endSeries adds the current series to the response, and sends the response if it is full.
 func (b *batcher) endSeries() error {
-	if b.encoded = field.AppendBytes(b.encoded, responseSeries, b.series); len(b.encoded) < batchBytes {
+	if b.encoded = field.AppendBytes(b.encoded, responseSeries, b.series); len(b.encoded) < BatchBytes {
 		return b.keepAlive()
 	}
 	return b.flush()
