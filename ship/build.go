@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/storage"
 
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -116,12 +117,24 @@ func (s *Shipper) awaitedVoters(j job) (nodes []string) {
 	return nodes
 }
 
-// lacksVoters reports whether the awaited members without an input could outvote the inputs.
-func (s *Shipper) lacksVoters(j job, inputs []input) bool {
+// checkVoters returns errNoVote if the awaited members without a voting input could outvote the inputs,
+// alone or by joining a minority.
+func (s *Shipper) checkVoters(ctx context.Context, dir string, j job, inputs []input) error {
 	absent := slices.DeleteFunc(s.awaitedVoters(j), func(node string) bool {
-		return slices.ContainsFunc(inputs, func(in input) bool { return in.node == node })
+		return slices.ContainsFunc(inputs, func(in input) bool { return in.node == node && !in.Fetched })
 	})
-	return len(absent) > 0 && s.cfg.Members.CanOutvote(j.Window, absent)
+	if len(absent) > 0 && s.cfg.Members.CanOutvote(j.Window, absent) {
+		return errNoVote
+	}
+	// One vote cannot reverse a majority, and a merge with voteOnly inputs counts absent votes itself.
+	if len(absent) < 2 || slices.ContainsFunc(inputs, func(in input) bool { return in.voteOnly }) {
+		return nil
+	}
+	_, err := s.merge(ctx, dir, j, inputs, pass{dryRun: true, absent: len(absent)})
+	if errors.Is(err, merge.ErrTie) || errors.Is(err, merge.ErrOutvoted) { // the check ends at the first conflict
+		return fmt.Errorf("%w: %w", errNoVote, err)
+	}
+	return err
 }
 
 // mayWait reports whether conflicting values may still delay the window's upload.
@@ -158,6 +171,9 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 		case bucket:
 			busy = busy || h.Building
 			add(node, h)
+			if j.unconfirmedAt.After(j.absentAt[node]) {
+				j.absentAt[node] = j.unconfirmedAt
+			}
 		case "":
 			j.absentAt[node] = time.Now()
 			j.unlisted++
@@ -172,10 +188,9 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 // result holds the errors of this node's own blocks.
 func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs []input, p pass) (b built, unread, err error) {
 	for slices.ContainsFunc(inputs, s.isOwnWaiting) {
-		if s.lacksVoters(j, inputs) {
-			return built{}, unread, errNoVote
+		if err = s.checkVoters(ctx, dir, j, inputs); err == nil {
+			b, err = s.merge(ctx, dir, j, inputs, p)
 		}
-		b, err = s.merge(ctx, dir, j, inputs, p)
 		var failed *merge.InputError
 		if !errors.As(err, &failed) || ctx.Err() != nil {
 			return b, unread, err
@@ -229,8 +244,8 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		}
 		defer block.Close()
 	}
-	if p.dryRun {
-		return built{}, merge.Check(ctx, sets, o)
+	if p.dryRun { // Check counts votes only if it has a VoteOnly input
+		return built{}, merge.Check(ctx, append(sets, merge.Input{Series: storage.EmptyChunkSeriesSet(), VoteOnly: true}), o)
 	}
 	result, err := merge.Write(ctx, dir, j.id, sets, o)
 	return built{result.Block, fmt.Sprint(result.Checksum), inputs}, err

@@ -53,6 +53,9 @@ type attempt struct {
 	// absentAt holds the last time at which each member could not list or send its blocks.
 	absentAt map[string]time.Time
 	unlisted int // number of members that did not list their blocks for the last build
+	// unconfirmedAt is the last time at which the tenant could not be confirmed, as without a leader. No
+	// build starts then, so any member may have been absent unnoticed.
+	unconfirmedAt time.Time
 }
 
 // updateWindows drops shipped blocks from a tenant's waiting blocks, and groups the rest into windows.
@@ -124,6 +127,9 @@ func (s *Shipper) dueJobs(state *sourceState, forced bool) (jobs []job, blocks i
 	defer s.statesMu.Unlock()
 	for _, w := range slices.SortedFunc(maps.Keys(state.windows), func(a, b Window) int { return cmp.Compare(a.MinTime, b.MinTime) }) {
 		if a := state.windows[w]; a.due || forced {
+			if state.unconfirmed {
+				a.unconfirmedAt = time.Now()
+			}
 			jobs, blocks = append(jobs, job{Window: w, attempt: a, forced: forced}), blocks+a.blocks
 		}
 	}
