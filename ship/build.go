@@ -45,7 +45,6 @@ type input struct {
 type pass struct {
 	checkSpace func(int64) error // nil allows the use of the disk's reserve
 	dryRun     bool              // run merge.Check instead of merge.Write
-	absent     int               // see merge.Options
 }
 
 // built is a block that is ready for upload. It has no samples if the bucket already has them all.
@@ -81,7 +80,10 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	defer os.RemoveAll(dir)
 	b, unread, err := s.mergeReadable(ctx, dir, j, inputs, pass{checkSpace: s.cfg.CheckSpace})
 	if voters := s.awaitedVoters(j); errors.Is(err, errNoVote) || errors.Is(err, merge.ErrTie) && len(voters) > 0 {
-		return false, fmt.Errorf("%w: waiting for the blocks of %s; start the nodes that are down", err, strings.Join(voters, ", "))
+		if !slices.ContainsFunc(voters, func(node string) bool { return j.absent[node] }) {
+			return false, nil // their head compactions are due
+		}
+		return false, fmt.Errorf("%w: waiting for the blocks of %s; check that these nodes run and reach the bucket", err, strings.Join(voters, ", "))
 	}
 	if err != nil && ctx.Err() == nil && (j.forced || j.failures >= maxMergeFailures || errors.Is(err, merge.ErrTie)) {
 		s.log.Warn("failed to merge blocks, uploading a local block unmerged", "tenant", j.Tenant, "mint", j.MinTime, "err", err)
@@ -105,24 +107,19 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 
 var errNoVote = errors.New("too few replicas to check for conflicting values")
 
-// awaitedVoters returns the recently absent members that the window still waits for, because an upload
-// cannot be undone. A member that has just returned needs time to replay its WAL and write its block.
-func (s *Shipper) awaitedVoters(j job) (nodes []string) {
-	for node, at := range j.absentAt {
-		if s.mayWait(j) && time.Since(at) < s.cfg.builderTimeout() {
-			nodes = append(nodes, node)
-		}
+// awaitedVoters returns the absent members that the window still waits for, because an upload cannot be
+// undone.
+func (s *Shipper) awaitedVoters(j job) []string {
+	if !s.mayWait(j) {
+		return nil
 	}
-	slices.Sort(nodes)
-	return nodes
+	return slices.Sorted(maps.Keys(j.absent))
 }
 
-// checkVoters returns errNoVote if the awaited members without a voting input could outvote the inputs,
-// alone or by joining a minority.
+// checkVoters returns errNoVote if the awaited members could outvote the inputs, alone or by joining a
+// minority.
 func (s *Shipper) checkVoters(ctx context.Context, dir string, j job, inputs []input) error {
-	absent := slices.DeleteFunc(s.awaitedVoters(j), func(node string) bool {
-		return slices.ContainsFunc(inputs, func(in input) bool { return in.node == node && !in.Fetched })
-	})
+	absent := s.awaitedVoters(j)
 	if len(absent) > 0 && s.cfg.Members.CanOutvote(j.Window, absent) {
 		return errNoVote
 	}
@@ -130,7 +127,7 @@ func (s *Shipper) checkVoters(ctx context.Context, dir string, j job, inputs []i
 	if len(absent) < 2 || slices.ContainsFunc(inputs, func(in input) bool { return in.voteOnly }) {
 		return nil
 	}
-	_, err := s.merge(ctx, dir, j, inputs, pass{dryRun: true, absent: len(absent)})
+	_, err := s.merge(ctx, dir, j, inputs, pass{dryRun: true})
 	if errors.Is(err, merge.ErrTie) || errors.Is(err, merge.ErrOutvoted) { // the check ends at the first conflict
 		return fmt.Errorf("%w: %w", errNoVote, err)
 	}
@@ -165,18 +162,17 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 			inputs = append(inputs, input{node: node, HeldBlock: b})
 		}
 	}
-	j.unlisted = 0
+	j.absent = map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(others)) {
 		switch h := others[node]; h.Bucket {
 		case bucket:
 			busy = busy || h.Building
 			add(node, h)
-			if j.unconfirmedAt.After(j.absentAt[node]) {
-				j.absentAt[node] = j.unconfirmedAt
+			if h.Uncut {
+				j.absent[node] = false
 			}
 		case "":
-			j.absentAt[node] = time.Now()
-			j.unlisted++
+			j.absent[node] = true
 		}
 	}
 	add(s.cfg.Node, s.Holding(j.Window))
@@ -200,8 +196,7 @@ func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs [
 			unread = errors.Join(unread, fmt.Errorf("read block %s: %w", bad.ID, err))
 		} else {
 			s.log.Warn("failed to read a member's block, merging without that member", "tenant", j.Tenant, "member", bad.node, "block", bad.ID.String(), "err", err)
-			j.absentAt[bad.node] = time.Now()
-			p.absent++
+			j.absent[bad.node] = true
 		}
 		inputs = slices.DeleteFunc(slices.Clone(inputs), func(in input) bool { return in == bad || in.node == bad.node && in.node != s.cfg.Node })
 	}
@@ -224,7 +219,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		}
 		return p.checkSpace(needed)
 	}}
-	o.Absent, o.AwaitVotes = p.absent, len(s.awaitedVoters(j)) > 0
+	o.Absent, o.AwaitVotes = len(j.absent), len(s.awaitedVoters(j)) > 0
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(s.scratchDir(), 0o700), o.Progress(o.SegmentBytes)); err != nil && !p.dryRun {
 		return built{}, err
 	}
@@ -263,7 +258,7 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 		for i := range voters {
 			voters[i].voteOnly = voters[i] != in
 		}
-		_, _, err = s.mergeReadable(ctx, dir, j, voters, pass{dryRun: true, absent: j.unlisted})
+		_, _, err = s.mergeReadable(ctx, dir, j, voters, pass{dryRun: true})
 		switch {
 		case ctx.Err() != nil:
 			return built{}, ctx.Err()
@@ -271,7 +266,7 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 			continue
 		case errors.Is(err, merge.ErrOutvoted):
 			conflict := err
-			if b, _, err = s.mergeReadable(ctx, dir, j, voters, pass{absent: j.unlisted}); err == nil {
+			if b, _, err = s.mergeReadable(ctx, dir, j, voters, pass{}); err == nil {
 				return b, nil
 			}
 			if ctx.Err() != nil || s.mayWait(j) {

@@ -36,6 +36,7 @@ type member struct {
 	src     Source
 	bucket  *recorder
 	down    bool
+	uncut   bool // has samples in its head, until contest writes them
 	idle    bool // responds to members, but builds nothing
 }
 
@@ -55,7 +56,8 @@ func openCluster(dir string, size int) (*cluster, error) {
 		}
 		m.Shipper = New(Config{
 			Node: name, Members: peers{m}, Bucket: m.bucket, Ledger: ledger, Sources: func() []Source { return []Source{m.src} },
-			Uploads: &Uploads{Bucket: m.bucket, Cluster: func() string { return "c1" }, Store: name},
+			AwaitsCut: func(tsdb.Key, int64) bool { return m.uncut },
+			Uploads:   &Uploads{Bucket: m.bucket, Cluster: func() string { return "c1" }, Store: name},
 		})
 		c.nodes = append(c.nodes, m)
 	}

@@ -62,6 +62,8 @@ type Holding struct {
 	Blocks []HeldBlock `json:"blocks"`
 	// Building is true if the node is building an overlapping window.
 	Building bool `json:"building"`
+	// Uncut is true if the node has yet to write a block of the window, as after a restart.
+	Uncut bool `json:"uncut,omitempty"`
 }
 
 // HeldBlock is a node's local block.
@@ -107,7 +109,7 @@ func (s *Shipper) Offer() Offer {
 // within the window. The largest blocks come first. Unreadable blocks are omitted, because the scan
 // reports them.
 func (s *Shipper) Holding(w Window) Holding {
-	out := Holding{Bucket: s.bucketID()}
+	out := Holding{Bucket: s.bucketID(), Uncut: s.cfg.AwaitsCut != nil && s.cfg.AwaitsCut(w.key(), w.MaxTime-1)}
 	src, found := s.source(w.key())
 	if !found {
 		return out

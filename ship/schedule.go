@@ -50,12 +50,9 @@ type attempt struct {
 	// last reported progress.
 	awaited candidate
 	since   time.Time
-	// absentAt holds the last time at which each member could not list or send its blocks.
-	absentAt map[string]time.Time
-	unlisted int // number of members that did not list their blocks for the last build
-	// unconfirmedAt is the last time at which the tenant could not be confirmed, as without a leader. No
-	// build starts then, so any member may have been absent unnoticed.
-	unconfirmedAt time.Time
+	// absent holds the members whose votes the last build lacked. The value is true if the member could
+	// not list or send its blocks, and false if it has yet to write them.
+	absent map[string]bool
 }
 
 // updateWindows drops shipped blocks from a tenant's waiting blocks, and groups the rest into windows.
@@ -72,7 +69,7 @@ func (s *Shipper) updateWindows(state *sourceState) {
 		for ; n < len(rest) && rest[n].MinTime < w.MaxTime; n++ { // a block from before a change of the block duration may extend the window
 			w.MaxTime = max(w.MaxTime, floor(rest[n].MaxTime-1)+d)
 		}
-		a := cmp.Or(old[w], &attempt{absentAt: map[string]time.Time{}})
+		a := cmp.Or(old[w], &attempt{})
 		a.blocks, a.due = n, slices.ContainsFunc(rest[:n], func(b blockdir.Block) bool { return s.cfg.isDue(b, w.MaxTime) })
 		if state.windows == nil {
 			state.windows = map[Window]*attempt{}
@@ -127,9 +124,6 @@ func (s *Shipper) dueJobs(state *sourceState, forced bool) (jobs []job, blocks i
 	defer s.statesMu.Unlock()
 	for _, w := range slices.SortedFunc(maps.Keys(state.windows), func(a, b Window) int { return cmp.Compare(a.MinTime, b.MinTime) }) {
 		if a := state.windows[w]; a.due || forced {
-			if state.unconfirmed {
-				a.unconfirmedAt = time.Now()
-			}
 			jobs, blocks = append(jobs, job{Window: w, attempt: a, forced: forced}), blocks+a.blocks
 		}
 	}

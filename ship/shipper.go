@@ -43,6 +43,8 @@ type Config struct {
 	// Check verifies a block before it is read, and when its meta.json cannot be read. After an
 	// error, the block is not shipped. If Check is nil, blocks are assumed to be intact.
 	Check func(context.Context, Source, ulid.ULID) error
+	// AwaitsCut reports whether a tenant has samples up to maxt that are not in a block yet. It may be nil.
+	AwaitsCut func(key tsdb.Key, maxt int64) bool
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of
 	// deleted tenants cannot be distinguished from other clusters' blocks.
 	Uploads *Uploads

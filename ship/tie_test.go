@@ -13,6 +13,7 @@ import (
 
 // contest writes a block in which all samples of one series have the given value.
 func (m *member) contest(t *testing.T, mint int64, name string, value float64) {
+	m.uncut = false
 	writeSeries(t, m.src.Dir, mint, []labels.Labels{labels.FromStrings("__name__", name)}, func(int, int) float64 { return value })
 }
 
@@ -30,7 +31,7 @@ func TestAnUploadWaitsForTheReplicaThatDecidesATie(t *testing.T) {
 		c.nodes[1].contest(t, mint, "m", 5)
 		c.nodes[2].down = true
 		c.run(t, 30*time.Minute)
-		c.nodes[2].down = false
+		c.nodes[2].down, c.nodes[2].uncut = false, true
 		require.NoError(t, os.RemoveAll(onlyBlock(t, c.nodes[2].src.Dir)))
 		c.run(t, 11*time.Minute) // the node has no block until it has compacted its head
 		c.nodes[2].contest(t, mint, "m", 5)

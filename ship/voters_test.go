@@ -41,7 +41,7 @@ func TestAnUploadWaitsForReplicasThatReturnWithTheLeader(t *testing.T) {
 		c.nodes[0].contest(t, mint, "m", 9)
 		for _, n := range c.nodes[1:3] {
 			require.NoError(t, os.RemoveAll(onlyBlock(t, n.src.Dir)))
-			n.down = true
+			n.down, n.uncut = true, true
 		}
 		c.runWithoutLeader(t, 25*time.Minute)
 		c.nodes[1].down, c.nodes[2].down = false, false
@@ -55,17 +55,14 @@ func TestAnUploadWaitsForReplicasThatReturnWithTheLeader(t *testing.T) {
 }
 
 func TestUploadsResumeWithTheLeader(t *testing.T) {
-	for name, tc := range map[string]struct {
-		empty  int
-		within time.Duration
-	}{"one replica has no samples": {1, 2 * time.Minute}, "two replicas have no samples": {2, 72 * time.Minute}} {
+	for name, empty := range map[string]int{"one replica has no samples": 1, "two replicas have no samples": 2} {
 		t.Run(name, func(t *testing.T) {
 			withClusters(t, func(t *testing.T, c *cluster, _ int64) {
-				for _, n := range c.nodes[:tc.empty] {
+				for _, n := range c.nodes[:empty] {
 					require.NoError(t, os.RemoveAll(onlyBlock(t, n.src.Dir)))
 				}
 				c.runWithoutLeader(t, 25*time.Minute)
-				c.run(t, tc.within)
+				c.run(t, 2*time.Minute)
 				require.Equal(t, make([]int, len(c.nodes)), c.pending(t))
 			})
 		})
@@ -81,7 +78,7 @@ func TestAFetchedBlockDoesNotEndTheWaitForAReplica(t *testing.T) {
 			require.NoError(t, err)
 			blockdir.Fetched.Mark(&blocks[0].BlockMeta)
 			require.NoError(t, durable.WriteJSON(filepath.Join(blocks[0].Dir, blockdir.MetaName), blocks[0].BlockMeta))
-			n.down, n.idle = true, true
+			n.down, n.idle, n.uncut = true, true, true
 		}
 		c.run(t, 25*time.Minute)
 		c.nodes[1].down, c.nodes[2].down = false, false
@@ -112,6 +109,25 @@ func TestAnUploadWaitsForReplicasThatCanReverseAVote(t *testing.T) {
 		c.run(t, 22*time.Minute)
 		require.Contains(t, c.uploaded(t), `"agreed"} 1`, "a window without conflicts does not wait")
 		c.nodes[3].down, c.nodes[4].down = false, false
+		c.run(t, 21*time.Minute)
+		c.requireMajorityValue(t)
+	})
+}
+
+func TestAnUploadWaitsForAReplicaThatReturnedBeforeTheWindowWasDue(t *testing.T) {
+	withClusters(t, func(t *testing.T, c *cluster, mint int64) {
+		c.nodes[0].contest(t, mint, "m", 9)
+		for _, n := range c.nodes[1:3] {
+			require.NoError(t, os.RemoveAll(onlyBlock(t, n.src.Dir)))
+			n.down, n.uncut = true, true
+		}
+		c.run(t, 19*time.Minute)
+		c.nodes[1].down = false
+		c.run(t, 3*time.Minute)
+		c.nodes[2].down = false
+		for _, n := range c.nodes[1:3] {
+			n.contest(t, mint, "m", 5)
+		}
 		c.run(t, 21*time.Minute)
 		c.requireMajorityValue(t)
 	})

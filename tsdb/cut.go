@@ -340,3 +340,17 @@ func (e *engine) setOOOCutDone(c chan struct{}) {
 	e.ooo.cutDone = c
 	<-e.writing
 }
+
+// AwaitsCut reports whether a tenant may have in-order samples up to maxt that are not in a block yet,
+// because they are in its head or in a WAL that has not been replayed.
+func (u Usage) AwaitsCut(key Key, maxt int64) bool {
+	t, err := u.d.findAny(key)
+	if err != nil {
+		return true // the control state is not applied yet
+	}
+	if e := t.peek(); e != nil {
+		defer t.release(e)
+		return e.holdsUntil(maxt)
+	}
+	return !t.isIdle() && !t.empty()
+}

@@ -356,3 +356,13 @@ func TestRetentionDeletesOnlyWhatIsSafe(t *testing.T) {
 		})
 	}
 }
+
+func TestSamplesAwaitACutUntilTheyAreInABlock(t *testing.T) {
+	db, at := openDB(t), start.UnixMilli()
+	require.False(t, db.Usage().AwaitsCut(acme, at))
+	mustStore(t, db, series{metric("up"), []sample{{at, 1}}})
+	require.True(t, db.Usage().AwaitsCut(acme, at))
+	require.False(t, db.Usage().AwaitsCut(acme, at-1))
+	require.NoError(t, db.Cut(t.Context(), acme))
+	require.False(t, db.Usage().AwaitsCut(acme, at))
+}
