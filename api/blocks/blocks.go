@@ -8,7 +8,7 @@ package blocks
 import (
 	"context"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 )
 
 // Node is one member's report on its own blocks. Times are in RFC 3339 format, or empty if they do
@@ -42,18 +42,18 @@ type Answer struct {
 
 // Reporter collects the block reports of all members.
 type Reporter struct {
-	question members.Question[struct{}, Node]
+	question fanout.Call[struct{}, Node]
 }
 
 // New returns a Reporter and registers the handler through which other members request this node's
 // block report, which the local callback builds.
-func New(group *members.Group, local func() Node) *Reporter {
-	return &Reporter{members.Handle(group, "blocks", func(context.Context, struct{}) (Node, error) { return local(), nil })}
+func New(group *fanout.Group, local func() Node) *Reporter {
+	return &Reporter{fanout.Handle(group, "blocks", func(context.Context, struct{}) (Node, error) { return local(), nil })}
 }
 
 // Answer collects the block reports of all members.
 func (r *Reporter) Answer(ctx context.Context) Answer {
-	answers, missing := r.question.AskAll(ctx, struct{}{})
+	answers, missing := r.question.DoAll(ctx, struct{}{})
 	out := Answer{Nodes: make([]Node, 0, len(answers)), Missing: append([]string{}, missing...)}
 	for _, a := range answers {
 		a.Body.Node = a.Node

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 )
 
 // Answer holds the cluster's statistics over the recent past, for the console's graphs. All lists
@@ -77,7 +77,7 @@ func (l List) MarshalJSON() ([]byte, error) {
 func (h *History) Answer(ctx context.Context, since time.Time, nodes bool) Answer {
 	after := stepOf(since)
 	q := query{After: after, Nodes: nodes}
-	answers, missing := h.question.AskAll(ctx, q)
+	answers, missing := h.question.DoAll(ctx, q)
 	answers = append(answers, h.askCopies(ctx, q, missing)...)
 	h.mu.Lock()
 	end := h.ring.last
@@ -96,7 +96,7 @@ const maxLagSteps = 2
 
 // merge sums the members' statistics for each 10-second step. The newest argument is the last step
 // that this node recorded, and bounds are the bucket bounds of its write duration histogram.
-func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bounds []float64) Answer {
+func merge(answers []fanout.Response[Points], after, newest int64, nodes bool, bounds []float64) Answer {
 	out := Answer{StepSeconds: int(Step / time.Second), Missing: []string{}}
 	end := newest
 	lengths := map[string]int{}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 )
 
 // BenchmarkAnswerForAThousandMembers measures the work of the merging node, both for the initial
@@ -31,7 +31,7 @@ func BenchmarkAnswerForAThousandMembers(b *testing.B) {
 			}
 			b.SetBytes(int64(1000 * len(text)))
 			for b.Loop() {
-				answers := make([]members.Answer[Points], 1000)
+				answers := make([]fanout.Response[Points], 1000)
 				for k := range answers {
 					answers[k].Node = fmt.Sprint(k)
 					if err := json.Unmarshal(text, &answers[k].Body); err != nil {

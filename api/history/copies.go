@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 )
 
 // copyQuery requests the backup copy that a member keeps of another member's recorded statistics.
@@ -75,7 +75,7 @@ func (h *History) updateCopy(ctx context.Context, name string) {
 	}
 	last := r.last
 	h.mu.Unlock()
-	p, err := h.question.Ask(ctx, name, query{After: last, Nodes: true})
+	p, err := h.question.Do(ctx, name, query{After: last, Nodes: true})
 	if err != nil {
 		return // the next update requests the same data points again
 	}
@@ -101,9 +101,9 @@ func (h *History) copyAfter(_ context.Context, q copyQuery) (Points, error) {
 
 // askCopies fetches the statistics of unresponsive members from the members that keep backup copies
 // of them.
-func (h *History) askCopies(ctx context.Context, q query, missing []string) []members.Answer[Points] {
+func (h *History) askCopies(ctx context.Context, q query, missing []string) []fanout.Response[Points] {
 	all, _ := h.memberNames()
-	found := make([]members.Answer[Points], len(missing))
+	found := make([]fanout.Response[Points], len(missing))
 	var asked sync.WaitGroup
 	for i, name := range missing {
 		asked.Go(func() {
@@ -111,15 +111,15 @@ func (h *History) askCopies(ctx context.Context, q query, missing []string) []me
 				if slices.Contains(missing, holder) {
 					continue
 				}
-				p, err := h.copyQuestion.Ask(ctx, holder, copyQuery{q, name})
+				p, err := h.copyQuestion.Do(ctx, holder, copyQuery{q, name})
 				if n, _ := p.length(); err == nil && n > 0 {
 					p.copied = true
-					found[i] = members.Answer[Points]{Node: name, Body: p}
+					found[i] = fanout.Response[Points]{Node: name, Body: p}
 					return
 				}
 			}
 		})
 	}
 	asked.Wait()
-	return slices.DeleteFunc(found, func(a members.Answer[Points]) bool { return a.Node == "" })
+	return slices.DeleteFunc(found, func(a fanout.Response[Points]) bool { return a.Node == "" })
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -30,7 +30,7 @@ func startMembers(t *testing.T, names ...string) (histories map[string]*History,
 	histories, kill = map[string]*History{}, map[string]func(){}
 	conns, began := map[string]*grpc.ClientConn{}, time.Now()
 	for _, name := range names {
-		group := members.New(members.Config{
+		group := fanout.New(fanout.Config{
 			Self: name, State: cluster.State, Health: func() []*clusterpb.Health { return healths },
 			Dial: func(_ context.Context, node string) (*grpc.ClientConn, error) { return conns[node], nil },
 		})
@@ -78,7 +78,7 @@ func TestThePastStaysWhileMembersAreDown(t *testing.T) {
 
 func TestARestartLeavesNoDipInTheSeries(t *testing.T) {
 	const end = 1000
-	a := merge([]members.Answer[Points]{
+	a := merge([]fanout.Response[Points]{
 		{Node: "n1", Body: pointsOf(end, 5, 5, 5)},
 		{Node: "n2", Body: pointsOf(end, 5, unknown, 6)},
 	}, 0, end, false, nil)

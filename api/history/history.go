@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -19,7 +19,7 @@ type Config struct {
 	// MinInterval lengthens the interval at which statistics are recorded, to save CPU time in
 	// simulations.
 	MinInterval time.Duration
-	Members     *members.Group
+	Members     *fanout.Group
 	// Now returns the cluster's time.
 	Now func() time.Time
 	// Read returns this node's current statistics. It is called each time a data point is recorded.
@@ -39,8 +39,8 @@ const saveEvery = time.Minute
 // History records this node's statistics and serves the history of the entire cluster.
 type History struct {
 	cfg          Config
-	question     members.Question[query, Points]
-	copyQuestion members.Question[copyQuery, Points]
+	question     fanout.Call[query, Points]
+	copyQuestion fanout.Call[copyQuery, Points]
 
 	mu     sync.Mutex
 	ring   *ring
@@ -62,10 +62,10 @@ func New(cfg Config) *History {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	h := &History{cfg: cfg, ring: newRing(statisticsOf(cfg.WriteBounds)), copies: map[string]*ring{}}
-	h.question = members.Handle(cfg.Members, "history", func(_ context.Context, q query) (Points, error) {
+	h.question = fanout.Handle(cfg.Members, "history", func(_ context.Context, q query) (Points, error) {
 		return h.after(q.After, q.Nodes), nil
 	})
-	h.copyQuestion = members.Handle(cfg.Members, "history_copy", h.copyAfter)
+	h.copyQuestion = fanout.Handle(cfg.Members, "history_copy", h.copyAfter)
 	return h
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -33,7 +33,7 @@ func startNode(t *testing.T, file string) (n *node, stop func()) {
 	n = &node{now: Reading{Copies: 1}}
 	cluster := statetest.New(t, time.Now, nil)
 	n.History = New(Config{
-		Members:     members.New(members.Config{Self: "n1", State: cluster.State, Health: func() []*clusterpb.Health { return nil }}),
+		Members:     fanout.New(fanout.Config{Self: "n1", State: cluster.State, Health: func() []*clusterpb.Health { return nil }}),
 		Now:         func() time.Time { n.mu.Lock(); defer n.mu.Unlock(); return time.Now().Add(n.ahead) },
 		Read:        func() Reading { n.mu.Lock(); defer n.mu.Unlock(); return n.now },
 		WriteBounds: []float64{.1, 1}, File: file,
@@ -182,7 +182,7 @@ func pointsOf(end int64, series ...float64) Points {
 
 func TestMembersAreMergedByTime(t *testing.T) {
 	const end = 1000
-	answers := []members.Answer[Points]{
+	answers := []fanout.Response[Points]{
 		{Node: "n1", Body: pointsOf(end, 1, 2, 3, 4)},
 		{Node: "n2", Body: pointsOf(end, 10)},         // n2 joined just now and has only one data point
 		{Node: "n3", Body: pointsOf(end-1, 100, 200)}, // n3 has not recorded the newest data point yet

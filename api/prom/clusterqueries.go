@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 )
 
 // ErrNoQuery is returned for the ID of a query that is not running or that the caller may not see.
@@ -16,9 +16,9 @@ var ErrNoQuery = errors.New("no such query is running")
 
 // ClusterQueries lists and cancels the running queries of all members.
 type ClusterQueries struct {
-	group  *members.Group
-	list   members.Question[queriesRequest, []RunningQuery]
-	cancel members.Question[cancelRequest, bool]
+	group  *fanout.Group
+	list   fanout.Call[queriesRequest, []RunningQuery]
+	cancel fanout.Call[cancelRequest, bool]
 }
 
 type queriesRequest struct {
@@ -46,13 +46,13 @@ type CancelledQuery struct {
 
 // ShareQueries registers the handlers through which other members list and cancel this node's
 // running queries.
-func ShareQueries(a *API, g *members.Group) *ClusterQueries {
+func ShareQueries(a *API, g *fanout.Group) *ClusterQueries {
 	return &ClusterQueries{
 		group: g,
-		list: members.Handle(g, "queries", func(_ context.Context, q queriesRequest) ([]RunningQuery, error) {
+		list: fanout.Handle(g, "queries", func(_ context.Context, q queriesRequest) ([]RunningQuery, error) {
 			return a.Running(q.By, q.Limit), nil
 		}),
-		cancel: members.Handle(g, "cancel query", func(_ context.Context, q cancelRequest) (bool, error) {
+		cancel: fanout.Handle(g, "cancel query", func(_ context.Context, q cancelRequest) (bool, error) {
 			return a.Cancel(q.ID, q.By), nil
 		}),
 	}
@@ -60,7 +60,7 @@ func ShareQueries(a *API, g *members.Group) *ClusterQueries {
 
 // List returns the queries that the caller may see, longest-running first.
 func (c *ClusterQueries) List(ctx context.Context, who Caller) QueryList {
-	answers, missing := c.list.AskAll(ctx, queriesRequest{c.group.Share(10*maxListed, 20), who})
+	answers, missing := c.list.DoAll(ctx, queriesRequest{c.group.Share(10*maxListed, 20), who})
 	all := QueryList{Queries: []RunningQuery{}, Missing: append([]string{}, missing...)}
 	for _, a := range answers {
 		all.Queries = append(all.Queries, a.Body...)
@@ -76,7 +76,7 @@ func (c *ClusterQueries) Cancel(ctx context.Context, id string, by Caller) (Canc
 	if !slices.Contains(live, node) && !slices.Contains(silent, node) {
 		return CancelledQuery{}, ErrNoQuery
 	}
-	found, err := c.cancel.Ask(ctx, node, cancelRequest{id, by})
+	found, err := c.cancel.Do(ctx, node, cancelRequest{id, by})
 	if err == nil && !found {
 		err = ErrNoQuery
 	}

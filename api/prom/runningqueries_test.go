@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/members"
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -41,7 +41,7 @@ func (s stuck) Select(_ *peerpb.SelectRequest, to grpc.ServerStreamingServer[pee
 func queriesOf(t *testing.T, b *testCluster, down ...string) map[string]*ClusterQueries {
 	conns, out := map[string]*grpc.ClientConn{}, map[string]*ClusterQueries{}
 	for _, m := range b.members {
-		g := members.New(members.Config{
+		g := fanout.New(fanout.Config{
 			Self: m.Name, State: b.State,
 			Health: func() (all []*clusterpb.Health) {
 				for _, m := range b.members {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/members"
 	"github.com/muster-metrics/muster/api/repair"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -30,7 +30,7 @@ const (
 type DifferencesConfig struct {
 	Store   [16]byte // ID of this node's store
 	State   func() *state.State
-	Members *members.Group
+	Members *fanout.Group
 	// Compare compares this node's store with the other replicas.
 	Compare func(context.Context, repair.Period) ([]repair.Difference, error)
 	// Missed records the one-minute time ranges in which a comparison found this store to be
@@ -42,7 +42,7 @@ type DifferencesConfig struct {
 // member compares its own store with the other replicas.
 type Differences struct {
 	cfg      DifferencesConfig
-	question members.Question[repair.Period, memberDifferences]
+	question fanout.Call[repair.Period, memberDifferences]
 	// The running field is a semaphore that allows one replica comparison at a time, because a
 	// comparison keeps one CPU busy on every member.
 	running chan struct{}
@@ -57,7 +57,7 @@ type memberDifferences struct {
 // store with the other replicas.
 func NewDifferences(cfg DifferencesConfig) *Differences {
 	d := &Differences{cfg: cfg, running: make(chan struct{}, 1)}
-	d.question = members.Handle(cfg.Members, "differences", d.own).Within(compareTimeout)
+	d.question = fanout.Handle(cfg.Members, "differences", d.own).Within(compareTimeout)
 	return d
 }
 
@@ -97,7 +97,7 @@ func (d *Differences) List(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return mergeDifferences(d.question.AskAll(r.Context(), p)), nil
+	return mergeDifferences(d.question.DoAll(r.Context(), p)), nil
 }
 
 // periodOf parses the time range to compare from the query parameters.
@@ -119,7 +119,7 @@ func periodOf(q url.Values) (p repair.Period, err error) {
 
 // mergeDifferences combines the members' results. If a store differs from several replicas for the
 // same tenant and time range, the result has a single entry.
-func mergeDifferences(answers []members.Answer[memberDifferences], missing []string) admin.Differences {
+func mergeDifferences(answers []fanout.Response[memberDifferences], missing []string) admin.Differences {
 	out := admin.Differences{Differences: []admin.Difference{}, Incomplete: []string{}}
 	for _, name := range missing {
 		out.Incomplete = append(out.Incomplete, name+" did not respond")

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/members"
 	"github.com/muster-metrics/muster/api/repair"
+	"github.com/muster-metrics/muster/cluster/fanout"
 )
 
 func TestPeriodsToCompare(t *testing.T) {
@@ -39,7 +39,7 @@ func TestDifferencesAreNamedOnce(t *testing.T) {
 	lacks := func(other string, from int64, samples uint64) repair.Difference {
 		return repair.Difference{Tenant: "a", Other: other, From: from, To: from + 60_000, Samples: samples}
 	}
-	got := mergeDifferences([]members.Answer[memberDifferences]{
+	got := mergeDifferences([]fanout.Response[memberDifferences]{
 		{Node: "n1", Body: memberDifferences{Error: "n4: connection refused"}},
 		{Node: "n3", Body: memberDifferences{Found: []repair.Difference{lacks("n1", 60_000, 1), lacks("n1", 240_000, 5), lacks("n2", 60_000, 2)}}},
 	}, []string{"n4"})

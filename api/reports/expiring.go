@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -23,12 +23,12 @@ const expiringTimeout = 8 * time.Second
 
 // NewExpiring returns a function that sums, over all members, the blocks that a shorter
 // retention would delete.
-func NewExpiring(group *members.Group, current func() *state.State, usage tsdb.Usage) func(context.Context, string, int64) admin.Expiring {
-	question := members.Handle(group, "expiring", func(ctx context.Context, q expiringQuery) (admin.Expiring, error) {
+func NewExpiring(group *fanout.Group, current func() *state.State, usage tsdb.Usage) func(context.Context, string, int64) admin.Expiring {
+	question := fanout.Handle(group, "expiring", func(ctx context.Context, q expiringQuery) (admin.Expiring, error) {
 		return localExpiring(ctx, current(), usage, q)
 	}).Within(expiringTimeout)
 	return func(ctx context.Context, tenant string, beforeMs int64) (sum admin.Expiring) {
-		answers, missing := question.AskAll(ctx, expiringQuery{tenant, beforeMs})
+		answers, missing := question.DoAll(ctx, expiringQuery{tenant, beforeMs})
 		for _, a := range answers {
 			sum.Blocks += a.Body.Blocks
 			sum.Bytes += a.Body.Bytes
@@ -63,12 +63,12 @@ func localExpiring(ctx context.Context, st *state.State, usage tsdb.Usage, q exp
 // NewExpiringInBucket returns a function that asks the members how many blocks in the bucket end at
 // or before each tenant's limit. Only the member that counts the bucket has a result; on the others,
 // the local function returns nil.
-func NewExpiringInBucket(group *members.Group, local func(limits map[string]int64) *admin.BucketBlocks) func(context.Context, map[string]int64) *admin.BucketBlocks {
-	question := members.Handle(group, "expiring-in-bucket", func(_ context.Context, limits map[string]int64) (*admin.BucketBlocks, error) {
+func NewExpiringInBucket(group *fanout.Group, local func(limits map[string]int64) *admin.BucketBlocks) func(context.Context, map[string]int64) *admin.BucketBlocks {
+	question := fanout.Handle(group, "expiring-in-bucket", func(_ context.Context, limits map[string]int64) (*admin.BucketBlocks, error) {
 		return local(limits), nil
 	})
 	return func(ctx context.Context, limits map[string]int64) *admin.BucketBlocks {
-		answers, _ := question.AskAll(ctx, limits)
+		answers, _ := question.DoAll(ctx, limits)
 		for _, a := range answers {
 			if a.Body != nil {
 				return a.Body

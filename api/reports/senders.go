@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -33,11 +33,11 @@ type Writes interface {
 // Senders lists the senders and the refused samples of the whole cluster. Each member reports
 // only the requests that it received itself.
 type Senders struct {
-	members  *members.Group
+	members  *fanout.Group
 	state    func() *state.State
 	writes   Writes
-	senders  members.Question[tenantQuery, memberSenders]
-	refusals members.Question[tenantQuery, []admin.Refusal]
+	senders  fanout.Call[tenantQuery, memberSenders]
+	refusals fanout.Call[tenantQuery, []admin.Refusal]
 }
 
 type tenantQuery struct {
@@ -52,9 +52,9 @@ type memberSenders struct {
 
 // NewSenders registers the handlers through which other members request this node's senders and
 // refused writes.
-func NewSenders(group *members.Group, current func() *state.State, writes Writes) *Senders {
+func NewSenders(group *fanout.Group, current func() *state.State, writes Writes) *Senders {
 	s := &Senders{members: group, state: current, writes: writes}
-	s.senders, s.refusals = members.Handle(group, "senders", s.ownSenders), members.Handle(group, "refusals", s.ownRefusals)
+	s.senders, s.refusals = fanout.Handle(group, "senders", s.ownSenders), fanout.Handle(group, "refusals", s.ownRefusals)
 	return s
 }
 
@@ -94,7 +94,7 @@ func (s *Senders) List(r *http.Request) (any, error) {
 			return nil, err
 		}
 	}
-	answers, missing := s.senders.AskAll(r.Context(), tenantQuery{tenant, s.members.Share(maxSenders, 50)})
+	answers, missing := s.senders.DoAll(r.Context(), tenantQuery{tenant, s.members.Share(maxSenders, 50)})
 	out := mergeSenders(answers, limit, missing)
 	out.SenderGroups = admin.SenderGroupsOf(s.state(), tenant, limit)
 	return out, nil
@@ -102,7 +102,7 @@ func (s *Senders) List(r *http.Request) (any, error) {
 
 // mergeSenders combines the members' statistics for each sender and returns the senders with the
 // highest rates.
-func mergeSenders(answers []members.Answer[memberSenders], limit int, missing []string) admin.Senders {
+func mergeSenders(answers []fanout.Response[memberSenders], limit int, missing []string) admin.Senders {
 	type key struct{ tenant, from, client string }
 	all, total := map[key]*admin.Sender{}, 0
 	for _, a := range answers {
@@ -139,7 +139,7 @@ func (s *Senders) ListRefusals(r *http.Request) (any, error) {
 	if err := checkTenant(s.state(), id); err != nil {
 		return nil, err
 	}
-	answers, missing := s.refusals.AskAll(r.Context(), tenantQuery{id, s.members.Share(100*maxListedRefusals, 10)})
+	answers, missing := s.refusals.DoAll(r.Context(), tenantQuery{id, s.members.Share(100*maxListedRefusals, 10)})
 	out := admin.Refusals{Refusals: []admin.Refusal{}, Missing: append([]string{}, missing...)}
 	for _, a := range answers {
 		out.Refusals = append(out.Refusals, a.Body...)

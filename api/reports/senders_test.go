@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 )
 
 func TestASenderBehindALoadBalancerIsListedOnce(t *testing.T) {
@@ -15,7 +15,7 @@ func TestASenderBehindALoadBalancerIsListedOnce(t *testing.T) {
 	one := func(node, from, protocol string, rate float64, last time.Time) admin.Sender {
 		return admin.Sender{Tenant: "a", From: from, Client: "c", Protocol: protocol, Nodes: []string{node}, SamplesPerSecond: rate, Refused: 1, Last: last}
 	}
-	answers := []members.Answer[memberSenders]{
+	answers := []fanout.Response[memberSenders]{
 		{Node: "n1", Body: memberSenders{[]admin.Sender{one("n1", "x", "remote write 1.0", 5, at), one("n1", "y", "OTLP", 7, at)}, 2}},
 		{Node: "n2", Body: memberSenders{[]admin.Sender{one("n2", "x", "remote write 2.0", 5, at.Add(time.Second))}, 1}},
 		{Node: "n3"},

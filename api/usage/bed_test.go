@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -76,7 +76,7 @@ func newTestCluster(t *testing.T, n int) *testCluster {
 	b.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"*"}, ReplicationFactor: uint32(min(2, n)), Slots: 64})
 	for i := range n {
 		m := &member{Node: b.Start(fmt.Sprintf("n%d", i+1), tsdb.Config{Now: func() time.Time { return b.now }}), written: writes{}}
-		group := members.New(members.Config{Self: m.Name, State: b.State, Health: b.health, Dial: b.Dial, Timeout: time.Minute})
+		group := fanout.New(fanout.Config{Self: m.Name, State: b.State, Health: b.health, Dial: b.Dial, Timeout: time.Minute})
 		m.Reporter = New(Config{
 			Self: m.Name, State: b.State, Health: b.health, Members: group, Store: m.DB, Writes: m.written, BucketBytes: m.bucketBytes,
 			Now: func() time.Time { return b.now },
@@ -87,7 +87,7 @@ func newTestCluster(t *testing.T, n int) *testCluster {
 	return b
 }
 
-func (b *testCluster) serve(m *member, group *members.Group) {
+func (b *testCluster) serve(m *member, group *fanout.Group) {
 	srv := grpc.NewServer(grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		if b.old[m.Name] {
 			return nil, status.Error(codes.NotFound, "this version has no such report")

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -232,8 +232,8 @@ func (r *Reporter) candidates(ctx context.Context, q listQuery, l listRequest, e
 	return ids[:min(len(ids), q.Most)], missing
 }
 
-func (r *Reporter) askList(ctx context.Context, q listQuery) ([]members.Answer[listAnswer], []string) {
-	return r.list.AskTogether(ctx, func(answering []string) listQuery {
+func (r *Reporter) askList(ctx context.Context, q listQuery) ([]fanout.Response[listAnswer], []string) {
+	return r.list.DoTogether(ctx, func(answering []string) listQuery {
 		q.moment = r.moment(answering)
 		return q
 	})

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-metrics/muster/api/members"
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -46,7 +46,7 @@ type Config struct {
 	State func() *state.State
 	// Health returns this node's view of the health of all members.
 	Health  func() []*clusterpb.Health
-	Members *members.Group
+	Members *fanout.Group
 	Store   *tsdb.DB
 	Writes  Writes
 	// BucketBytes returns the size of a tenant's blocks in the bucket, or nil if this node does not
@@ -68,11 +68,11 @@ type Reporter struct {
 	// for each kind of caller.
 	operators, tenants *querylimit.Gate
 
-	list   members.Question[listQuery, listAnswer]
-	tenant members.Question[tenantQuery, tenantAnswer]
+	list   fanout.Call[listQuery, listAnswer]
+	tenant fanout.Call[tenantQuery, tenantAnswer]
 	// The cardinality and ownCardinality fields send cardinality requests to all members, for
 	// operators and for tenants respectively.
-	cardinality, ownCardinality members.Question[cardinalityQuery, *cardinality]
+	cardinality, ownCardinality fanout.Call[cardinalityQuery, *cardinality]
 }
 
 // New returns a Reporter and registers the handlers through which other members request this node's
@@ -86,9 +86,9 @@ func New(cfg Config) *Reporter {
 		operatorCache: cardinalityCache{turn: make(chan struct{}, 1)}, tenantCache: cardinalityCache{turn: make(chan struct{}, 1)},
 		operators: newMergeGate(), tenants: newMergeGate(),
 	}
-	r.list = members.Handle(cfg.Members, "usage", r.localList).Within(listTimeout)
-	r.tenant = members.Handle(cfg.Members, "tenant usage", r.localTenant).Within(listTimeout)
-	r.cardinality = members.Handle(cfg.Members, "cardinality", r.localCardinality).Within(cardinalityTimeout)
+	r.list = fanout.Handle(cfg.Members, "usage", r.localList).Within(listTimeout)
+	r.tenant = fanout.Handle(cfg.Members, "tenant usage", r.localTenant).Within(listTimeout)
+	r.cardinality = fanout.Handle(cfg.Members, "cardinality", r.localCardinality).Within(cardinalityTimeout)
 	r.ownCardinality = r.cardinality.Apart()
 	return r
 }

@@ -150,7 +150,7 @@ func (r *Reporter) status(ctx context.Context, tenant string, limit int, own boo
 	if own {
 		question = r.ownCardinality
 	}
-	answers, missing := question.AskSomeTogether(ctx, func(answering []string) cardinalityQuery {
+	answers, missing := question.DoSomeTogether(ctx, func(answering []string) cardinalityQuery {
 		return cardinalityQuery{moment: r.moment(answering), Tenant: tenant, Own: own, Most: most}
 	}, r.holdersOf(tenant))
 	if len(answers) == 0 {

@@ -140,7 +140,7 @@ func (r *Reporter) Tenant(req *http.Request) (any, error) {
 	if t == nil {
 		return nil, admin.Missing("there is no tenant %s", state.Quote(id))
 	}
-	answers, missing := r.tenant.AskTogether(req.Context(), func(answering []string) tenantQuery { return tenantQuery{r.moment(answering), id} })
+	answers, missing := r.tenant.DoTogether(req.Context(), func(answering []string) tenantQuery { return tenantQuery{r.moment(answering), id} })
 	var sum tenantUsage
 	hours := make([]hour, 0, len(answers))
 	for _, a := range answers {

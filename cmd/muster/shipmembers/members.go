@@ -1,7 +1,7 @@
 // Package shipmembers connects a node's shipper to the shippers of the other members, so that one of
 // them can merge and upload the blocks of all. Package ship describes the protocol.
 //
-// Lists of blocks and notices are exchanged as reports (package members), and the blocks' series are
+// Lists of blocks and notices are exchanged as reports (package fanout), and the blocks' series are
 // streamed by the Read service. A member that runs an older release or has no bucket is left out.
 package shipmembers
 
@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/members"
 	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -35,29 +35,29 @@ type Members struct {
 	self     string
 	dial     Dial
 	state    func() *state.State
-	offers   members.Question[struct{}, ship.Offer]
-	holdings members.Question[ship.Window, ship.Holding]
-	notices  members.Question[ship.Notice, struct{}]
+	offers   fanout.Call[struct{}, ship.Offer]
+	holdings fanout.Call[ship.Window, ship.Holding]
+	notices  fanout.Call[ship.Notice, struct{}]
 }
 
 // Connect registers the handlers through which other members call the local shipper.
-func (m *Members) Connect(local *ship.Shipper, group *members.Group, reader *read.Reader, dial Dial, st func() *state.State) {
+func (m *Members) Connect(local *ship.Shipper, group *fanout.Group, reader *read.Reader, dial Dial, st func() *state.State) {
 	m.self, m.dial, m.state = group.Self(), dial, st
-	m.offers = members.Handle(group, "ship-offer", func(context.Context, struct{}) (ship.Offer, error) {
+	m.offers = fanout.Handle(group, "ship-offer", func(context.Context, struct{}) (ship.Offer, error) {
 		return local.Offer(), nil
 	}).Within(timeout)
-	m.holdings = members.Handle(group, "ship-holding", func(_ context.Context, w ship.Window) (ship.Holding, error) {
+	m.holdings = fanout.Handle(group, "ship-holding", func(_ context.Context, w ship.Window) (ship.Holding, error) {
 		return local.Holding(w), nil
 	}).Within(timeout)
-	m.notices = members.Handle(group, "ship-notice", func(_ context.Context, n ship.Notice) (struct{}, error) {
+	m.notices = fanout.Handle(group, "ship-notice", func(_ context.Context, n ship.Notice) (struct{}, error) {
 		return struct{}{}, local.MarkShipped(n)
 	}).Within(timeout)
 	reader.ServeBlocks(local.OpenBlock)
 }
 
 // Abstain lets a node without a bucket respond to builders, so that they do not wait for its blocks.
-func Abstain(group *members.Group) {
-	members.Handle(group, "ship-holding", func(context.Context, ship.Window) (ship.Holding, error) {
+func Abstain(group *fanout.Group) {
+	fanout.Handle(group, "ship-holding", func(context.Context, ship.Window) (ship.Holding, error) {
 		return ship.Holding{Bucket: "none"}, nil
 	})
 }
@@ -86,8 +86,8 @@ func (m *Members) Holdings(ctx context.Context, w ship.Window) map[string]ship.H
 	})
 }
 
-func askOthers[Q, A any](ctx context.Context, self string, q members.Question[Q, A], query Q, selected func(node string) bool) map[string]A {
-	answers, missing := q.AskSome(ctx, query, func(node string) bool { return node != self && selected(node) })
+func askOthers[Q, A any](ctx context.Context, self string, q fanout.Call[Q, A], query Q, selected func(node string) bool) map[string]A {
+	answers, missing := q.DoSome(ctx, query, func(node string) bool { return node != self && selected(node) })
 	out := map[string]A{}
 	for _, node := range missing {
 		var none A
@@ -110,6 +110,6 @@ func (m *Members) OpenBlock(ctx context.Context, node string, key tsdb.Key, id u
 
 // MarkShipped implements ship.Members.
 func (m *Members) MarkShipped(ctx context.Context, node string, n ship.Notice) error {
-	_, err := m.notices.Ask(ctx, node, n)
+	_, err := m.notices.Do(ctx, node, n)
 	return err
 }

@@ -1,4 +1,4 @@
-package members
+package fanout
 
 import (
 	"context"
@@ -57,8 +57,8 @@ func TestAskAllMergesAnswersAndNamesWhoIsMissing(t *testing.T) {
 		})
 		question := Handle(g, "hello", func(_ context.Context, q greeting) (greeting, error) { return greeting{"n1 greets " + q.Name}, nil })
 
-		answers, missing := question.AskAll(t.Context(), greeting{"you"})
-		require.Equal(t, []Answer[greeting]{{"n1", greeting{"n1 greets you"}}, {"n2", greeting{"n2 greets you"}}}, answers)
+		answers, missing := question.DoAll(t.Context(), greeting{"you"})
+		require.Equal(t, []Response[greeting]{{"n1", greeting{"n1 greets you"}}, {"n2", greeting{"n2 greets you"}}}, answers)
 		require.Equal(t, []string{"n3", "n4", "n5"}, missing)
 	})
 }

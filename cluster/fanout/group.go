@@ -1,4 +1,4 @@
-package members
+package fanout
 
 import (
 	"cmp"
@@ -68,9 +68,9 @@ func (g *Group) Get(ctx context.Context, r *peerpb.ReportRequest) (*peerpb.Repor
 	return &peerpb.ReportResponse{Answer: out}, nil
 }
 
-// Question is a kind of report with request type Q and response type A, which every member computes
+// Call is a kind of report with request type Q and response type A, which every member computes
 // from its own data.
-type Question[Q, A any] struct {
+type Call[Q, A any] struct {
 	group    *Group
 	subject  string
 	timeout  time.Duration
@@ -80,7 +80,7 @@ type Question[Q, A any] struct {
 
 // Handle registers a kind of report. The local function computes this node's response, and may be
 // called concurrently. All reports must be registered before Register is called.
-func Handle[Q, A any](g *Group, subject string, local func(ctx context.Context, query Q) (A, error)) Question[Q, A] {
+func Handle[Q, A any](g *Group, subject string, local func(ctx context.Context, query Q) (A, error)) Call[Q, A] {
 	g.subjects[subject] = func(ctx context.Context, raw []byte) ([]byte, error) {
 		var query Q
 		if err := json.Unmarshal(raw, &query); err != nil {
@@ -92,32 +92,32 @@ func Handle[Q, A any](g *Group, subject string, local func(ctx context.Context, 
 		}
 		return json.Marshal(answer)
 	}
-	return Question[Q, A]{group: g, subject: subject, timeout: g.cfg.Timeout, local: local, absences: &absences{}}
+	return Call[Q, A]{group: g, subject: subject, timeout: g.cfg.Timeout, local: local, absences: &absences{}}
 }
 
-// Within returns a copy of the Question that overrides the group's timeout, for reports that take
+// Within returns a copy of the Call that overrides the group's timeout, for reports that take
 // long to compute.
-func (q Question[Q, A]) Within(timeout time.Duration) Question[Q, A] {
+func (q Call[Q, A]) Within(timeout time.Duration) Call[Q, A] {
 	q.timeout = timeout
 	return q
 }
 
-// Apart returns a copy of the Question that keeps its own record of members with overdue responses,
+// Apart returns a copy of the Call that keeps its own record of members with overdue responses,
 // for a different class of callers. A member that one copy skips as overdue is still contacted
 // through the other.
-func (q Question[Q, A]) Apart() Question[Q, A] {
+func (q Call[Q, A]) Apart() Call[Q, A] {
 	q.absences = &absences{}
 	return q
 }
 
-// Ask requests the report from one member.
-func (q Question[Q, A]) Ask(ctx context.Context, node string, query Q) (A, error) {
+// Do requests the report from one member.
+func (q Call[Q, A]) Do(ctx context.Context, node string, query Q) (A, error) {
 	ctx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
-	return q.ask(ctx, node, query)
+	return q.do(ctx, node, query)
 }
 
-func (q Question[Q, A]) ask(ctx context.Context, node string, query Q) (answer A, err error) {
+func (q Call[Q, A]) do(ctx context.Context, node string, query Q) (answer A, err error) {
 	g := q.group
 	if node == g.cfg.Self {
 		return q.local(ctx, query)
@@ -140,21 +140,21 @@ func (q Question[Q, A]) ask(ctx context.Context, node string, query Q) (answer A
 	return answer, nil
 }
 
-// Answer is one member's response.
-type Answer[A any] struct {
+// Response is one member's response.
+type Response[A any] struct {
 	Node string
 	Body A
 }
 
-// AskAll requests the report from all members concurrently. It returns the responses sorted by node
+// DoAll requests the report from all members concurrently. It returns the responses sorted by node
 // name, and the names of the members that did not respond. It skips members that have been out of
 // contact, or that have not responded to an earlier request yet.
-func (q Question[Q, A]) AskAll(ctx context.Context, query Q) (answers []Answer[A], missing []string) {
-	return q.AskSome(ctx, query, func(string) bool { return true })
+func (q Call[Q, A]) DoAll(ctx context.Context, query Q) (answers []Response[A], missing []string) {
+	return q.DoSome(ctx, query, func(string) bool { return true })
 }
 
-// AskSome is like AskAll, but asks only the members that the callback selects.
-func (q Question[Q, A]) AskSome(ctx context.Context, query Q, selected func(node string) bool) (answers []Answer[A], missing []string) {
+// DoSome is like DoAll, but asks only the members that the callback selects.
+func (q Call[Q, A]) DoSome(ctx context.Context, query Q, selected func(node string) bool) (answers []Response[A], missing []string) {
 	live, missing := q.group.Live()
 	others := func(node string) bool { return !selected(node) }
 	live, missing = slices.DeleteFunc(slices.Clone(live), others), slices.DeleteFunc(missing, others)
@@ -162,19 +162,19 @@ func (q Question[Q, A]) AskSome(ctx context.Context, query Q, selected func(node
 	var asked sync.WaitGroup
 	for _, node := range live {
 		asked.Go(func() {
-			body, err := q.askInTime(ctx, node, query)
+			body, err := q.doInTime(ctx, node, query)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				missing = append(missing, node)
 				return
 			}
-			answers = append(answers, Answer[A]{node, body})
+			answers = append(answers, Response[A]{node, body})
 		})
 	}
 	asked.Wait()
 	slices.Sort(missing)
-	slices.SortFunc(answers, func(a, b Answer[A]) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortFunc(answers, func(a, b Response[A]) int { return cmp.Compare(a.Node, b.Node) })
 	return answers, missing
 }
 

@@ -1,4 +1,4 @@
-package members
+package fanout
 
 import (
 	"context"
@@ -21,7 +21,7 @@ type absences struct {
 	// The late map has a channel for each member whose response is overdue but still awaited. The
 	// channel is closed when the request finishes.
 	late map[string]<-chan struct{}
-	// The missing field lists the members that did not respond to the last AskTogether call.
+	// The missing field lists the members that did not respond to the last DoTogether call.
 	missing []string
 }
 
@@ -61,7 +61,7 @@ func (a *absences) pruneFinished() {
 	})
 }
 
-// expect returns the live members that responded to the last AskTogether call.
+// expect returns the live members that responded to the last DoTogether call.
 func (a *absences) expect(live []string) []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -75,11 +75,11 @@ func (a *absences) setMissing(names []string, selected func(node string) bool) {
 	a.missing = append(slices.DeleteFunc(a.missing, selected), names...)
 }
 
-// askInTime requests a report from a member. A hung member delays only one report: its response is
+// doInTime requests a report from a member. A hung member delays only one report: its response is
 // awaited in the background, and no further request is sent until it arrives.
-func (q Question[Q, A]) askInTime(ctx context.Context, node string, query Q) (none A, err error) {
+func (q Call[Q, A]) doInTime(ctx context.Context, node string, query Q) (none A, err error) {
 	if node == q.group.cfg.Self {
-		return q.Ask(ctx, node, query)
+		return q.Do(ctx, node, query)
 	}
 	if q.absences.isLate(node) {
 		return none, errLate
@@ -92,7 +92,7 @@ func (q Question[Q, A]) askInTime(ctx context.Context, node string, query Q) (no
 	go func() {
 		defer close(answered)
 		defer cancel()
-		answer, failed = q.ask(asking, node, query)
+		answer, failed = q.do(asking, node, query)
 	}()
 	waiting, stop := context.WithTimeout(ctx, q.timeout)
 	defer stop()
@@ -107,24 +107,24 @@ func (q Question[Q, A]) askInTime(ctx context.Context, node string, query Q) (no
 	}
 }
 
-// AskTogether is like AskAll, for reports in which each member's part depends on which other
+// DoTogether is like DoAll, for reports in which each member's part depends on which other
 // members respond. The query callback builds the request from the members that are expected to
 // respond, based on the previous call. If a different set responds, the request is repeated once.
-func (q Question[Q, A]) AskTogether(ctx context.Context, query func(answering []string) Q) (answers []Answer[A], missing []string) {
-	return q.AskSomeTogether(ctx, query, func(string) bool { return true })
+func (q Call[Q, A]) DoTogether(ctx context.Context, query func(answering []string) Q) (answers []Response[A], missing []string) {
+	return q.DoSomeTogether(ctx, query, func(string) bool { return true })
 }
 
-// AskSomeTogether is like AskTogether, but asks only the members that the selected callback accepts.
-func (q Question[Q, A]) AskSomeTogether(ctx context.Context, query func(answering []string) Q, selected func(node string) bool) (answers []Answer[A], missing []string) {
+// DoSomeTogether is like DoTogether, but asks only the members that the selected callback accepts.
+func (q Call[Q, A]) DoSomeTogether(ctx context.Context, query func(answering []string) Q, selected func(node string) bool) (answers []Response[A], missing []string) {
 	for range 2 {
 		live, _ := q.group.Live()
 		expected := slices.DeleteFunc(q.absences.expect(live), func(node string) bool { return !selected(node) })
-		answers, missing = q.AskSome(ctx, query(expected), selected)
+		answers, missing = q.DoSome(ctx, query(expected), selected)
 		if ctx.Err() != nil { // the caller canceled, so do not record the members that did not respond as missing
 			break
 		}
 		q.absences.setMissing(missing, selected)
-		if slices.EqualFunc(answers, expected, func(a Answer[A], name string) bool { return a.Node == name }) {
+		if slices.EqualFunc(answers, expected, func(a Response[A], name string) bool { return a.Node == name }) {
 			break
 		}
 	}

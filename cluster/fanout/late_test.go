@@ -1,4 +1,4 @@
-package members
+package fanout
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 
 // lateFixture is a cluster in which n1 requests reports from n2, and n2 can be made to hang.
 type lateFixture struct {
-	question Question[greeting, greeting]
+	question Call[greeting, greeting]
 	asked    atomic.Int32
 	hangs    atomic.Pointer[chan struct{}] // if set, n2 blocks until the channel is closed
 }
@@ -55,7 +55,7 @@ func (b *lateFixture) hang() (goOn func()) {
 // report requests a report from all members, and returns the missing members and the elapsed time.
 func (b *lateFixture) report(ctx context.Context) (missing []string, took time.Duration) {
 	began := time.Now()
-	_, missing = b.question.AskAll(ctx, greeting{"you"})
+	_, missing = b.question.DoAll(ctx, greeting{"you"})
 	return missing, time.Since(began)
 }
 
@@ -110,7 +110,7 @@ func TestMembersThatAnswerTogetherKnowEachOther(t *testing.T) {
 		check := func(wantNodes []string, wantAsked ...[]string) {
 			t.Helper()
 			var asked [][]string
-			answers, _ := b.question.AskTogether(t.Context(), func(answering []string) greeting {
+			answers, _ := b.question.DoTogether(t.Context(), func(answering []string) greeting {
 				asked = append(asked, answering)
 				return greeting{strings.Join(answering, " and ")}
 			})
