@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-metrics/muster/api/custody"
+	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -38,5 +38,5 @@ func (h *Healer) Gaps() []*clusterpb.Gap {
 }
 
 func gapsByRing(st *state.State, gaps tsdb.Gaps, now time.Time) []*clusterpb.Gap {
-	return custody.ReportGaps(st, now, gaps.Of)
+	return decommission.ReportGaps(st, now, gaps.Of)
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/custody"
+	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -61,7 +61,7 @@ type testNode struct {
 
 	keptDir   string
 	kept      *adopted.Stores
-	custodian *custody.Custodian
+	custodian *decommission.Custodian
 	unshipped bool // whether the blocks that this node keeps for removed nodes are missing from the bucket
 
 	dir        string
@@ -97,7 +97,7 @@ func (b *testCluster) open(name, dir string) *testNode {
 	t.Cleanup(cache.Close)
 	p.kept = adopted.New(adopted.Config{Dir: p.keptDir, Blocks: cache, MustShip: func(adopted.StoreID, tsdb.Key) bool { return true }, Ledger: p})
 	t.Cleanup(func() { require.NoError(t, p.kept.Close()) })
-	p.custodian = custody.NewCustodian(p.kept, custody.CustodianConfig{Store: p.ID, State: b.State, Propose: b.Propose, Health: b.reports, Now: time.Now})
+	p.custodian = decommission.NewCustodian(p.kept, decommission.CustodianConfig{Store: p.ID, State: b.State, Propose: b.Propose, Health: b.reports, Now: time.Now})
 	var err error
 	if p.marks, err = OpenWatermarks(filepath.Join(dir, "backfill.json")); err != nil {
 		t.Log(err)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/api/custody"
+	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -16,11 +16,11 @@ import (
 // removed nodes.
 func (n *Node) newCustody() {
 	log := n.component("custody")
-	n.Custodian = custody.NewCustodian(n.Adopted, custody.CustodianConfig{
+	n.Custodian = decommission.NewCustodian(n.Adopted, decommission.CustodianConfig{
 		Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose, Current: n.StateConfirmed.Load, DiskFull: n.TSDB.DiskFull,
 		Health: n.Cluster.Health, Now: n.Cluster.EarliestTime, Every: n.cfg.Timing.Interval(10 * time.Second), Log: log,
 	})
-	cfg := custody.EvacuatorConfig{
+	cfg := decommission.EvacuatorConfig{
 		Node: n.cfg.Name, Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose,
 		Announced: n.ingest.Announced, Current: n.StateConfirmed.Load, Data: n.TSDB, Adopted: n.Adopted,
 		Every: n.cfg.Timing.Round, Log: log,
@@ -28,7 +28,7 @@ func (n *Node) newCustody() {
 	if n.Shipper != nil {
 		cfg.Bucket = shippedBlocks{n.Shipper, n.ledger}
 	}
-	n.Evacuator = custody.NewEvacuator(cfg)
+	n.Evacuator = decommission.NewEvacuator(cfg)
 }
 
 // shippedBlocks lets package custody, which hands over the data of removed nodes, upload blocks and

@@ -3,10 +3,10 @@ package server
 import (
 	"time"
 
-	"github.com/muster-metrics/muster/api/custody"
 	"github.com/muster-metrics/muster/api/gateway"
 	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/api/reports"
+	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
 	"github.com/muster-metrics/muster/cmd/muster/quota"
@@ -38,8 +38,8 @@ type localReport struct {
 	bucket  *ship.MonitoredBucket // the bucket and shipper fields are nil if no bucket is configured
 	shipper *ship.Shipper
 
-	custodian  *custody.Custodian
-	evacuator  *custody.Evacuator
+	custodian  *decommission.Custodian
+	evacuator  *decommission.Evacuator
 	missed     *quorum.Missed
 	healer     *repair.Healer
 	backfiller *repair.Backfiller

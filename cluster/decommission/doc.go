@@ -1,4 +1,4 @@
-// Package custody implements a node's part in its own removal, and serves the blocks that older
+// Package decommission implements a node's part in its own removal, and serves the blocks that older
 // releases handed to it.
 //
 // A store is one node's data directory. Series are hashed into slots, and an epoch is a period in
@@ -13,8 +13,9 @@
 //	targets     fetch the epochs, preferably from the leaving node (repair.Backfiller)
 //	leader      removes the member once health.StillNeeded reports nothing
 //
-// Up to cluster version 4, a leaving node sent its blocks to another node, its custodian, and
+// The Custodian only reads data of releases before 0.4.0. Up to cluster version 4, a leaving node sent
+// its blocks to another node, its custodian, and
 // custodians also rebuilt lost stores. The Custodian serves reads from such blocks, which are in the
 // directory adopted/, until backfill targets have copied them. It then gives up its assignment as
 // custodian and deletes the blocks.
-package custody
+package decommission
