@@ -120,7 +120,7 @@ func (i *tenantRead) check(v *completeness, now int64) {
 	for _, source := range coverage.Sources(st, t, i.period, now) {
 		i.addFaults(v, source, view.Faults(source))
 		if v.disputed {
-			v.lostVotes = max(v.lostVotes, lostVotes(view.Judge(source)))
+			v.lostVotes = max(v.lostVotes, coverage.LostVotes(view.Judge(source)))
 		}
 	}
 }
@@ -244,15 +244,4 @@ func nodesOf(st *state.State, stores map[ring.Store]bool) []string {
 		}
 	}
 	return out
-}
-
-// lostVotes returns the highest number of replicas of any slot and time range that have lost
-// samples or no longer exist. Like unresponsive replicas, they may have acknowledged a value other
-// than the returned one.
-func lostVotes(parts []coverage.Part) (most int) {
-	for _, p := range parts {
-		p.Targets = nil
-		most = max(most, len(p.Replicas)-len(p.Stores(coverage.Whole, coverage.Silent)))
-	}
-	return most
 }

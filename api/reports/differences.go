@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/cluster/fanout"
+	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ring"
 )

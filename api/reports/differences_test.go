@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/cluster/fanout"
+	"github.com/muster-metrics/muster/cluster/repair"
 )
 
 func TestPeriodsToCompare(t *testing.T) {

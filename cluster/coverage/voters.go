@@ -45,3 +45,14 @@ func CanOutvote(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64, 
 	}
 	return false
 }
+
+// LostVotes returns the highest number of replicas of any slot and time range that have lost
+// samples or no longer exist. Like unresponsive replicas, they may have acknowledged a value other
+// than the returned one.
+func LostVotes(parts []Part) (most int) {
+	for _, p := range parts {
+		p.Targets = nil
+		most = max(most, len(p.Replicas)-len(p.Stores(Whole, Silent)))
+	}
+	return most
+}

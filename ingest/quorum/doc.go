@@ -33,6 +33,6 @@
 //
 // Each share gets exactly one result, possibly after its write has completed. Unless the result
 // confirms that the store has the samples, their timestamps are recorded as minutes to repair
-// (missed.go), and the store later fetches the samples from the other replicas (api/repair). A
+// (missed.go), and the store later fetches the samples from the other replicas (cluster/repair). A
 // share is resent only if the replica had not yet seen the revision that the share needs.
 package quorum

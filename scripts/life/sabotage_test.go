@@ -22,7 +22,7 @@ func TestSabotageIsCaught(t *testing.T) {
 			strings.Repeat("partition,", 30) + "partition", "FAILED: a complete result from n. differs from the ledger: .* acknowledged samples",
 		},
 		"the healer fetches nothing": {
-			"api/repair/healer.go", "h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)),", "h.fetchAll(ctx, st, nil,",
+			"cluster/repair/healer.go", "h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)),", "h.fetchAll(ctx, st, nil,",
 			"stop,stop,stop", "FAILED: .* in the stores, .* acknowledged samples",
 		},
 		"queries hide a drop": {

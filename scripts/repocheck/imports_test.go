@@ -86,9 +86,9 @@ func TestImportsRunDownwards(t *testing.T) {
 // that repair cannot disagree with queries and the status.
 func TestImportsOfRingDoNotLetRepairCountReplicas(t *testing.T) {
 	t.Chdir(root)
-	paths, err := filepath.Glob("api/repair/*.go")
+	paths, err := filepath.Glob("cluster/repair/*.go")
 	if err != nil || len(paths) == 0 {
-		t.Fatalf("found no files in api/repair: %v", err)
+		t.Fatalf("found no files in cluster/repair: %v", err)
 	}
 	counting := regexp.MustCompile(`\.(Quorum|GetQuorum|ReadQuorum|Need|RF|Replicas\.(Len|Append|Without))$|^len\(.*\.(Replicas|Holders\(\))\)$`)
 	for _, path := range slices.DeleteFunc(paths, func(p string) bool { return strings.HasSuffix(p, "_test.go") }) {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/muster-metrics/muster/api/listener"
 	"github.com/muster-metrics/muster/api/ports"
-	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/api/store"
+	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ingest"
 	"github.com/muster-metrics/muster/ingest/admit"

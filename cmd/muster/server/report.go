@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/gateway"
-	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/decommission"
+	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
 	"github.com/muster-metrics/muster/cmd/muster/quota"

@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/read"
+	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ship"

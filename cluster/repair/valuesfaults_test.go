@@ -62,7 +62,7 @@ func TestTiedValuesSurviveACrashAfterEachBlockOfABackfill(t *testing.T) {
 				c := b.contest(false, 5, 5, 9)
 				b.loseDisk(0, time.Now())
 				b.assign()
-				b.nodes[0].backfiller.h.cfg.Data = &limitedBlocks{b.nodes[0].DB, blocks}
+				b.nodes[0].backfiller.cfg.Data = &limitedBlocks{b.nodes[0].DB, blocks}
 				require.ErrorContains(t, b.pass(b.nodes[0]), "crashed")
 				b.reopen(0, nil)
 				c.requireAnswer(0)

@@ -3,8 +3,6 @@ package repair
 import (
 	"fmt"
 	"math"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"testing"
 	"time"
@@ -15,11 +13,15 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
 func onNewestVersion(t *testing.T, nodes int, rf uint32, f func(t *testing.T, b *testCluster)) {
@@ -93,23 +95,43 @@ func (c contested) stored(p *testNode) (values []float64) {
 	return slices.Compact(values)
 }
 
-// requireAnswer checks that each node that is up returns the value as complete or, if the value is 0,
-// a warning that names the series.
+// requireAnswer reads the nodes that are up and merges their chunks as a query does. It checks that the
+// result is complete and has the value or, if the value is 0, that no majority is known.
 func (c contested) requireAnswer(value int) {
 	c.t.Helper()
-	for _, p := range c.nodes {
-		if c.down[p.Name] {
+	st, at, now := c.State(), c.at.UnixMilli(), time.Now().UnixMilli()
+	merged := dedup.Series{Lset: contestedLabels, Period: dedup.Period{MinTime: at, MaxTime: at}, Votes: &dedup.Votes{Mode: dedup.CountVotes}}
+	copies := map[ring.Store][]coverage.Copy{}
+	view := coverage.View{State: st, Now: now, Tenant: c.key.Tenant, Copies: func(s ring.Store) []coverage.Copy { return copies[s] }}
+	for i, p := range c.nodes {
+		conn, err := c.dial(c.t.Context(), p.Name)
+		if err != nil {
+			copies[p.Store] = []coverage.Copy{{Node: p.Store, Silent: true}}
 			continue
 		}
-		api, w := prom.New(prom.Config{Self: p.Name, Local: p.reader, State: c.State, Dial: c.dial}), httptest.NewRecorder()
-		url := fmt.Sprintf("/api/v1/query?query=contested&time=%d", c.at.Unix())
-		api.ServeTenant(w, httptest.NewRequestWithContext(c.t.Context(), http.MethodGet, url, nil), c.key.Tenant)
-		require.Equal(c.t, value != 0, w.Header().Get("Muster-Complete") == "true", "%s: %s", p.Name, w.Body)
-		if value == 0 {
-			require.Contains(c.t, w.Body.String(), `no majority is known for {__name__=\"contested\"}`, p.Name)
-		} else {
-			require.Contains(c.t, w.Body.String(), fmt.Sprintf(`"%d"]`, value), p.Name)
+		set, err := read.SelectRemote(c.t.Context(), conn, &peerpb.SelectRequest{
+			Tenant: c.key.Tenant, Incarnation: c.key.Incarnation, MinTime: at, MaxTime: at, MarkCopies: true,
+			Matchers: []*peerpb.Matcher{{Name: "__name__", Value: "contested"}},
+		})
+		require.NoError(c.t, err)
+		for set.Next() {
+			for it := set.At().Iterator(nil); it.Next(); {
+				m := it.At()
+				merged.Chunks = append(merged.Chunks, dedup.Chunk{MinTime: m.MinTime, MaxTime: m.MaxTime, Encoding: m.Chunk.Encoding(), Members: 1 << i, Data: m.Chunk.Bytes()})
+			}
 		}
+		require.NoError(c.t, set.Err())
+		copies[p.Store] = []coverage.Copy{coverage.CopyOf(p.Store, set.Stores()[0], view.Reach())}
+	}
+	it, lost := merged.Iterator(nil), 0
+	require.Equal(c.t, chunkenc.ValFloat, it.Next())
+	for _, source := range coverage.Sources(st, st.Tenant(c.key.Tenant), coverage.PeriodOf(at, at), now) {
+		require.Empty(c.t, view.Faults(source))
+		lost = max(lost, coverage.LostVotes(view.Judge(source)))
+	}
+	require.Equal(c.t, value == 0, len(merged.Votes.Undecided(len(c.down)+lost)) > 0)
+	if _, v := it.At(); value != 0 {
+		require.EqualValues(c.t, value, v)
 	}
 }
 

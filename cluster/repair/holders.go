@@ -65,9 +65,9 @@ const disputedWindows = 12
 // including samples of deleted tenants that can be restored. It returns the ranges that remain
 // incomplete and the errors of failed source stores. It skips the nodes in timedOut, and adds any
 // node that times out.
-func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, timedOut map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
+func (h *fetcher) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, timedOut map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
 	f := &holderFetch{
-		windowFetch: &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut, forBackfill: true},
+		windowFetch: &windowFetch{fetcher: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut, forBackfill: true},
 		self:        h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
 	}
 	f.announced, f.strays = announcedNodes(st, h.cfg.Health()), straysOf(st, f.self, window)
@@ -113,7 +113,7 @@ func announcedNodes(st *state.State, healths []*clusterpb.Health) map[string]boo
 // sourcesOf returns the stores to fetch from, in order of preference. Stores that are being removed
 // come first, because they have no other work and hold all the slots that must be copied from them.
 // The order of the remaining stores rotates with the time window to spread the load.
-func (h *Healer) sourcesOf(st *state.State, window ring.Period) []peer {
+func (h *fetcher) sourcesOf(st *state.State, window ring.Period) []peer {
 	all := h.peers(st)
 	if len(all) > 0 {
 		first := int(max(window.Begin, 0)/h.cfg.Window.Milliseconds()+int64(h.self(st))) % len(all)
@@ -299,7 +299,7 @@ func (f *holderFetch) fetchDifference(ctx context.Context, c comparison, p peer,
 }
 
 // windowsOf splits a period into block windows, newest first.
-func (h *Healer) windowsOf(p ring.Period) (windows []ring.Period) {
+func (h *fetcher) windowsOf(p ring.Period) (windows []ring.Period) {
 	width := h.cfg.Window.Milliseconds()
 	p.End = min(p.End, time.Now().Add(maxLookback).UnixMilli())
 	for at := p.End / width * width; at+width > max(p.Begin, 0); at -= width {

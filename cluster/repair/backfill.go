@@ -29,7 +29,7 @@ import (
 // A window's watermark is saved after its blocks. After a crash the window is compared again, and
 // only the samples that are still missing are fetched.
 type Backfiller struct {
-	h    *Healer // private Healer, so that backfill progress is tracked separately from repair
+	fetcher
 	wake timing.Notifier
 
 	// After an incomplete backfill pass, the next pass waits until retryAt, or until the cluster
@@ -49,8 +49,8 @@ type Backfiller struct {
 // NewBackfiller returns a Backfiller that shares the configuration and metrics of the node's
 // Healer.
 func NewBackfiller(healer *Healer) *Backfiller {
-	b := &Backfiller{h: &Healer{cfg: healer.cfg, metrics: healer.metrics, recvTimeout: healer.recvTimeout}, wake: timing.NewNotifier()}
-	b.h.checkSpace = func() error { return checkSpace(filepath.Dir(healer.cfg.File), healer.cfg.KeepFree) }
+	b := &Backfiller{fetcher: fetcher{cfg: healer.cfg, metrics: healer.metrics, recvTimeout: healer.recvTimeout}, wake: timing.NewNotifier()}
+	b.checkSpace = func() error { return checkSpace(filepath.Dir(healer.cfg.File), healer.cfg.KeepFree) }
 	auto := promauto.With(healer.cfg.Reg)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_backfill_progress_ratio", Help: "Completed fraction of this node's running backfill; 1 if none is running.",
@@ -66,14 +66,11 @@ func NewBackfiller(healer *Healer) *Backfiller {
 	return b
 }
 
-// Progress returns the progress of the running backfill, or nil if none is running.
-func (b *Backfiller) Progress() *clusterpb.Repair { return b.h.Progress() }
-
 // Watermarks returns this store's backfill watermarks in the form that heartbeats carry.
 func (b *Backfiller) Watermarks() []*clusterpb.Watermark {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	cfg, last := &b.h.cfg, &b.reported
+	cfg, last := &b.cfg, &b.reported
 	if all, st := cfg.Watermarks.saved.Load(), cfg.State(); all != last.of || st != last.in {
 		last.of, last.in, last.list = all, st, all.report(st, cfg.EarliestTime().UnixMilli())
 	}
@@ -93,7 +90,7 @@ func (b *Backfiller) awaitAnnouncements(ctx context.Context) {
 			return
 		case <-time.After(100 * time.Millisecond):
 		}
-		if !slices.Contains(slices.Collect(maps.Values(announcedNodes(b.h.cfg.State(), b.h.cfg.Health()))), false) {
+		if !slices.Contains(slices.Collect(maps.Values(announcedNodes(b.cfg.State(), b.cfg.Health()))), false) {
 			return
 		}
 	}
@@ -105,11 +102,11 @@ func (b *Backfiller) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(b.h.cfg.Every):
+		case <-time.After(b.cfg.Every):
 		case <-b.wake:
 			b.awaitAnnouncements(ctx)
 		}
-		if ctx.Err() == nil && b.h.cfg.Ready() {
+		if ctx.Err() == nil && b.cfg.Ready() {
 			b.round(ctx)
 		}
 	}
@@ -118,7 +115,7 @@ func (b *Backfiller) Run(ctx context.Context) error {
 // round runs one backfill pass, unless it is backing off after a failed pass and the cluster has
 // not changed since.
 func (b *Backfiller) round(ctx context.Context) {
-	h, st, start := b.h, b.h.cfg.State(), time.Now()
+	h, st, start := &b.fetcher, b.cfg.State(), time.Now()
 	assigned, oldest := h.assigned(st), b.oldestSample(st)
 	if fingerprint := b.fingerprintOf(st, assigned); fingerprint != b.fingerprint {
 		b.fingerprint, b.backoff = fingerprint, 0
@@ -153,7 +150,7 @@ func (b *Backfiller) round(ctx context.Context) {
 
 // assigned returns this store's backfill assignments. Each is keyed by the control state revision
 // that created it, and maps to the latest sample timestamp that its epochs can contain.
-func (h *Healer) assigned(st *state.State) map[uint64]int64 {
+func (h *fetcher) assigned(st *state.State) map[uint64]int64 {
 	all, self, reach := map[uint64]int64{}, h.self(st), st.Reach()
 	for _, r := range st.AllRings() {
 		for s := range r.Table.Spans() {
@@ -171,8 +168,8 @@ func (b *Backfiller) fingerprintOf(st *state.State, assigned map[uint64]int64) s
 	if len(assigned) == 0 {
 		return ""
 	}
-	healths := b.h.cfg.Health()
-	text := fmt.Sprint(assigned, b.h.peers(st), announcedNodes(st, healths), st.Cluster().GetAcceptedLosses())
+	healths := b.cfg.Health()
+	text := fmt.Sprint(assigned, b.peers(st), announcedNodes(st, healths), st.Cluster().GetAcceptedLosses())
 	for _, h := range healths {
 		r := h.GetReport()
 		text += fmt.Sprint(r.GetReplaying(), len(r.GetGaps()), len(r.GetClosedTenants()), len(r.GetKeptStores()))
@@ -184,7 +181,7 @@ func (b *Backfiller) fingerprintOf(st *state.State, assigned map[uint64]int64) s
 // It returns early if the assignments change, so that the next pass compares the remaining windows
 // once for all assignments.
 func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uint64]int64) error {
-	h, marks := b.h, b.h.cfg.Watermarks
+	h, marks := &b.fetcher, b.cfg.Watermarks
 	if err := b.forgetExpired(st, assigned); err != nil {
 		return err
 	}
@@ -254,8 +251,8 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 // fetch copies from other stores the samples in period p that the given backfill assignments have
 // not copied yet.
 func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[uint64]int64, p ring.Period, timedOut map[string]bool) ([]fault, error) {
-	marks, self := b.h.cfg.Watermarks.all(), b.h.self(st)
-	return b.h.fetchFromHolders(ctx, st, p, timedOut, func(k tsdb.Key, s *ring.Span) []ring.Period {
+	marks, self := b.cfg.Watermarks.all(), b.self(st)
+	return b.fetchFromHolders(ctx, st, p, timedOut, func(k tsdb.Key, s *ring.Span) []ring.Period {
 		if _, ok := assigned[s.Assigned(self)]; !ok {
 			return nil
 		}
@@ -267,7 +264,7 @@ func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[ui
 // not be copied completely (faults), and saves the result. The resets argument is the value of
 // Watermarks.resets that the caller read earlier; if the watermarks have been reset since, nothing is
 // changed.
-func (h *Healer) recordFaults(faults []fault, resets uint64, change func(assignments)) error {
+func (h *fetcher) recordFaults(faults []fault, resets uint64, change func(assignments)) error {
 	// The store fetched only the samples that it was missing, so the watermark also relies on samples that
 	// were already in its WALs. Sync the WALs before saving the watermark.
 	if err := h.cfg.Data.SyncLogs(); err != nil {
@@ -289,7 +286,7 @@ func (h *Healer) recordFaults(faults []fault, resets uint64, change func(assignm
 // missingWindows returns the block time ranges that at least one backfill assignment has not copied
 // yet, newest first. The oldest range also represents all earlier time.
 func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []ring.Period {
-	all, newest := b.h.cfg.Watermarks.all(), finished
+	all, newest := b.cfg.Watermarks.all(), finished
 	for revision, end := range assigned {
 		if all.of(revision).incomplete(coverage.Always) {
 			newest = max(newest, end)
@@ -298,7 +295,7 @@ func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []r
 	if newest == finished {
 		return nil
 	}
-	return slices.DeleteFunc(b.h.windowsOf(ring.Period{Begin: oldest, End: max(newest, oldest)}), func(w ring.Period) bool {
+	return slices.DeleteFunc(b.windowsOf(ring.Period{Begin: oldest, End: max(newest, oldest)}), func(w ring.Period) bool {
 		if w.Begin <= oldest {
 			w.Begin = finished
 		}
@@ -321,7 +318,7 @@ func firstSample(st *state.State, now int64) int64 {
 // milliseconds. While a store is being removed from the cluster, the cluster's creation time is not
 // used as a bound, because the clock may have been ahead when that time was recorded.
 func (b *Backfiller) oldestSample(st *state.State) int64 {
-	now := b.h.cfg.EarliestTime().UnixMilli()
+	now := b.cfg.EarliestTime().UnixMilli()
 	switch {
 	case st.RetainsForever():
 		return firstSample(st, now)
@@ -338,10 +335,10 @@ func (b *Backfiller) forgetExpired(st *state.State, assigned map[uint64]int64) e
 		_, ok := assigned[revision]
 		return !ok && revision <= st.Revision()
 	}
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(b.h.cfg.Watermarks.all())), expired) {
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(b.cfg.Watermarks.all())), expired) {
 		return nil
 	}
-	return b.h.cfg.Watermarks.update(func(all assignments) {
+	return b.cfg.Watermarks.update(func(all assignments) {
 		maps.DeleteFunc(all, func(revision uint64, _ assignment) bool { return expired(revision) })
 	})
 }

@@ -27,7 +27,7 @@ const maxSources = 8
 
 // windowFetch fetches missing samples from the other replicas for some minutes of one window.
 type windowFetch struct {
-	*Healer
+	*fetcher
 	st      *state.State
 	minutes diff.Minutes
 	scope   scope
@@ -42,14 +42,14 @@ type windowFetch struct {
 
 // fetchAll fetches the missing samples of the given minutes, which must be in ascending order, from
 // the other replicas.
-func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64, sc scope, proven proof) error {
+func (h *fetcher) fetchAll(ctx context.Context, st *state.State, minutes []int64, sc scope, proven proof) error {
 	var errs []error
 	timedOut, skipped := map[string]bool{}, map[tsdb.Key]bool{}
 	for _, window := range h.windows(minutes) {
 		// Reading only part of a block's time range trims chunks, which then differ from the other
 		// replica's chunks. Compare chunk checksums only when the full range is read.
 		sc.compared, sc.chunksFirst = comparedStores{}, time.Duration(len(window))*time.Minute == h.cfg.Window
-		f := &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(window), scope: sc, timedOut: timedOut, skipped: skipped}
+		f := &windowFetch{fetcher: h, st: st, minutes: diff.NewMinutes(window), scope: sc, timedOut: timedOut, skipped: skipped}
 		// When only acknowledged samples are repaired, each slot is fetched from one replica. Replicas can
 		// then be read concurrently: they send different series, which go into one block. Otherwise, fetch
 		// sequentially: a second replica has mostly the same samples, and sends nothing once the first has
@@ -223,7 +223,7 @@ func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
 // write creates blocks from the received samples in the given minutes that are missing from this
 // store. A block is marked as uploaded if every source reported that its samples are already in the
 // bucket.
-func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, received []*read.RemoteSeries, onConflict func(series uint64, t int64)) error {
+func (h *fetcher) write(ctx context.Context, key tsdb.Key, in diff.Minutes, received []*read.RemoteSeries, onConflict func(series uint64, t int64)) error {
 	sets := make([]storage.ChunkSeriesSet, len(received))
 	for i, set := range received {
 		sets[i] = set

@@ -55,7 +55,7 @@ func isDropped(st *state.State, key tsdb.Key, in diff.Minutes) bool {
 
 // withoutExpired removes the tenants for which all of the given minutes are past the retention,
 // whether or not the samples have been uploaded, or for which some of the minutes were dropped.
-func (h *Healer) withoutExpired(st *state.State, keys []tsdb.Key, in diff.Minutes) []tsdb.Key {
+func (h *fetcher) withoutExpired(st *state.State, keys []tsdb.Key, in diff.Minutes) []tsdb.Key {
 	_, maxt := in.Range()
 	now := h.cfg.clock().UnixMilli()
 	return slices.DeleteFunc(keys, func(k tsdb.Key) bool {

@@ -20,7 +20,7 @@ type progress struct {
 }
 
 // Progress returns the progress of this store's repair, or nil if no samples are missing.
-func (h *Healer) Progress() *clusterpb.Repair { return h.progress.get() }
+func (h *fetcher) Progress() *clusterpb.Repair { return h.progress.get() }
 
 func (p *progress) get() *clusterpb.Repair {
 	p.mu.Lock()

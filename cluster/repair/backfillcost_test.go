@@ -23,7 +23,7 @@ func TestAWokenBackfillerDoesNotWaitForItsInterval(t *testing.T) {
 		b.loseDisk(1, time.Now())
 		b.assign()
 		n2 := b.nodes[1]
-		n2.backfiller.h.cfg.Every = 24 * time.Hour
+		n2.backfiller.cfg.Every = 24 * time.Hour
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { _ = n2.backfiller.Run(ctx) })
@@ -44,7 +44,7 @@ func TestANewAssignmentJoinsTheRunningBackfill(t *testing.T) {
 		half := coverage.NewPlanner(b.State(), now).Assign(b.State().Ring(state.DefaultRing))
 		half.Epochs = half.GetEpochs()[:len(half.GetEpochs())/2]
 		b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Backfill)}, half)
-		n2.backfiller.h.cfg.Data = afterBlocks{n2.DB, b.assign}
+		n2.backfiller.cfg.Data = afterBlocks{n2.DB, b.assign}
 		require.NoError(t, b.pass(n2))
 		require.Len(t, n2.healer.assigned(b.State()), 2)
 		b.backfill()

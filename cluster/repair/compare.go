@@ -131,7 +131,7 @@ func (s scope) part(all ring.SlotSet) ring.SlotSet {
 // compareWith compares per-minute sample checksums (digests) of the selected tenants with another
 // member. It calls onDifference for each tenant whose digests differ, and returns the time ranges
 // for which the member may have lost samples.
-func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in diff.Minutes, sc scope, onDifference func(comparison, difference) error) (copyGaps, error) {
+func (h *fetcher) compareWith(ctx context.Context, st *state.State, p peer, in diff.Minutes, sc scope, onDifference func(comparison, difference) error) (copyGaps, error) {
 	conn, err := h.cfg.Dial(ctx, p.node)
 	if err != nil {
 		return nil, err
@@ -210,7 +210,7 @@ var notReadable = &peerpb.Interval{MaxTime: math.MaxInt64 / 2}
 // compare requests per-minute checksums (digests) of the given tenants from a member, and calls
 // onDifference for each tenant whose digests differ from the local ones. It records in gaps the
 // time ranges for which the member may have lost samples.
-func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gaps copyGaps, onDifference func(difference) error) error {
+func (h *fetcher) compare(ctx context.Context, c comparison, keys []tsdb.Key, gaps copyGaps, onDifference func(difference) error) error {
 	req := &peerpb.DigestsRequest{Times: timesOf(c.minutes), Slots: &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits}, Store: c.kept, OfChunks: c.chunksFirst}
 	for _, k := range keys {
 		req.Tenants = append(req.Tenants, &peerpb.TenantKey{Tenant: k.Tenant, Incarnation: k.Incarnation})
@@ -256,11 +256,11 @@ func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gap
 // whether any samples are missing.
 var errChunksDiffer = errors.New("chunk digests differ")
 
-func (h *Healer) isDeleted(key tsdb.Key) bool {
+func (h *fetcher) isDeleted(key tsdb.Key) bool {
 	return h.cfg.State().Tenant(key.Tenant).GetIncarnation() != key.Incarnation
 }
 
-func (h *Healer) compareTenant(ctx context.Context, c comparison, key tsdb.Key, theirs *peerpb.TenantDigest, onDifference func(difference) error) error {
+func (h *fetcher) compareTenant(ctx context.Context, c comparison, key tsdb.Key, theirs *peerpb.TenantDigest, onDifference func(difference) error) error {
 	if theirs.GetError() != "" {
 		return errors.New(theirs.GetError())
 	}

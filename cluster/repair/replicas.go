@@ -71,7 +71,7 @@ func (a comparedStores) view(st *state.State) coverage.View {
 
 // everySpan reports whether f returns true for every span (slots that share an epoch) in which this
 // store was a replica during the period.
-func (h *Healer) everySpan(st *state.State, written ring.Period, f func(*ring.Span) bool) bool {
+func (h *fetcher) everySpan(st *state.State, written ring.Period, f func(*ring.Span) bool) bool {
 	self := h.self(st)
 	for _, r := range st.AllRings() {
 		for s := range r.Table.Spans() {
@@ -98,7 +98,7 @@ type peer struct {
 }
 
 // peers returns the other members that were in contact recently, sorted by name.
-func (h *Healer) peers(st *state.State) (out []peer) {
+func (h *fetcher) peers(st *state.State) (out []peer) {
 	for _, m := range h.cfg.Health() {
 		node := m.GetReport().GetNode()
 		if node == h.cfg.Node || !health.HeardWithin(m, health.ContactTimeout(m)) {
@@ -116,7 +116,7 @@ func (h *Healer) peers(st *state.State) (out []peer) {
 
 // keptStores returns the stores of departed nodes that are kept by this node or by members that
 // were in contact recently.
-func (h *Healer) keptStores(st *state.State) (out []peer) {
+func (h *fetcher) keptStores(st *state.State) (out []peer) {
 	peers := append(h.peers(st), peer{node: h.cfg.Node})
 	for _, m := range h.cfg.Health() {
 		i := slices.IndexFunc(peers, func(p peer) bool { return p.node == m.GetReport().GetNode() })

@@ -45,7 +45,7 @@ func TestExpiredSamplesAreCopiedOnceTheirSourcesReturn(t *testing.T) {
 					}
 					n3.healer = New(cfg)
 					n3.backfiller = NewBackfiller(n3.healer)
-					n3.backfiller.h.checkSpace = nil
+					n3.backfiller.checkSpace = nil
 					for _, away = range []bool{true, false} {
 						b.down["n1"], b.down["n2"] = away, away
 						clear(n3.healer.gapAttempts)

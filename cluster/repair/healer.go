@@ -72,10 +72,8 @@ const maxLookback = 30 * 24 * time.Hour
 
 // Healer fetches the samples that are missing from this node's store.
 type Healer struct {
-	cfg      Config
-	progress progress
-	gaps     openGaps
-	metrics  *metrics
+	fetcher
+	gaps openGaps
 	// Each member keeps a list of the minutes in which its writes did not reach this store, and sends it
 	// with a sequence number. filledLists holds, for each member, the sequence number up to which this
 	// store has fetched the missed samples.
@@ -95,11 +93,6 @@ type Healer struct {
 	gapAttempts map[tsdb.Interval]gapAttempt
 	refusals    refusals
 	persisted   *savedState // nil until Config.File has been read
-	// recvTimeout is how long to wait for a member's next stream message. Default
-	// defaultRecvTimeout.
-	recvTimeout time.Duration
-	// checkSpace, if not nil, is called before each block is written.
-	checkSpace func() error
 }
 
 // New returns a Healer. Call Run to start it.
@@ -111,7 +104,8 @@ func New(cfg Config) *Healer {
 	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
 	cfg.Every = cmp.Or(cfg.Every, min(cfg.Settle, 5*time.Second))
 	cfg.Window = max((cfg.Window + time.Minute - 1).Truncate(time.Minute), time.Minute) // round the window up to whole minutes
-	h := &Healer{cfg: cfg, filledLists: map[string]uint64{}, gapAttempts: map[tsdb.Interval]gapAttempt{}, rechecks: map[ring.Store]recheck{}}
+	h := &Healer{fetcher: fetcher{cfg: cfg}, filledLists: map[string]uint64{}, gapAttempts: map[tsdb.Interval]gapAttempt{}, rechecks: map[ring.Store]recheck{}}
+	h.pollAgain = h.recordRefusal
 	h.refusals.byWindow = map[int64]refusal{}
 	h.metrics = newMetrics(cfg.Reg, &h.progress)
 	return h
@@ -155,11 +149,6 @@ func (h *Healer) Run(ctx context.Context) error {
 // Close saves the final record of the samples that other replicas missed. Call it after Run has
 // returned and all writes have finished.
 func (h *Healer) Close() { h.saveOrWarn() }
-
-// self returns the number of this node's store, or 0 if the store is not in the control state.
-func (h *Healer) self(st *state.State) ring.Store {
-	return ring.Store(st.StoreByID(h.cfg.Store[:]).GetNumber())
-}
 
 // missedList is one member's list of the minutes that this store missed.
 type missedList struct {
@@ -267,20 +256,4 @@ func (h *Healer) requestMissed(ctx context.Context, node string) (*peerpb.Missed
 		return nil, err
 	}
 	return peerpb.NewRepairClient(conn).Missed(ctx, &peerpb.MissedRequest{Store: h.cfg.Store[:], Filled: h.filledLists[node]})
-}
-
-// windows groups ascending Unix minutes by the TSDB block time range that they fall into, because a
-// block never crosses the boundary of such a range.
-func (h *Healer) windows(minutes []int64) (out [][]int64) {
-	width := h.cfg.Window.Milliseconds()
-	last := int64(0)
-	for _, n := range minutes {
-		w := n * time.Minute.Milliseconds() / width
-		if len(out) == 0 || w != last {
-			out = append(out, nil)
-		}
-		out[len(out)-1] = append(out[len(out)-1], n)
-		last = w
-	}
-	return out
 }

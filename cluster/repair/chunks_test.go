@@ -152,7 +152,7 @@ func TestMergedHistogramsKeepTheirValues(t *testing.T) {
 // each of n2's samples.
 func (b *testCluster) fetchFromAll(from int64, visit func(chunkenc.Iterator)) {
 	n2, st, in := b.nodes[1], b.State(), diff.NewMinutes([]int64{diff.MinuteOf(from)})
-	f := &windowFetch{Healer: n2.healer, st: st, minutes: in, scope: scope{written: periodOf(in), compared: comparedStores{}}}
+	f := &windowFetch{fetcher: &n2.healer.fetcher, st: st, minutes: in, scope: scope{written: periodOf(in), compared: comparedStores{}}}
 	f.fetchFromPeers(b.t.Context(), n2.healer.peers(st))
 	require.Empty(b.t, f.errs)
 	q, err := n2.DB.ChunkQuerier(b.key, from, from+60_000)

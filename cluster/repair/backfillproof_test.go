@@ -23,7 +23,7 @@ func TestABlockDamagedDuringABackfillStaysAGap(t *testing.T) {
 		b.writeMinute(inClosedWindow(), "n3")
 		b.loseDisk(1, time.Now())
 		n2, damaged := b.nodes[1], false
-		n2.backfiller.h.cfg.Data = afterBlocks{n2.DB, func() {
+		n2.backfiller.cfg.Data = afterBlocks{n2.DB, func() {
 			if !damaged {
 				damaged = true
 				b.damage(n2)
@@ -193,7 +193,7 @@ func TestASourceThatHangsIsAskedOnceInAPass(t *testing.T) {
 			<-stream.Context().Done()
 			return stream.Context().Err()
 		}})
-		n2.backfiller.h.recvTimeout = 5 * time.Second
+		n2.backfiller.recvTimeout = 5 * time.Second
 		require.ErrorIs(t, b.pass(n2), errRecvTimeout)
 		require.EqualValues(t, 1, asked.Load())
 		require.Len(t, b.samples(n2), series)

@@ -23,7 +23,7 @@ func TestABackfillBacksOffOnlyAfterARepeatedFailure(t *testing.T) {
 		b.loseDisk(1, time.Now())
 		b.assign()
 		backfiller, dials := b.nodes[1].backfiller, atomic.Int64{}
-		backfiller.h.cfg.Dial = func(context.Context, string) (*grpc.ClientConn, error) {
+		backfiller.cfg.Dial = func(context.Context, string) (*grpc.ClientConn, error) {
 			dials.Add(1)
 			time.Sleep(time.Second)
 			return nil, errors.New("connection reset")
@@ -55,7 +55,7 @@ func TestLiveWritesDoNotResetTheBackoffOfABackfill(t *testing.T) {
 					b.settle(time.Now().UnixMilli())
 				}
 				n2, passes := b.nodes[1], 0
-				n2.backfiller.h.cfg.Every, b.down["n3"] = every, true
+				n2.backfiller.cfg.Every, b.down["n3"] = every, true
 				for range rounds {
 					at, retryAt := time.Now(), n2.backfiller.retryAt
 					time.Sleep(every)
@@ -86,8 +86,8 @@ func TestABackfillThatCompletesWindowsIsRetriedSoon(t *testing.T) {
 		b.loseDisk(1, time.Now())
 		b.assign()
 		backfiller, restarting, resets := b.nodes[1].backfiller, true, 1
-		backfiller.h.cfg.Every = 5 * time.Second
-		backfiller.h.cfg.Dial = func(ctx context.Context, node string) (*grpc.ClientConn, error) {
+		backfiller.cfg.Every = 5 * time.Second
+		backfiller.cfg.Dial = func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			if node == "n3" && restarting {
 				return nil, errors.New("connection refused")
 			}
@@ -99,7 +99,7 @@ func TestABackfillThatCompletesWindowsIsRetriedSoon(t *testing.T) {
 			return b.dial(ctx, node)
 		}
 		left := func() int {
-			return len(backfiller.missingWindows(backfiller.h.assigned(b.State()), backfiller.oldestSample(b.State())))
+			return len(backfiller.missingWindows(backfiller.assigned(b.State()), backfiller.oldestSample(b.State())))
 		}
 		backfiller.round(t.Context())
 		before := left()

@@ -140,7 +140,7 @@ func TestABackfillContinuesAfterAKill(t *testing.T) {
 		ctx, kill := context.WithCancel(t.Context())
 		defer kill()
 		n2 := b.nodes[1]
-		n2.backfiller.h.cfg.Data = afterBlocks{n2.DB, func() {
+		n2.backfiller.cfg.Data = afterBlocks{n2.DB, func() {
 			if len(b.blocks(n2)) == 2 {
 				kill()
 			}
@@ -203,7 +203,7 @@ func TestTooLittleDiskSpacePausesTheBackfill(t *testing.T) {
 		b.loseDisk(1, time.Now())
 		b.assign()
 		n2, free := b.nodes[1], int64(1<<30)
-		n2.backfiller.h.checkSpace = func() error { return checkReserve(free, 10<<30, nil) }
+		n2.backfiller.checkSpace = func() error { return checkReserve(free, 10<<30, nil) }
 		n2.backfiller.round(t.Context())
 		require.Empty(t, b.samples(n2))
 		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "low disk space: 1024 MiB free, more than 1535 MiB required")

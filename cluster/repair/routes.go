@@ -99,7 +99,7 @@ type tenantGroup struct {
 // tenantsByRoutes returns the tenants that may have samples in the given minutes and write period,
 // grouped by their ring assignments since that period. It omits tenants whose samples in these
 // minutes have expired.
-func (h *Healer) tenantsByRoutes(st *state.State, in diff.Minutes, written ring.Period) (out []tenantGroup) {
+func (h *fetcher) tenantsByRoutes(st *state.State, in diff.Minutes, written ring.Period) (out []tenantGroup) {
 	_, maxt := in.Range()
 	now := h.cfg.EarliestTime().UnixMilli()
 	groups := map[string]int{}
@@ -144,7 +144,7 @@ type placement struct {
 }
 
 // tenantsByPlacement returns the same tenants as tenantsByRoutes, grouped by their slots.
-func (h *Healer) tenantsByPlacement(st *state.State, in diff.Minutes, written ring.Period) map[placement][]tsdb.Key {
+func (h *fetcher) tenantsByPlacement(st *state.State, in diff.Minutes, written ring.Period) map[placement][]tsdb.Key {
 	out := map[placement][]tsdb.Key{}
 	for _, g := range h.tenantsByRoutes(st, in, written) {
 		for i, r := range g.routes {

@@ -78,7 +78,7 @@ func (h *Healer) describeValues(ctx context.Context, st *state.State, other peer
 		disputed.minutes[n] = true
 	}
 	found := Difference{Tenant: d.key.Tenant, Other: other.node, From: period.Begin, To: period.End + 1}
-	f := &windowFetch{Healer: h, st: st, timedOut: map[string]bool{}}
+	f := &windowFetch{fetcher: &h.fetcher, st: st, timedOut: map[string]bool{}}
 	err := f.poll(ctx, disputed, func(c conflict) error {
 		if tied := !c.Decided(c.absent); found.Series == "" || tied && !found.NoMajority {
 			found.Series, found.NoMajority = vote.Name(c.Labels), tied

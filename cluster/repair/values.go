@@ -203,6 +203,6 @@ func (f *windowFetch) resolve(ctx context.Context, d dispute) error {
 		return nil
 	}
 	minutes, now := slices.Sorted(maps.Keys(d.minutes)), time.Now().UnixMilli()
-	f.recordRefusal(d.key.Tenant, minutes, ring.Period{Begin: min(minutes[0]*time.Minute.Milliseconds(), now), End: now})
+	f.pollAgain(d.key.Tenant, minutes, ring.Period{Begin: min(minutes[0]*time.Minute.Milliseconds(), now), End: now})
 	return nil
 }

@@ -109,7 +109,7 @@ func (b *testCluster) open(name, dir string) *testNode {
 		File: t.TempDir() + "/compared.json", Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Reg: prometheus.NewRegistry(),
 	})
 	p.backfiller = NewBackfiller(p.healer)
-	p.backfiller.h.checkSpace = nil
+	p.backfiller.checkSpace = nil
 	return p
 }
 
