@@ -1,9 +1,9 @@
-// Package shipmembers connects a node's shipper to the shippers of the other members, so that one of
+// Package peers connects a node's shipper to the shippers of the other members, so that one of
 // them can merge and upload the blocks of all. Package ship describes the protocol.
 //
 // Lists of blocks and notices are exchanged as reports (package fanout), and the blocks' series are
 // streamed by the Read service. A member that runs an older release or has no bucket is left out.
-package shipmembers
+package peers
 
 import (
 	"context"
