@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
-	"github.com/muster-metrics/muster/cmd/muster/purger"
 	"github.com/muster-metrics/muster/cmd/muster/tracing"
+	"github.com/muster-metrics/muster/ship/cleaner"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
@@ -28,7 +28,7 @@ type (
 	// StoreGatewayConfig configures the Store Gateways through which queries read the bucket.
 	StoreGatewayConfig = gateway.Config
 	// PurgeConfig controls how often the bucket blocks of deleted tenants are marked for deletion.
-	PurgeConfig = purger.Schedule
+	PurgeConfig = cleaner.Schedule
 )
 
 // Config holds the settings from the flags of `muster server`.

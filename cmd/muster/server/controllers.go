@@ -3,9 +3,9 @@ package server
 import (
 	"github.com/muster-metrics/muster/cmd/muster/doubledseries"
 	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
-	"github.com/muster-metrics/muster/cmd/muster/purger"
 	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/cleaner"
 )
 
 // newControllers builds the background loops that act on control state changes.
@@ -21,12 +21,12 @@ func (n *Node) newControllers() {
 		Node: n.cfg.Name, Cluster: n.Cluster, Space: n.TSDB.Space(), Record: n.dropRecord, HasBucket: n.bucket != nil,
 		Now: n.now, DeletionTime: n.deletionTime, MinInterval: n.cfg.Timing.MinInterval, Log: n.component("tsdb"),
 	})
-	purge := purger.Config{
+	purge := cleaner.Config{
 		Schedule: n.cfg.Purge, Node: n.cfg.Name, Cluster: n.Cluster, Confirmed: n.StateConfirmed.Load,
 		DeletionTime: n.deletionTime, Timing: n.cfg.Timing, Log: n.component("ship"), Reg: n.Reg,
 	}
 	if n.bucket != nil {
 		purge.Marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}
 	}
-	n.purger = purger.New(purge)
+	n.purger = cleaner.New(purge)
 }

@@ -1,4 +1,4 @@
-package purger
+package cleaner
 
 import (
 	"bytes"
@@ -94,7 +94,7 @@ func (f *fixture) uploads(cluster string) *ship.Uploads {
 }
 
 // newPurger returns the purger of a node that has just started.
-func (f *fixture) newPurger(node string) *Purger {
+func (f *fixture) newPurger(node string) *Cleaner {
 	return New(Config{
 		Node: node, Cluster: f.fakeCluster, Confirmed: func() bool { return true }, DeletionTime: f.clock, Log: slog.New(slog.DiscardHandler),
 		Marker: &ship.Purger{Bucket: f.bucket, Uploads: f.uploads(f.State().Cluster().GetId()), Inventory: &ship.Inventory{Bucket: f.bucket}, Now: f.clock},
@@ -138,7 +138,7 @@ func (f *fixture) upload(tenant string) ulid.ULID {
 
 func (f *fixture) deleteNow(tenant string) { f.Apply(&clusterpb.DeleteTenant{Id: tenant, Now: true}) }
 
-func (f *fixture) run(p *Purger) {
+func (f *fixture) run(p *Cleaner) {
 	f.t.Helper()
 	require.NoError(f.t, p.runDue(f.t.Context(), f.now))
 }

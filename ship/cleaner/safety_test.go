@@ -1,4 +1,4 @@
-package purger
+package cleaner
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package purger
+package cleaner
 
 import (
 	"context"
@@ -38,7 +38,7 @@ func newRetentionMetrics(reg prometheus.Registerer) retentionMetrics {
 	}
 }
 
-func (p *Purger) resetRetention() {
+func (p *Cleaner) resetRetention() {
 	p.retention = retentionPass{}
 	p.cfg.Marker.Recheck()
 	p.metrics.leftAlone.Set(0)
@@ -46,7 +46,7 @@ func (p *Purger) resetRetention() {
 
 // applyRetention marks the expired blocks of all tenants once after each count. After countTimeout
 // it pauses between two tenants, and the next call resumes. A failure affects only its tenant.
-func (p *Purger) applyRetention(ctx context.Context, now time.Time) {
+func (p *Cleaner) applyRetention(ctx context.Context, now time.Time) {
 	pass := &p.retention
 	if !p.counted || pass.doneFor.Equal(p.listedAt) || p.cfg.DeletionTime().IsZero() {
 		return
@@ -80,7 +80,7 @@ func (p *Purger) applyRetention(ctx context.Context, now time.Time) {
 	}
 }
 
-func (p *Purger) expire(ctx context.Context, t *clusterpb.Tenant) error {
+func (p *Cleaner) expire(ctx context.Context, t *clusterpb.Tenant) error {
 	got, err := p.cfg.Marker.Expire(ctx, ship.Expiry{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(),
 		Limit: func(bucketTime time.Time) int64 { return p.limitOf(t, bucketTime) },
@@ -94,7 +94,7 @@ func (p *Purger) expire(ctx context.Context, t *clusterpb.Tenant) error {
 }
 
 // limitOf implements ship.Expiry.Limit with the current control state and time.
-func (p *Purger) limitOf(t *clusterpb.Tenant, bucketTime time.Time) int64 {
+func (p *Cleaner) limitOf(t *clusterpb.Tenant, bucketTime time.Time) int64 {
 	now := p.cfg.DeletionTime() // zero unless the state is current, so it is read before the state
 	st := p.cfg.Cluster.State()
 	current := st.Tenant(t.GetId())

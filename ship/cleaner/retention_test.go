@@ -1,4 +1,4 @@
-package purger
+package cleaner
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ const day = 24 * time.Hour
 // retentionFixture runs a purger on the virtual clock, which the bucket uses too.
 type retentionFixture struct {
 	*fixture
-	p *Purger
+	p *Cleaner
 }
 
 func withRetention(t *testing.T, test func(t *testing.T, f retentionFixture)) {

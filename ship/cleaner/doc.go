@@ -1,4 +1,4 @@
-// Package purger marks the bucket blocks of deleted tenants, and expired blocks, for deletion. The
+// Package cleaner marks the bucket blocks of deleted tenants, and expired blocks, for deletion. The
 // Thanos Compactor then deletes them.
 //
 // A purge is an entry in the control state that is created when a tenant's deletion becomes final,
@@ -11,4 +11,4 @@
 //
 // This package decides when and on which node a purge runs. ship.Purger decides which blocks belong
 // to the deleted tenant.
-package purger
+package cleaner

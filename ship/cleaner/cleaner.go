@@ -1,4 +1,4 @@
-package purger
+package cleaner
 
 import (
 	"cmp"
@@ -46,7 +46,7 @@ func (c Schedule) withDefaults() Schedule {
 // marked.
 const reportInterval = 5 * time.Second
 
-// Cluster is the part of cluster.Node that a Purger uses.
+// Cluster is the part of cluster.Node that a Cleaner uses.
 type Cluster interface {
 	State() *state.State
 	Leader() (name string, known bool)
@@ -54,7 +54,7 @@ type Cluster interface {
 	Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 }
 
-// Config holds the settings and dependencies of a Purger.
+// Config holds the settings and dependencies of a Cleaner.
 type Config struct {
 	Schedule
 	Node    string // name of this node
@@ -71,10 +71,10 @@ type Config struct {
 	Reg    prometheus.Registerer
 }
 
-// Purger marks the bucket blocks of deleted tenants for deletion, one tenant at a time. The control
+// Cleaner marks the bucket blocks of deleted tenants for deletion, one tenant at a time. The control
 // state lists the pending purges and every step is idempotent, so another node can continue after a
 // crash or an election. Between purges it counts all blocks in the bucket.
-type Purger struct {
+type Cleaner struct {
 	cfg Config
 
 	// checkedAt holds, for each deleted tenant whose blocks are already marked for deletion, when
@@ -89,14 +89,14 @@ type Purger struct {
 	metrics   retentionMetrics
 }
 
-// New returns a Purger, which does nothing until Run is called.
-func New(cfg Config) *Purger {
+// New returns a Cleaner, which does nothing until Run is called.
+func New(cfg Config) *Cleaner {
 	cfg.Schedule = cfg.withDefaults()
-	return &Purger{cfg: cfg, checkedAt: map[string]time.Time{}, metrics: newRetentionMetrics(cfg.Reg)}
+	return &Cleaner{cfg: cfg, checkedAt: map[string]time.Time{}, metrics: newRetentionMetrics(cfg.Reg)}
 }
 
 // Run checks for pending purges until ctx is canceled.
-func (p *Purger) Run(ctx context.Context) error {
+func (p *Cleaner) Run(ctx context.Context) error {
 	tick := time.NewTicker(p.cfg.Timing.Interval(p.cfg.Interval))
 	defer tick.Stop()
 	logged := ""
@@ -123,7 +123,7 @@ func (p *Purger) Run(ctx context.Context) error {
 
 // runDue marks the blocks of deleted tenants and counts the blocks in the bucket when these tasks
 // are due. Only the member chosen by BucketWorker does so.
-func (p *Purger) runDue(ctx context.Context, now time.Time) error {
+func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 	if !p.cfg.Confirmed() {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (p *Purger) runDue(ctx context.Context, now time.Time) error {
 	return err
 }
 
-func (p *Purger) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.Time) error {
+func (p *Cleaner) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.Time) error {
 	if len(due) == 0 {
 		return nil
 	}
@@ -173,7 +173,7 @@ const countTimeout = time.Minute
 // count counts the blocks of all tenants if a count is due. After a timeout or an error, the next
 // call resumes the count. Errors are dropped because the cluster status already reports bucket
 // failures.
-func (p *Purger) count(ctx context.Context, now time.Time) {
+func (p *Cleaner) count(ctx context.Context, now time.Time) {
 	if now.Sub(p.listedAt) >= p.cfg.CountInterval {
 		if p.cfg.Marker.Inventory.List(ctx) != nil {
 			return
@@ -191,7 +191,7 @@ func (p *Purger) count(ctx context.Context, now time.Time) {
 // due returns the purges of deleted tenants to run now. Tenants whose blocks are not marked for
 // deletion yet come first, because a tenant re-created under the same name cannot upload until they
 // are.
-func (p *Purger) due(st *state.State, now time.Time) []*clusterpb.Purge {
+func (p *Cleaner) due(st *state.State, now time.Time) []*clusterpb.Purge {
 	var due []*clusterpb.Purge
 	pending := map[string]time.Time{}
 	st.WalkPurges(func(job *clusterpb.Purge) bool {
@@ -213,7 +213,7 @@ func (p *Purger) due(st *state.State, now time.Time) []*clusterpb.Purge {
 
 // purge marks the bucket blocks of one deleted tenant for deletion and records the result in the
 // control state.
-func (p *Purger) purge(ctx context.Context, job *clusterpb.Purge, now time.Time) error {
+func (p *Cleaner) purge(ctx context.Context, job *clusterpb.Purge, now time.Time) error {
 	reported := now
 	got, err := p.cfg.Marker.Mark(ctx, ship.Purge{
 		Tenant: job.GetTenant(), Through: job.GetThrough(), Replicas: job.GetReplicas(), Since: time.UnixMilli(job.GetSinceMs()),
@@ -249,7 +249,7 @@ func (p *Purger) purge(ctx context.Context, job *clusterpb.Purge, now time.Time)
 
 // endAll ends the purges of deleted tenants without marking any blocks. It is used when no member
 // has a bucket.
-func (p *Purger) endAll(ctx context.Context, due []*clusterpb.Purge) error {
+func (p *Cleaner) endAll(ctx context.Context, due []*clusterpb.Purge) error {
 	for _, job := range due {
 		if err := p.report(ctx, job, &clusterpb.ReportPurge{Over: true}); err != nil {
 			return err
@@ -260,14 +260,14 @@ func (p *Purger) endAll(ctx context.Context, due []*clusterpb.Purge) error {
 
 // reportProblem records in the control state why a purge is failing, unless a problem is already
 // recorded.
-func (p *Purger) reportProblem(ctx context.Context, job *clusterpb.Purge, problem string) error {
+func (p *Cleaner) reportProblem(ctx context.Context, job *clusterpb.Purge, problem string) error {
 	if job.GetProblem() != "" || ctx.Err() != nil {
 		return nil //nolint:nilerr // a problem is already recorded, or this node is stopping
 	}
 	return p.report(ctx, job, &clusterpb.ReportPurge{Marked: job.GetMarked(), Others: job.GetOthers(), Problem: problem})
 }
 
-func (p *Purger) report(ctx context.Context, job *clusterpb.Purge, r *clusterpb.ReportPurge) error {
+func (p *Cleaner) report(ctx context.Context, job *clusterpb.Purge, r *clusterpb.ReportPurge) error {
 	r.Tenant, r.Through = job.GetTenant(), job.GetThrough()
 	resp, err := p.cfg.Cluster.Propose(ctx, &clusterpb.Command{
 		Actor: "node", Source: p.cfg.Node, Change: &clusterpb.Command_ReportPurge{ReportPurge: r},
