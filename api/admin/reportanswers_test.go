@@ -7,8 +7,8 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/blocks"
-	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/api/stats"
 	"github.com/muster-metrics/muster/api/usage"
 )
 
@@ -18,12 +18,12 @@ func TestReportsFitOpenAPI(t *testing.T) {
 	}, 1.5
 	minutes := []*float64{nil, &known}
 	missing, now := []string{"n3"}, time.Now()
-	points := history.List{1.5, math.NaN()}
+	points := stats.List{1.5, math.NaN()}
 	admin.CheckReports(t, map[string]any{
 		"GET /api/v1/blocks": blocks.Answer{Nodes: []blocks.Node{{Node: "n1"}}, Missing: []string{"n3"}},
-		"GET /api/v1/history": history.Answer{
-			StepSeconds: 10, EndMS: 1790000000000, Missing: missing, Cluster: history.Cluster{Samples: points},
-			Nodes: map[string]history.Node{"n1": {CPU: points}},
+		"GET /api/v1/history": stats.Answer{
+			StepSeconds: 10, EndMS: 1790000000000, Missing: missing, Cluster: stats.Cluster{Samples: points},
+			Nodes: map[string]stats.Node{"n1": {CPU: points}},
 		},
 		"GET /api/v1/differences": admin.Differences{
 			Differences: []admin.Difference{{Node: "n3", Tenant: "a", From: "2026-12-20T10:00:00Z", To: "2026-12-20T10:01:00Z", Samples: 1, Others: []string{"n1"}}}, Incomplete: []string{"n2 did not answer"},

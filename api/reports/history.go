@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/history"
+	"github.com/muster-metrics/muster/api/stats"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // History returns the handler of GET /history.
-func History(current func() *state.State, h *history.History) admin.Report {
+func History(current func() *state.State, h *stats.History) admin.Report {
 	return func(r *http.Request) (any, error) {
 		if current().Cluster() == nil {
 			return nil, state.ErrNoCluster

@@ -6,8 +6,8 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/api/stats"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
 	"github.com/muster-metrics/muster/ingest/account"
@@ -15,9 +15,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-func (n *Node) newHistory() *history.History {
+func (n *Node) newHistory() *stats.History {
 	meter := &historyMeter{state: n.Cluster.State, dir: n.DataDir, db: n.TSDB, account: n.ingest.Account, queries: n.prom}
-	return history.New(history.Config{
+	return stats.New(stats.Config{
 		Members: n.members, Now: n.Cluster.Time, Read: meter.read, WriteBounds: account.WriteBounds(),
 		MinInterval: n.cfg.Timing.MinInterval, File: n.DataDir.Join("history.json"), Log: n.component("history"),
 	})
@@ -37,9 +37,9 @@ type historyMeter struct {
 	weighted time.Time // when the cached average number of replicas per series was computed
 }
 
-func (m *historyMeter) read() history.Reading {
+func (m *historyMeter) read() stats.Reading {
 	writes := m.account.Totals()
-	r := history.Reading{
+	r := stats.Reading{
 		Acknowledged: float64(writes.Acknowledged), Refused: float64(writes.Refused), Deferred: float64(writes.Deferred), Writes: writes.Writes,
 		Late: float64(m.db.LateSamples()), Queries: float64(m.queries.Queries()),
 		Series: float64(m.db.HeadSeries()), Copies: m.replicasPerSeries(),

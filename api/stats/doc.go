@@ -1,4 +1,4 @@
-// Package history keeps the last hour of the statistics that the console shows as graphs.
+// Package stats keeps the last hour of the statistics that the console shows as graphs.
 //
 // Every ten seconds, each node records its own statistics in a ring buffer of 360 points. Counters
 // are recorded as rates, so that counter resets do no harm. After a restart, a node continues from
@@ -9,4 +9,4 @@
 // members is the cluster's total. Two other members keep an in-memory copy of each member's points
 // and serve it while that member is down, so that past values do not change. The response lists the
 // members that are down.
-package history
+package stats
