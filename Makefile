@@ -58,7 +58,7 @@ test-all: build ## also use the race detector, and test real senders, the consol
 	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium
 	@scripts/packages/machine.sh $(BUILD)/machine
 	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster GORACE=atexit_sleep_ms=0 $(GO) test -vet=off -race -tags integration -timeout 60m ./...
-	$(GO) test -vet=off -tags gcs -run Provider ./ship
+	$(GO) test -vet=off -tags gcs -run Provider ./ship/bucket
 
 .PHONY: life
 life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"

@@ -19,6 +19,7 @@ import (
 	"github.com/thanos-io/objstore"
 	"go.uber.org/goleak"
 
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -152,7 +153,7 @@ type bed struct {
 func newBed(t *testing.T, tenants ...string) *bed {
 	t.Helper()
 	b := &bed{root: filepath.Join(t.TempDir(), "bucket"), data: t.TempDir(), reg: prometheus.NewRegistry()}
-	inner, err := OpenBucket([]byte("type: FILESYSTEM\nconfig:\n  directory: "+b.root), nil, b.reg)
+	inner, err := bucket.Open([]byte("type: FILESYSTEM\nconfig:\n  directory: "+b.root), nil, b.reg)
 	must(t, err)
 	b.bucket = &recorder{Bucket: inner}
 	for _, tenant := range tenants {

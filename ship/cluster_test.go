@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -45,11 +46,11 @@ func openCluster(dir string, size int) (*cluster, error) {
 	c := &cluster{dir: dir, fault: func(string, string) error { return nil }}
 	for i := range size {
 		name := fmt.Sprint("n", i+1)
-		bucket, err := OpenBucket([]byte("type: FILESYSTEM\nconfig:\n  directory: "+c.root()), nil, nil)
+		bkt, err := bucket.Open([]byte("type: FILESYSTEM\nconfig:\n  directory: "+c.root()), nil, nil)
 		if err != nil {
 			return nil, err
 		}
-		m := &member{cluster: c, bucket: &recorder{Bucket: bucket}, src: Source{Tenant: "a", Incarnation: 1, Dir: filepath.Join(dir, name, "a.1"), Labels: external("a")}}
+		m := &member{cluster: c, bucket: &recorder{Bucket: bkt}, src: Source{Tenant: "a", Incarnation: 1, Dir: filepath.Join(dir, name, "a.1"), Labels: external("a")}}
 		ledger, err := OpenLedger(filepath.Join(dir, name, "ledger"))
 		if err = errors.Join(err, os.MkdirAll(m.src.Dir, 0o700)); err != nil {
 			return nil, err

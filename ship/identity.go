@@ -17,6 +17,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -209,5 +210,5 @@ func (i *identity) findOrCreate(ctx context.Context) (string, error) {
 		return id, nil
 	}
 	id = ulid.Make().String()
-	return id, writeAndRead(ctx, i.bucket, identityPrefix+id+markerSuffix, markerText)
+	return id, bucket.WriteAndRead(ctx, i.bucket, identityPrefix+id+markerSuffix, markerText)
 }

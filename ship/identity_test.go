@@ -12,13 +12,14 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 func folderAt(t *testing.T, dir string) objstore.Bucket {
 	t.Helper()
-	bucket, err := OpenBucket([]byte("type: FILESYSTEM\nconfig:\n  directory: "+dir), nil, nil)
+	bkt, err := bucket.Open([]byte("type: FILESYSTEM\nconfig:\n  directory: "+dir), nil, nil)
 	require.NoError(t, err)
-	return bucket
+	return bkt
 }
 
 // unmount leaves an empty mount point in the place of the bucket, and returns the function that

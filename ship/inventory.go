@@ -15,6 +15,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 // Inventory caches the tenant, size and end of every block in the bucket, regardless of who uploaded
@@ -82,7 +84,7 @@ func (n *Inventory) has(id ulid.ULID) bool {
 // read reads the meta.json of a listed block. The result is empty if the file is corrupt, or is
 // missing because the upload is running or was abandoned.
 func (n *Inventory) read(ctx context.Context, id ulid.ULID) (m Meta, err error) {
-	text, err := readObject(ctx, n.Bucket, path.Join(id.String(), metaName))
+	text, err := bucket.Read(ctx, n.Bucket, path.Join(id.String(), metaName))
 	if err != nil {
 		if n.Bucket.IsObjNotFoundErr(err) {
 			return m, nil

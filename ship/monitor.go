@@ -5,13 +5,13 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 // SnapshotPrefix is the bucket prefix for backups of the control state. Thanos ignores everything
@@ -29,9 +29,8 @@ const (
 // read back and block uploads succeed. Once a Shipper uses it, it refuses requests unless it is the
 // same bucket to which this node uploaded its earlier blocks.
 type MonitoredBucket struct {
-	*timedBucket
-	probe    string // name of the object used for test writes
-	location string
+	*bucket.Timed
+	probe    string    // name of the object used for test writes
 	identity *identity // verifies the bucket's ID; nil until a Shipper uses the bucket
 	probing  semaphore
 
@@ -44,12 +43,9 @@ type MonitoredBucket struct {
 }
 
 // Monitor wraps a bucket. probe names an object for test writes, which only this node uses.
-func Monitor(bucket objstore.Bucket, probe string) *MonitoredBucket {
+func Monitor(bkt objstore.Bucket, probe string) *MonitoredBucket {
 	b := &MonitoredBucket{probe: probe, probing: newSemaphore()}
-	b.timedBucket = &timedBucket{Bucket: bucket, limit: requestTimeout, failed: b.noteCall}
-	if c, ok := bucket.(configuredBucket); ok {
-		b.location, b.proxy = c.location, c.proxy
-	}
+	b.Timed = bucket.NewTimed(bkt, b.noteCall)
 	return b
 }
 
@@ -57,7 +53,7 @@ func Monitor(bucket objstore.Bucket, probe string) *MonitoredBucket {
 // must be called before the bucket is used.
 func (b *MonitoredBucket) bind(l *Ledger) {
 	l.doubted.Store(true)
-	b.identity = &identity{bucket: b.timedBucket, ledger: l, location: b.location, resolving: newSemaphore()}
+	b.identity = &identity{bucket: b.Timed, ledger: l, location: b.Location, resolving: newSemaphore()}
 }
 
 // ID returns the ID that all nodes with this bucket share, or "" if it is not known.
@@ -79,7 +75,7 @@ func (b *MonitoredBucket) Failing() (since time.Time, err error) {
 		return b.since, err
 	}
 	if !b.probeBegan.IsZero() && time.Since(b.probeBegan) > retryEvery && time.Since(b.probed) > 2*probeEvery {
-		return b.probeBegan, b.proxy.explain(errProbeHangs)
+		return b.probeBegan, b.Explain(errProbeHangs)
 	}
 	return time.Time{}, nil
 }
@@ -142,7 +138,7 @@ func (b *MonitoredBucket) Probe(ctx context.Context) error {
 	b.mu.Lock()
 	b.probeBegan = time.Now()
 	b.mu.Unlock()
-	err := b.proxy.explain(b.testWrite(ctx))
+	err := b.Explain(b.testWrite(ctx))
 	b.noteCall(ctx, err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -159,27 +155,12 @@ func (b *MonitoredBucket) testWrite(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := writeAndRead(ctx, b.timedBucket, b.probe, "A test write of muster; it may be deleted. "+rand.Text()+"\n"); err != nil {
+	if err := bucket.WriteAndRead(ctx, b.Timed, b.probe, "A test write of muster; it may be deleted. "+rand.Text()+"\n"); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.limit)
+	ctx, cancel := context.WithTimeout(ctx, b.Limit)
 	defer cancel()
-	_ = b.timedBucket.Bucket.Delete(ctx, b.probe)
-	return nil
-}
-
-// writeAndRead uploads an object and checks that the bucket returns the same content.
-func writeAndRead(ctx context.Context, bucket objstore.Bucket, name, text string) error {
-	if err := bucket.Upload(ctx, name, strings.NewReader(text)); err != nil {
-		return fmt.Errorf("test write: %w", err)
-	}
-	got, err := readObject(ctx, bucket, name)
-	if err != nil {
-		return fmt.Errorf("read the test write back: %w", err)
-	}
-	if string(got) != text {
-		return errors.New("the test write was read back with other content")
-	}
+	_ = b.Timed.Bucket.Delete(ctx, b.probe)
 	return nil
 }
 
@@ -189,7 +170,7 @@ func (b *MonitoredBucket) checkIdentity(ctx context.Context) error {
 	if b.identity == nil {
 		return nil
 	}
-	err := b.proxy.explain(b.identity.check(ctx))
+	err := b.Explain(b.identity.check(ctx))
 	b.noteCall(ctx, err)
 	return err
 }
@@ -207,7 +188,7 @@ func (b *MonitoredBucket) Upload(ctx context.Context, name string, r io.Reader, 
 	if err := b.admit(ctx); err != nil {
 		return err
 	}
-	return b.timedBucket.Upload(ctx, name, r, opts...)
+	return b.Timed.Upload(ctx, name, r, opts...)
 }
 
 // Delete implements objstore.Bucket.
@@ -215,7 +196,7 @@ func (b *MonitoredBucket) Delete(ctx context.Context, name string) error {
 	if err := b.admit(ctx); err != nil {
 		return err
 	}
-	return b.timedBucket.Delete(ctx, name)
+	return b.Timed.Delete(ctx, name)
 }
 
 // Iter implements objstore.Bucket.
@@ -223,7 +204,7 @@ func (b *MonitoredBucket) Iter(ctx context.Context, dir string, f func(string) e
 	if err := b.admit(ctx); err != nil {
 		return err
 	}
-	return b.timedBucket.Iter(ctx, dir, f, opts...)
+	return b.Timed.Iter(ctx, dir, f, opts...)
 }
 
 // Get implements objstore.Bucket.
@@ -231,7 +212,7 @@ func (b *MonitoredBucket) Get(ctx context.Context, name string) (io.ReadCloser, 
 	if err := b.admit(ctx); err != nil {
 		return nil, err
 	}
-	return b.timedBucket.Get(ctx, name)
+	return b.Timed.Get(ctx, name)
 }
 
 // semaphore is a mutex whose acquisition can be canceled by a context.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 // fickle is a bucket whose calls fail with err, or hang until the caller gives up.
@@ -96,10 +98,10 @@ func TestABucketThatHangsEndsEveryCall(t *testing.T) {
 			"list":   func(ctx context.Context) error { return b.Iter(ctx, "", func(string) error { return nil }) },
 		} {
 			began := time.Now()
-			if err := call(t.Context()); !errors.Is(err, errTimeout) {
+			if err := call(t.Context()); !errors.Is(err, bucket.ErrTimeout) {
 				t.Errorf("%s: %v", name, err)
 			}
-			if took := time.Since(began); took > 2*requestTimeout {
+			if took := time.Since(began); took > 2*bucket.RequestTimeout {
 				t.Errorf("%s took %v", name, took)
 			}
 			if _, err := b.Failing(); err == nil {
@@ -126,9 +128,9 @@ func TestPendingBlocksAreCountedWhileTheBucketHangs(t *testing.T) {
 	writeBlock(t, b.sources[1].Dir, 2*hour, 1)
 	writeBlock(t, b.sources[1].Dir, 4*hour, 1)
 	hangs := Monitor(&fickle{Bucket: b.bucket, hang: true}, "muster/probe/n1")
-	hangs.limit = 20 * time.Millisecond
+	hangs.Limit = 20 * time.Millisecond
 	b.shipper.cfg.Bucket = hangs
-	if _, err := b.shipper.Sync(t.Context()); !errors.Is(err, errTimeout) {
+	if _, err := b.shipper.Sync(t.Context()); !errors.Is(err, bucket.ErrTimeout) {
 		t.Fatalf("shipped to a bucket that hangs: %v", err)
 	}
 	if n, oldest := b.shipper.pendingBlocks(); n != blocks || oldest != 2*hour {

@@ -23,6 +23,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -52,9 +53,9 @@ func TestAnEndpointThatStoresNothingIsNotHealthy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(answer)
 			defer server.Close()
-			bucket, err := OpenBucket(fmt.Appendf(nil, "type: S3\nconfig: {bucket: metrics, region: r, endpoint: %q, access_key: a, secret_key: b, insecure: true}", server.Listener.Addr()), nil, nil)
+			bkt, err := bucket.Open(fmt.Appendf(nil, "type: S3\nconfig: {bucket: metrics, region: r, endpoint: %q, access_key: a, secret_key: b, insecure: true}", server.Listener.Addr()), nil, nil)
 			require.NoError(t, err)
-			b := Monitor(bucket, "muster/probe/n1")
+			b := Monitor(bkt, "muster/probe/n1")
 			require.Error(t, b.Probe(t.Context()))
 			_, _ = b.Exists(t.Context(), "x")
 			require.Error(t, failure(b))
@@ -210,9 +211,9 @@ func TestABlockThatIsArchivedDuringItsUploadIsShipped(t *testing.T) {
 func TestErrorsNameTheProxyWithoutItsPassword(t *testing.T) {
 	const child = "MUSTER_SHIP_BEHIND_PROXY"
 	if os.Getenv(child) != "" {
-		bucket, err := OpenBucket([]byte("type: S3\nconfig: {bucket: metrics, region: r, endpoint: s3.metrics.test, access_key: a, secret_key: b, insecure: true}"), nil, nil)
+		bkt, err := bucket.Open([]byte("type: S3\nconfig: {bucket: metrics, region: r, endpoint: s3.metrics.test, access_key: a, secret_key: b, insecure: true}"), nil, nil)
 		require.NoError(t, err)
-		b := Monitor(bucket, "muster/probe/n1")
+		b := Monitor(bkt, "muster/probe/n1")
 		fmt.Printf("probe: %v\nstatus: %v\n", b.Probe(t.Context()), failure(b))
 		return
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
@@ -277,7 +278,7 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 	if m := s.monitor(); m != nil && ctx.Err() == nil {
 		var failed bucketError
 		errors.As(errs, &failed)
-		m.note(&m.blockErr, m.proxy.explain(failed.error))
+		m.note(&m.blockErr, m.Explain(failed.error))
 	}
 	s.m.duration.Observe(time.Since(began).Seconds())
 	if len(errs) > 0 {
@@ -349,7 +350,7 @@ type result struct {
 // fail adds an error of this scan, unless it is nil.
 func (r *result) fail(err error) {
 	r.errs.add(err)
-	r.timedOut = r.timedOut || errors.Is(err, errTimeout)
+	r.timedOut = r.timedOut || errors.Is(err, bucket.ErrTimeout)
 }
 
 // forgetGone removes blocks that no longer exist from the ledger.

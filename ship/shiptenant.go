@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 const (
@@ -55,7 +57,7 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 		if uploaded {
 			r.uploaded++
 		}
-		if r.fail(s.noteOutcome(j, err)); errors.Is(err, errTimeout) {
+		if r.fail(s.noteOutcome(j, err)); errors.Is(err, bucket.ErrTimeout) {
 			break
 		}
 	}

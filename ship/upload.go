@@ -4,14 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path"
 	"path/filepath"
 
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 // upload uploads a block, with meta.json last, and returns the number of bytes uploaded. It calls
@@ -87,8 +87,8 @@ func verify(ctx context.Context, bucket objstore.Bucket, m Meta) error {
 }
 
 // readBack reads a block's meta.json from the bucket.
-func readBack(ctx context.Context, bucket objstore.Bucket, id string) (m Meta, err error) {
-	data, err := readObject(ctx, bucket, path.Join(id, metaName))
+func readBack(ctx context.Context, bkt objstore.Bucket, id string) (m Meta, err error) {
+	data, err := bucket.Read(ctx, bkt, path.Join(id, metaName))
 	if err == nil {
 		err = json.Unmarshal(data, &m)
 	}
@@ -96,20 +96,4 @@ func readBack(ctx context.Context, bucket objstore.Bucket, id string) (m Meta, e
 		return Meta{}, fmt.Errorf("read %s back: %w", metaName, err)
 	}
 	return m, nil
-}
-
-// maxObject limits the size, in bytes, of an object that is read into memory. Typical objects have
-// a few kilobytes.
-const maxObject = 64 << 20
-
-func readObject(ctx context.Context, bucket objstore.Bucket, name string) ([]byte, error) {
-	r, err := bucket.Get(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	data, err := io.ReadAll(io.LimitReader(r, maxObject+1))
-	if len(data) > maxObject {
-		err = fmt.Errorf("%s has more than %d bytes", name, maxObject)
-	}
-	return data, errors.Join(err, r.Close())
 }

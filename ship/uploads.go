@@ -13,6 +13,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 // Uploads records in the bucket which blocks this cluster has created. Labels are not enough,
@@ -103,7 +105,7 @@ func (u *Uploads) add(ctx context.Context, name string, r *uploadRecord) error {
 }
 
 func (u *Uploads) read(ctx context.Context, name string) (r uploadRecord, err error) {
-	data, err := readObject(ctx, u.Bucket, name)
+	data, err := bucket.Read(ctx, u.Bucket, name)
 	if err != nil {
 		return r, err
 	}

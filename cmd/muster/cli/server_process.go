@@ -20,7 +20,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/logging"
 	"github.com/muster-metrics/muster/cmd/muster/server"
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 // logFlushTimeout is how long a stopped node waits for its queued log lines to be written.
@@ -46,7 +46,7 @@ func runServer(c *cli.Context, std stdio) (err error) {
 	if err != nil {
 		return usageError(err)
 	}
-	for _, line := range slices.Concat(ignoredFlags(c), cfg.Tracing.Warnings(), ship.ConfigWarnings(cfg.Bucket)) {
+	for _, line := range slices.Concat(ignoredFlags(c), cfg.Tracing.Warnings(), bucket.ConfigWarnings(cfg.Bucket)) {
 		cfg.Log.Warn("part of the configuration is ignored", "reason", line)
 	}
 	if err := usertext.CheckPasted(cfg.Bucket); err != nil {

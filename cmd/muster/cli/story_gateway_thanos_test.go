@@ -30,6 +30,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 // newS3Bucket returns the configuration of an empty bucket: in SeaweedFS if weed is on the PATH, and
@@ -59,10 +60,10 @@ func newS3Bucket(t *testing.T) string {
 }
 
 func openBucket(t *testing.T, conf string) objstore.Bucket {
-	bucket, err := ship.OpenBucket([]byte(conf), slog.New(slog.DiscardHandler), nil)
+	bkt, err := bucket.Open([]byte(conf), slog.New(slog.DiscardHandler), nil)
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = bucket.Close() })
-	return bucket
+	t.Cleanup(func() { _ = bkt.Close() })
+	return bkt
 }
 
 // uploadBlock uploads samples as one block with the given external labels, and returns the

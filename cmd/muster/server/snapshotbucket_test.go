@@ -9,14 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 func TestSnapshotsAreKeptInTheBucket(t *testing.T) {
 	dir := t.TempDir()
-	bucket, err := ship.OpenBucket(fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", dir), slog.New(slog.DiscardHandler), nil)
+	bkt, err := bucket.Open(fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", dir), slog.New(slog.DiscardHandler), nil)
 	require.NoError(t, err)
-	s := snapshotBucket{bucket}
+	s := snapshotBucket{bkt}
 	names, err := s.List(t.Context(), "id")
 	require.NoError(t, err)
 	require.Empty(t, names)

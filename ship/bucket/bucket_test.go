@@ -1,4 +1,4 @@
-package ship
+package bucket
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 )
 
@@ -32,37 +33,37 @@ func TestOpenBucketReadsThanosConfiguration(t *testing.T) {
 		"empty":           {"", "", "no type given"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, err := OpenBucket([]byte(c.conf), nil, prometheus.NewRegistry())
+			b, err := Open([]byte(c.conf), nil, prometheus.NewRegistry())
 			if c.err != "" {
 				if err == nil || !strings.Contains(err.Error(), c.err) {
 					t.Fatalf("error %v, want %s", err, c.err)
 				}
 				return
 			}
-			must(t, err)
+			require.NoError(t, err)
 			if string(b.Provider()) != c.provider {
 				t.Errorf("provider %s", b.Provider())
 			}
-			must(t, b.Close())
+			require.NoError(t, b.Close())
 		})
 	}
-	if _, err := OpenBucket([]byte("type: TAPE"), nil, nil); !errors.Is(err, ErrBucketType) {
+	if _, err := Open([]byte("type: TAPE"), nil, nil); !errors.Is(err, ErrType) {
 		t.Errorf("error %v", err)
 	}
 }
 
 func TestBucketPrefixAndMetrics(t *testing.T) {
 	dir, reg := t.TempDir(), prometheus.NewRegistry()
-	b, err := OpenBucket([]byte("type: FILESYSTEM\nconfig: {directory: "+dir+"}\nprefix: a/b"), nil, reg)
-	must(t, err)
-	must(t, b.Upload(t.Context(), "x/y", strings.NewReader("hello")))
+	b, err := Open([]byte("type: FILESYSTEM\nconfig: {directory: "+dir+"}\nprefix: a/b"), nil, reg)
+	require.NoError(t, err)
+	require.NoError(t, b.Upload(t.Context(), "x/y", strings.NewReader("hello")))
 	data, err := os.ReadFile(filepath.Join(dir, "a", "b", "x", "y"))
-	must(t, err)
+	require.NoError(t, err)
 	if string(data) != "hello" {
 		t.Errorf("object %q", data)
 	}
 	got, err := reg.Gather()
-	must(t, err)
+	require.NoError(t, err)
 	for _, mf := range got {
 		if mf.GetName() == "thanos_objstore_bucket_last_successful_upload_time" && mf.GetMetric()[0].GetGauge().GetValue() > 0 {
 			return
@@ -75,8 +76,8 @@ func TestBucketPrefixAndMetrics(t *testing.T) {
 // is left.
 func TestAnObjectInAFolderIsCompleteOrAbsent(t *testing.T) {
 	dir := t.TempDir()
-	b, err := OpenBucket([]byte("type: FILESYSTEM\nconfig: {directory: "+dir+"}"), nil, nil)
-	must(t, err)
+	b, err := Open([]byte("type: FILESYSTEM\nconfig: {directory: "+dir+"}"), nil, nil)
+	require.NoError(t, err)
 	broken := errors.New("broken")
 	upload := func(ctx context.Context) error {
 		return b.Upload(ctx, "x/y", &failing{strings.NewReader("hal"), broken})
@@ -87,17 +88,17 @@ func TestAnObjectInAFolderIsCompleteOrAbsent(t *testing.T) {
 	if ok, err := b.Exists(t.Context(), "x/y"); ok || err != nil {
 		t.Fatalf("half an object is there: %v", err)
 	}
-	must(t, b.Upload(t.Context(), "x/y", strings.NewReader("whole")))
+	require.NoError(t, b.Upload(t.Context(), "x/y", strings.NewReader("whole")))
 	if err := upload(t.Context()); !errors.Is(err, broken) {
 		t.Fatalf("error %v", err)
 	}
 	data, err := os.ReadFile(filepath.Join(dir, "x", "y"))
-	must(t, err)
+	require.NoError(t, err)
 	if string(data) != "whole" {
 		t.Errorf("object %q", data)
 	}
 	var names []string
-	must(t, b.Iter(t.Context(), "", func(name string) error { names = append(names, name); return nil }, objstore.WithRecursiveIter()))
+	require.NoError(t, b.Iter(t.Context(), "", func(name string) error { names = append(names, name); return nil }, objstore.WithRecursiveIter()))
 	if len(names) != 1 {
 		t.Errorf("left behind: %v", names)
 	}
@@ -123,7 +124,7 @@ func (f *failing) Read(p []byte) (int, error) {
 func TestProvidersLogThroughSlog(t *testing.T) {
 	var out bytes.Buffer
 	k := kitLog{slog.New(slog.NewTextHandler(&out, nil))}
-	must(t, k.Log("level", "warn", "msg", "slow", "op", "get", "odd"))
+	require.NoError(t, k.Log("level", "warn", "msg", "slow", "op", "get", "odd"))
 	if got := out.String(); !strings.Contains(got, "level=WARN msg=slow op=get") {
 		t.Errorf("line %q", got)
 	}

@@ -1,4 +1,4 @@
-package ship
+package bucket
 
 import (
 	"context"
@@ -25,6 +25,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -130,18 +131,18 @@ func content(r *http.Request) string {
 func serviceAccount(t *testing.T, store string) string {
 	t.Helper()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	require.NoError(t, err)
 	text, err := json.Marshal(map[string]string{
 		"type": "service_account", "client_email": "a@b", "token_uri": store + "/token",
 		"private_key": string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})),
 	})
-	must(t, err)
+	require.NoError(t, err)
 	return string(text)
 }
 
 // eachProvider calls f with a bucket of each type, opened from a Thanos configuration. OCI is
 // skipped because its endpoint is not configurable, and S3 is tested elsewhere.
-func (s *anyStore) eachProvider(t *testing.T, f func(t *testing.T, kind objstore.ObjProvider, b *MonitoredBucket)) {
+func (s *anyStore) eachProvider(t *testing.T, f func(t *testing.T, kind objstore.ObjProvider, b *Timed)) {
 	t.Helper()
 	t.Setenv("STORAGE_EMULATOR_HOST", s.URL)
 	host := strings.TrimPrefix(s.URL, "http://")
@@ -159,11 +160,11 @@ func (s *anyStore) eachProvider(t *testing.T, f func(t *testing.T, kind objstore
 			if _, known := providerOf(string(kind)); !known && kind == objstore.GCS {
 				t.Skip("needs the build tag gcs")
 			}
-			opened, err := OpenBucket(fmt.Appendf(nil, "type: %s\nconfig: %s\nprefix: p", kind, config), nil, nil)
-			must(t, err)
+			opened, err := Open(fmt.Appendf(nil, "type: %s\nconfig: %s\nprefix: p", kind, config), nil, nil)
+			require.NoError(t, err)
 			defer opened.Close()
-			b := Monitor(opened, "probe")
-			must(t, b.Probe(t.Context()))
+			b := timed(opened)
+			require.NoError(t, WriteAndRead(t.Context(), b, "probe", "test"))
 			f(t, kind, b)
 		})
 	}
@@ -171,17 +172,17 @@ func (s *anyStore) eachProvider(t *testing.T, f func(t *testing.T, kind objstore
 
 func TestEveryProviderStoresObjects(t *testing.T) {
 	testkit.Long(t)
-	newAnyStore(t).eachProvider(t, func(t *testing.T, kind objstore.ObjProvider, b *MonitoredBucket) {
-		must(t, b.Upload(t.Context(), "x/meta.json", strings.NewReader("hello")))
-		data, err := readObject(t.Context(), b, "x/meta.json")
-		must(t, err)
+	newAnyStore(t).eachProvider(t, func(t *testing.T, kind objstore.ObjProvider, b *Timed) {
+		require.NoError(t, b.Upload(t.Context(), "x/meta.json", strings.NewReader("hello")))
+		data, err := Read(t.Context(), b, "x/meta.json")
+		require.NoError(t, err)
 		if string(data) != "hello" || b.Provider() != kind {
 			t.Errorf("object %q of %s", data, b.Provider())
 		}
 		if _, err = b.Get(t.Context(), "x/absent"); !b.IsObjNotFoundErr(err) {
 			t.Errorf("an absent object: %v", err)
 		}
-		must(t, b.Delete(t.Context(), "x/meta.json"))
+		require.NoError(t, b.Delete(t.Context(), "x/meta.json"))
 	})
 }
 
@@ -189,7 +190,7 @@ func TestEveryProviderStoresObjects(t *testing.T) {
 func TestCallsOfEveryProviderEndWithTheirTime(t *testing.T) {
 	testkit.Long(t)
 	s := newAnyStore(t)
-	s.eachProvider(t, func(t *testing.T, kind objstore.ObjProvider, b *MonitoredBucket) {
+	s.eachProvider(t, func(t *testing.T, kind objstore.ObjProvider, b *Timed) {
 		hangs, end := context.WithTimeout(t.Context(), 10*time.Second)
 		defer end()
 		set := func(hangs context.Context) {
@@ -199,9 +200,9 @@ func TestCallsOfEveryProviderEndWithTheirTime(t *testing.T) {
 		}
 		set(hangs)
 		defer set(nil)
-		b.limit = 10 * time.Millisecond
+		b.Limit = 10 * time.Millisecond
 		upload := func(ctx context.Context) error { return b.Upload(ctx, "x", strings.NewReader("x")) }
-		if err := upload(t.Context()); !errors.Is(err, errTimeout) || hangs.Err() != nil {
+		if err := upload(t.Context()); !errors.Is(err, ErrTimeout) || hangs.Err() != nil {
 			t.Fatalf("an upload waits for an answer: %v", err)
 		}
 		if kind == objstore.BOS {
@@ -213,11 +214,11 @@ func TestCallsOfEveryProviderEndWithTheirTime(t *testing.T) {
 			"get":    func(ctx context.Context) error { _, err := b.Get(ctx, "x"); return err },
 			"list":   func(ctx context.Context) error { return b.Iter(ctx, "", func(string) error { return nil }) },
 			"part": func(ctx context.Context) error {
-				return b.withLimit(ctx, b.limit, func(ctx context.Context, _ func()) error { _, err := b.GetRange(ctx, "x", 0, 1); return err })
+				return b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) error { _, err := b.GetRange(ctx, "x", 0, 1); return err })
 			},
 			"delete": func(ctx context.Context) error { return b.Delete(ctx, "x") },
 		} {
-			if err := call(t.Context()); !errors.Is(err, errTimeout) || hangs.Err() != nil {
+			if err := call(t.Context()); !errors.Is(err, ErrTimeout) || hangs.Err() != nil {
 				t.Fatalf("%s waits for an answer: %v", name, err)
 			}
 		}
@@ -229,18 +230,18 @@ func TestANodeStartsWithoutItsBucket(t *testing.T) {
 	s := newAnyStore(t)
 	s.away = true
 	conf := "type: SWIFT\nconfig: {auth_version: 1, retries: 1, auth_url: '" + s.URL + "/auth', username: u, password: p, container_name: b}"
-	opened, err := OpenBucket([]byte(conf), nil, nil)
-	must(t, err)
+	opened, err := Open([]byte(conf), nil, nil)
+	require.NoError(t, err)
 	defer opened.Close()
-	b := Monitor(opened, "probe")
-	if err := b.Probe(t.Context()); err == nil || b.Name() != "b" {
+	b := timed(opened)
+	if err := WriteAndRead(t.Context(), b, "probe", "test"); err == nil || b.Name() != "b" {
 		t.Errorf("probe of %s: %v", b.Name(), err)
 	}
 	s.mu.Lock()
 	s.away = false
 	s.mu.Unlock()
-	must(t, b.Probe(t.Context()))
-	if _, err := OpenBucket([]byte("type: OCI\nconfig: {bukket: b}"), nil, nil); err == nil || !strings.Contains(err.Error(), "bukket") {
+	require.NoError(t, WriteAndRead(t.Context(), b, "probe", "test"))
+	if _, err := Open([]byte("type: OCI\nconfig: {bukket: b}"), nil, nil); err == nil || !strings.Contains(err.Error(), "bukket") {
 		t.Errorf("a misspelt field: %v", err)
 	}
 }
@@ -250,17 +251,22 @@ func TestANodeStartsWithoutItsBucket(t *testing.T) {
 func TestAnUploadToCOSIsRepeatedAtOnce(t *testing.T) {
 	s := newAnyStore(t)
 	path := filepath.Join(t.TempDir(), "index")
-	must(t, os.WriteFile(path, []byte("hello"), 0o600))
-	s.eachProvider(t, func(t *testing.T, kind objstore.ObjProvider, b *MonitoredBucket) {
+	require.NoError(t, os.WriteFile(path, []byte("hello"), 0o600))
+	s.eachProvider(t, func(t *testing.T, kind objstore.ObjProvider, b *Timed) {
 		if kind != objstore.COS {
 			return
 		}
 		s.mu.Lock()
 		s.failures = 1
 		s.mu.Unlock()
-		must(t, uploadFile(t.Context(), b, path, "x/index"))
-		if data, err := readObject(t.Context(), b, "x/index"); err != nil || string(data) != "hello" {
+		file, err := os.Open(path)
+		require.NoError(t, err)
+		defer file.Close()
+		require.NoError(t, b.Upload(t.Context(), "x/index", file))
+		if data, err := Read(t.Context(), b, "x/index"); err != nil || string(data) != "hello" {
 			t.Errorf("object %q, %v", data, err)
 		}
 	})
 }
+
+func timed(b objstore.Bucket) *Timed { return NewTimed(b, func(context.Context, error) {}) }

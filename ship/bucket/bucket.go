@@ -1,4 +1,4 @@
-package ship
+package bucket
 
 import (
 	"bytes"
@@ -23,8 +23,8 @@ type bucketConfig struct {
 	Prefix string `yaml:"prefix"`
 }
 
-// ErrBucketType is returned for a configuration with an unknown bucket type.
-var ErrBucketType = errors.New("unknown bucket type")
+// ErrType is returned for a configuration with an unknown bucket type.
+var ErrType = errors.New("unknown bucket type")
 
 // EmptyConfig returns a zero-valued configuration for the bucket type in conf. Its field types
 // describe the expected type of each setting.
@@ -37,10 +37,10 @@ func EmptyConfig(conf []byte) any {
 	return bucketConfig{Config: p.config}
 }
 
-// OpenBucket opens the bucket of a configuration in Thanos' format: `type: S3` or another,
+// Open opens the bucket of a configuration in Thanos' format: `type: S3` or another,
 // `config:` as Thanos documents it for that type, and `prefix:`, a folder inside the
 // bucket. It does not use the network. log and reg may be nil.
-func OpenBucket(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objstore.Bucket, error) {
+func Open(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objstore.Bucket, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
@@ -56,11 +56,11 @@ func OpenBucket(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objst
 	p, known := providerOf(c.Type)
 	switch {
 	case c.Type == "":
-		return nil, fmt.Errorf("%w: no type given; known are %s", ErrBucketType, knownTypes())
+		return nil, fmt.Errorf("%w: no type given; known are %s", ErrType, knownTypes())
 	case !known && strings.EqualFold(c.Type, string(objstore.GCS)):
-		return nil, fmt.Errorf("%w GCS in this build: use the packages, the image or `make build TAGS=gcs`", ErrBucketType)
+		return nil, fmt.Errorf("%w GCS in this build: use the packages, the image or `make build TAGS=gcs`", ErrType)
 	case !known:
-		return nil, fmt.Errorf("%w %q; known are %s", ErrBucketType, c.Type, knownTypes())
+		return nil, fmt.Errorf("%w %q; known are %s", ErrType, c.Type, knownTypes())
 	}
 	open := p.open
 	if p.connects != "" {
@@ -78,7 +78,7 @@ func OpenBucket(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objst
 	return configuredBucket{objstore.WrapWithMetrics(bucket, reg, bucket.Name()), locationOf(bucket, c.Prefix, inner), proxy}, nil
 }
 
-// configuredBucket is a bucket with the parts of its configuration that Monitor needs.
+// configuredBucket is a bucket with the parts of its configuration that NewTimed needs.
 type configuredBucket struct {
 	objstore.Bucket
 	location string

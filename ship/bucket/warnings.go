@@ -1,4 +1,4 @@
-package ship
+package bucket
 
 import (
 	"strings"
@@ -10,7 +10,7 @@ import (
 )
 
 // ConfigWarnings describes the fields of a bucket configuration that the S3 client accepts but does
-// not use. It omits the values, which may be secrets. OpenBucket reports invalid configurations.
+// not use. It omits the values, which may be secrets. Open reports invalid configurations.
 func ConfigWarnings(conf []byte) (lines []string) {
 	var file struct {
 		Type   string    `yaml:"type"`

@@ -1,6 +1,6 @@
 //go:build gcs
 
-package ship
+package bucket
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package ship
+package bucket
 
 import (
 	"fmt"
@@ -37,11 +37,11 @@ func TestErrorsOfS3HaveItsReason(t *testing.T) {
 				_, _ = io.WriteString(w, c.body)
 			}))
 			defer s.Close()
-			b, err := OpenBucket(fmt.Appendf(nil, "type: S3\nconfig: {bucket: metrics, endpoint: %q, insecure: true, region: eu, access_key: a, secret_key: b}\n",
+			b, err := Open(fmt.Appendf(nil, "type: S3\nconfig: {bucket: metrics, endpoint: %q, insecure: true, region: eu, access_key: a, secret_key: b}\n",
 				strings.TrimPrefix(s.URL, "http://")), nil, nil)
 			require.NoError(t, err)
 			defer b.Close()
-			require.ErrorContains(t, Monitor(b, "probe").Probe(t.Context()), c.want)
+			require.ErrorContains(t, WriteAndRead(t.Context(), timed(b), "probe", "test"), c.want)
 		})
 	}
 }

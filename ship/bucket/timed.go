@@ -1,0 +1,170 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/thanos-io/objstore"
+)
+
+const (
+	// RequestTimeout is the timeout for a bucket request.
+	RequestTimeout = time.Minute
+	// minUploadRate is the minimum upload rate, in bytes per second, used to extend RequestTimeout for large
+	// objects.
+	minUploadRate = 64 << 10
+	// unknownSize is the assumed size of an upload of unknown size.
+	unknownSize = 1 << 30
+)
+
+// Timed is a bucket with a deadline for every call that muster makes.
+type Timed struct {
+	objstore.Bucket
+	Location string        // describes where the bucket is; "" unless it comes from Open
+	Limit    time.Duration // timeout of one request
+	proxy    *proxyUse     // adds the HTTP proxy's address to errors; may be nil
+	failed   func(context.Context, error)
+}
+
+// NewTimed adds deadlines to a bucket. It calls failed with the error of each failed request.
+func NewTimed(b objstore.Bucket, failed func(context.Context, error)) *Timed {
+	c, _ := b.(configuredBucket)
+	return &Timed{Bucket: b, Location: c.location, Limit: RequestTimeout, proxy: c.proxy, failed: failed}
+}
+
+// Explain adds the address of the HTTP proxy, if one is used, to an error.
+func (b *Timed) Explain(err error) error { return b.proxy.explain(err) }
+
+// ErrTimeout indicates that a request made no progress in time.
+var ErrTimeout = errors.New("the bucket does not answer")
+
+// withLimit runs call, and cancels it if it makes no progress for the given duration.
+func (b *Timed) withLimit(ctx context.Context, limit time.Duration, call func(ctx context.Context, progress func()) error) error {
+	inner, cancel := context.WithCancel(ctx)
+	defer cancel()
+	idle := time.AfterFunc(limit, cancel)
+	defer idle.Stop()
+	err := call(inner, func() { idle.Reset(limit) })
+	if err != nil && inner.Err() != nil && ctx.Err() == nil {
+		err = fmt.Errorf("%w within %s: %w", ErrTimeout, limit, err)
+	}
+	if err == nil || b.IsObjNotFoundErr(err) {
+		return err
+	}
+	err = b.proxy.explain(fmt.Errorf("%w", err)) // drop the provider's error formatting, which would log a stack trace
+	b.failed(ctx, err)
+	return err
+}
+
+// Upload implements objstore.Bucket, with a timeout that grows with the object's size.
+func (b *Timed) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
+	size, err := objstore.TryToGetSize(r)
+	if err != nil {
+		size = unknownSize
+	}
+	return b.withLimit(ctx, b.Limit+time.Duration(size/minUploadRate)*time.Second, func(ctx context.Context, _ func()) error {
+		err := b.Bucket.Upload(ctx, name, r, opts...)
+		if err != nil && b.IsObjNotFoundErr(err) {
+			// Do not wrap the error: a missing bucket must not be mistaken for a missing object.
+			return fmt.Errorf("the bucket was not found: %s", err.Error())
+		}
+		return err
+	})
+}
+
+// Delete implements objstore.Bucket.
+func (b *Timed) Delete(ctx context.Context, name string) error {
+	return b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) error { return b.Bucket.Delete(ctx, name) })
+}
+
+// Exists implements objstore.Bucket.
+func (b *Timed) Exists(ctx context.Context, name string) (found bool, err error) {
+	err = b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) (err error) {
+		found, err = b.Bucket.Exists(ctx, name)
+		return b.reason(ctx, name, err)
+	})
+	return found, err
+}
+
+// reason returns a more detailed error for a failed existence check. S3 gives no reason in a HEAD
+// response, so reason repeats the request as a GET.
+func (b *Timed) reason(ctx context.Context, name string, err error) error {
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	r, why := b.GetRange(ctx, name, 0, 1)
+	if why == nil {
+		_ = r.Close()
+		return err
+	}
+	if b.IsObjNotFoundErr(why) {
+		return err
+	}
+	return why
+}
+
+// Attributes implements objstore.Bucket.
+func (b *Timed) Attributes(ctx context.Context, name string) (attrs objstore.ObjectAttributes, err error) {
+	err = b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) (err error) {
+		attrs, err = b.Bucket.Attributes(ctx, name)
+		return err
+	})
+	return attrs, err
+}
+
+// Iter implements objstore.Bucket. The timeout restarts with each listed name.
+func (b *Timed) Iter(ctx context.Context, dir string, f func(string) error, opts ...objstore.IterOption) error {
+	return b.withLimit(ctx, b.Limit, func(ctx context.Context, progress func()) error {
+		return b.Bucket.Iter(ctx, dir, func(name string) error { progress(); return f(name) }, opts...)
+	})
+}
+
+// Get implements objstore.Bucket. It reads the entire object within the timeout.
+func (b *Timed) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	var data []byte
+	err := b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) (err error) {
+		data, err = Read(ctx, b.Bucket, name)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return io.NopCloser(bytes.NewReader(data)), nil
+}
+
+// maxObject limits the size, in bytes, of an object that is read into memory. Typical objects have
+// a few kilobytes.
+const maxObject = 64 << 20
+
+// Read returns the content of an object.
+func Read(ctx context.Context, bucket objstore.Bucket, name string) ([]byte, error) {
+	r, err := bucket.Get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	data, err := io.ReadAll(io.LimitReader(r, maxObject+1))
+	if len(data) > maxObject {
+		err = fmt.Errorf("%s has more than %d bytes", name, maxObject)
+	}
+	return data, errors.Join(err, r.Close())
+}
+
+// WriteAndRead uploads an object and checks that the bucket returns the same content.
+func WriteAndRead(ctx context.Context, bucket objstore.Bucket, name, text string) error {
+	if err := bucket.Upload(ctx, name, strings.NewReader(text)); err != nil {
+		return fmt.Errorf("test write: %w", err)
+	}
+	got, err := Read(ctx, bucket, name)
+	if err != nil {
+		return fmt.Errorf("read the test write back: %w", err)
+	}
+	if string(got) != text {
+		return errors.New("the test write was read back with other content")
+	}
+	return nil
+}
