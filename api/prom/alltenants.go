@@ -114,5 +114,5 @@ func mergeEqual(all []*dedup.Series) []*dedup.Series {
 }
 
 func (s *allTenantsSet) At() storage.Series                { return s.current }
-func (s *allTenantsSet) Err() error                        { return errors.Join(s.ctx.Err(), s.querier.failure()) }
+func (s *allTenantsSet) Err() error                        { return errors.Join(s.ctx.Err(), s.querier.Failure()) }
 func (s *allTenantsSet) Warnings() annotations.Annotations { return nil }

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/prom/estimate"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -23,9 +24,6 @@ import (
 
 // defaultLookback is the PromQL lookback delta for requests that do not set lookback_delta.
 const defaultLookback = 5 * time.Minute
-
-// defaultSubqueryStep is the step used for subqueries that do not specify one.
-const defaultSubqueryStep = time.Minute
 
 // Config configures an API. Self, State, Local and Dial are required.
 type Config struct {
@@ -98,7 +96,7 @@ func New(cfg Config) *API {
 		engines: newEngineCache(promql.EngineOpts{
 			Logger: cfg.Log, Reg: cfg.Reg,
 			LookbackDelta: defaultLookback, EnableAtModifier: true, EnableNegativeOffset: true, EnablePerStepStats: true, Parser: experimentalParser,
-			NoStepSubqueryIntervalFn: func(int64) int64 { return defaultSubqueryStep.Milliseconds() },
+			NoStepSubqueryIntervalFn: func(int64) int64 { return estimate.DefaultSubqueryStep.Milliseconds() },
 		}),
 		readPoint: readPoint{fetch: cfg.ReadPoint, now: cfg.Now, timing: cfg.Timing},
 	}
@@ -113,7 +111,7 @@ func New(cfg Config) *API {
 func (a *API) limits() state.QuerySettings {
 	q := a.cfg.State().QuerySettings()
 	if maxBytes := a.cfg.Memory.MaxPerRead(); maxBytes > 0 {
-		q.Samples = min(q.Samples, maxBytes/pointBytes)
+		q.Samples = min(q.Samples, maxBytes/estimate.PointBytes)
 	}
 	return q
 }

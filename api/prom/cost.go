@@ -11,17 +11,23 @@ import (
 // a query that fails early cannot harm other queries.
 const (
 	// selectedCost is the memory per series in a selector's result, excluding labels. The memory
-	// for the points is reserved separately, in meter.go.
+	// for the points is reserved separately, by package estimate.
 	selectedCost = 64
 	selectCost   = 8 << 10 // bytes per open select on one member
 )
 
-// chargeSelects reserves the memory that a query needs to run n selects concurrently.
-func (q *query) chargeSelects(n int) error {
+// ChargeSelects reserves the memory that a query needs to run n selects concurrently.
+func (q *query) ChargeSelects(n int) error {
 	if n <= 1 {
 		return nil
 	}
 	return q.charge(int64(n) * selectCost * int64(len(q.state.Members())))
+}
+
+// ChargeEvaluation implements estimate.Query.
+func (q *query) ChargeEvaluation(more, stepBytes int64) error {
+	q.stepBytes = stepBytes
+	return q.charge(more)
 }
 
 // tooLarge returns the API error for a query that exceeds a limit. If other queries are the cause,
@@ -38,7 +44,7 @@ func tooLarge(err error) apiError {
 func (q *query) charge(n int64) error {
 	err := q.account.Charge(n)
 	if err != nil {
-		q.fail(err)
+		q.Fail(err)
 	}
 	return err
 }

@@ -22,12 +22,12 @@
 // power failure cause only a warning (warnings.go).
 //
 // The querying node reads its own series first and sends their fingerprints with its requests
-// (known.go). The other members read all matching series, but send only the chunks that the
+// (read.FingerprintSet). The other members read all matching series, but send only the chunks that the
 // querying node does not have.
 //
 // Replicas agree on every sample that was acknowledged once. If a sender wrote two values for one
 // timestamp, every node returns the same value. If each replica has only one of the values, the
-// value on more replicas wins (votes.go). Otherwise the greater bit pattern wins, and any value
+// value on more replicas wins (package dedup). Otherwise the greater bit pattern wins, and any value
 // wins over a stale marker.
 //
 // Remote read (remoteread.go) selects through the same querier, without the engine.
@@ -36,7 +36,7 @@
 // running queries of all members.
 //
 // A query reserves memory from tsdb/budget before using it: cost.go charges for the series that it
-// reads, and meter.go for their evaluation. The bytes of chunks stay out of the heap (chunkstore.go).
+// reads, and package estimate for their evaluation. The bytes of chunks stay out of the heap.
 // While other queries hold the memory, a query waits and runs again (run.go).
 //
 // Samples older than the tenant's retention exist only in the bucket. If Store Gateways are

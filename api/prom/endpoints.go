@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/stats"
+
+	"github.com/muster-metrics/muster/api/prom/estimate"
 )
 
 // result is the data field of a response to an instant or range query.
@@ -81,12 +83,12 @@ func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
 		return nil, err
 	}
 	text, statsParam := r.FormValue("query"), r.FormValue("stats")
-	m := &meter{ctx: ctx, query: q}
+	m := estimate.NewMeter(ctx, q, &q.patterns, q.state.QuerySettings().Samples)
 	pq, err := prepare(a.engines.withMaxSamples(int(a.limits().Samples)), m, promql.NewPrometheusQueryOpts(statsParam == "all", lookback, nil), text)
 	if err != nil {
 		return nil, badParam("query", err)
 	}
-	if err := m.start(pq.Statement().(*parser.EvalStmt)); err != nil {
+	if err := m.Start(pq.Statement().(*parser.EvalStmt)); err != nil {
 		pq.Close()
 		return nil, err
 	}
@@ -145,13 +147,13 @@ func (a *API) series(ctx context.Context, q *query, r *http.Request) (*response,
 		return nil, err
 	}
 	defer l.querier.Close()
-	if err := q.chargeSelects(len(l.selectors)); err != nil {
+	if err := q.ChargeSelects(len(l.selectors)); err != nil {
 		return nil, err
 	}
 	hints := &storage.SelectHints{Start: l.mint, End: l.maxt, Func: "series", Limit: oneMore(l.limit)}
 	sets := make([]storage.SeriesSet, 0, len(l.selectors))
 	for _, ms := range l.selectors {
-		if err := errors.Join(ctx.Err(), q.failure()); err != nil {
+		if err := errors.Join(ctx.Err(), q.Failure()); err != nil {
 			return nil, err
 		}
 		sets = append(sets, l.querier.Select(ctx, true, hints, ms...))

@@ -8,10 +8,6 @@ import (
 	"github.com/prometheus/prometheus/promql"
 )
 
-// pointBytes is the size in bytes of one result point in the PromQL engine. A histogram counts as
-// several points.
-const pointBytes = 16
-
 // engineCache holds the PromQL engine. An engine's sample limit is fixed, so the engine is replaced
 // when the limit changes.
 type engineCache struct {

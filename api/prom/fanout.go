@@ -24,7 +24,7 @@ func (q *query) eachTenant(ctx context.Context, ms []*labels.Matcher, f func(ctx
 	for _, t := range q.tenants(ms) {
 		group.Go(func() error {
 			f(ctx, t)
-			return errors.Join(ctx.Err(), q.failure())
+			return errors.Join(ctx.Err(), q.Failure())
 		})
 	}
 	return group.Wait()

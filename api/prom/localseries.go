@@ -40,7 +40,7 @@ func (q *querier) readOwn(ctx context.Context, tracked *tenantRead, req *peerpb.
 	own, node := &localSeries{}, q.api.cfg.Self
 	stores, err := own.read(ctx, q, req)
 	switch {
-	case q.failure() != nil: // the query exceeded a limit, so do not count this node as failed
+	case q.Failure() != nil: // the query exceeded a limit, so do not count this node as failed
 	case err != nil:
 		q.memberFailed(ctx, node, budget.StatusError(ctx, "read tenant "+req.Tenant, err))
 	default:

@@ -98,7 +98,7 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
 	if len(others) < len(nodes) {
 		own := q.readOwn(ctx, tracked, req)
-		if err := q.failure(); err != nil {
+		if err := q.Failure(); err != nil {
 			return storage.ErrSeriesSet(err)
 		}
 		if q.votes.Mode != dedup.CountVotes {

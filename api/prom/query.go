@@ -75,8 +75,8 @@ func (q *query) Querier(mint, maxt int64) (storage.Querier, error) {
 	return &querier{query: q, mint: mint, maxt: maxt}, nil
 }
 
-// fail marks the query as failed because it exceeded a limit.
-func (q *query) fail(err error) {
+// Fail marks the query as failed because it exceeded a limit.
+func (q *query) Fail(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.err == nil {
@@ -84,8 +84,8 @@ func (q *query) fail(err error) {
 	}
 }
 
-// failure returns the error for the limit that the query exceeded, or nil.
-func (q *query) failure() error {
+// Failure returns the error for the limit that the query exceeded, or nil.
+func (q *query) Failure() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.err
@@ -98,7 +98,7 @@ func (q *query) memberFailed(ctx context.Context, node string, err error) {
 		return
 	}
 	if node == q.api.cfg.Self && status.Code(err) == codes.ResourceExhausted {
-		q.fail(localMemoryError{err})
+		q.Fail(localMemoryError{err})
 		return
 	}
 	q.mu.Lock()

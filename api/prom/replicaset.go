@@ -138,7 +138,7 @@ func (s *replicaSet) addMissing() bool {
 }
 
 func (s *replicaSet) At() storage.Series                { return s.current }
-func (s *replicaSet) Err() error                        { return errors.Join(s.ctx.Err(), s.query.failure()) }
+func (s *replicaSet) Err() error                        { return errors.Join(s.ctx.Err(), s.query.Failure()) }
 func (s *replicaSet) Warnings() annotations.Annotations { return nil }
 
 // mergeWithMembers is used instead of replicaSet.addMissing when a query is rerun to resolve

@@ -1,4 +1,4 @@
-package prom
+package estimate
 
 import (
 	"context"
@@ -12,10 +12,11 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
-// meter charges a query for the PromQL engine's memory before the engine allocates it. It wraps the
+// Meter charges a query for the PromQL engine's memory before the engine allocates it. It wraps the
 // storage that the engine reads from.
 //
 // The engine reads all series of a selector before it evaluates an expression that contains the
@@ -23,9 +24,11 @@ import (
 // and again after each selector, and charges the increase. Where the number of series depends on
 // sample values, a probe inserted into the expression counts them one operation earlier. The engine
 // makes all of these calls from one goroutine.
-type meter struct {
-	ctx   context.Context // request context, which outlives the meter
-	query *query
+type Meter struct {
+	ctx      context.Context // request context, which outlives the meter
+	query    Query
+	patterns *budget.Patterns
+	maxSteps int64 // limit on the steps of a subquery
 
 	lookback  float64 // lookback delta in milliseconds
 	estimate  estimate
@@ -40,9 +43,27 @@ type meter struct {
 	err         error // reason to reject the expression regardless of available memory
 }
 
-// start prepares the memory estimate for a PromQL statement, and reserves the memory that does not
+// Query is the storage and the memory account of one query. Its series must be *dedup.Series.
+type Query interface {
+	storage.Queryable
+	// ChargeSelects reserves the memory to run n selects concurrently.
+	ChargeSelects(n int) error
+	// ChargeEvaluation reserves more bytes for the evaluation. If it has several steps, stepBytes is its
+	// whole estimate.
+	ChargeEvaluation(more, stepBytes int64) error
+	// Fail records that the query has exceeded a limit, and Failure returns the first such error.
+	Fail(error)
+	Failure() error
+}
+
+// NewMeter returns a Meter for one evaluation. maxSteps limits the steps of a subquery.
+func NewMeter(ctx context.Context, q Query, patterns *budget.Patterns, maxSteps int64) *Meter {
+	return &Meter{ctx: ctx, query: q, patterns: patterns, maxSteps: maxSteps}
+}
+
+// Start prepares the memory estimate for a PromQL statement, and reserves the memory that does not
 // depend on the selected series.
-func (m *meter) start(stmt *parser.EvalStmt) error {
+func (m *Meter) Start(stmt *parser.EvalStmt) error {
 	w := window{steps: 1, step: 1}
 	if stmt.Interval > 0 { // use the same arithmetic as the engine, which overflows for distant timestamps
 		w = m.newWindow((float64(stmt.End.UnixNano())-float64(stmt.Start.UnixNano()))/1e6, stmt.Interval)
@@ -55,28 +76,29 @@ func (m *meter) start(stmt *parser.EvalStmt) error {
 		}
 		return nil
 	})
-	if err := m.query.chargeSelects(len(m.pending)); err != nil {
+	if err := m.query.ChargeSelects(len(m.pending)); err != nil {
 		return err
 	}
 	return m.update()
 }
 
 // update recomputes the query's memory estimate and reserves any increase.
-func (m *meter) update() error {
+func (m *Meter) update() error {
 	s := m.estimate()
 	if m.err != nil {
-		m.query.fail(m.err)
-		return m.query.failure()
+		m.query.Fail(m.err)
+		return m.query.Failure()
 	}
 	// The response writer buffers the labels of one series as JSON, where escaping can turn one
 	// byte into six.
 	need := int64(min(s.peak+8*s.labels.max, 1<<60))
-	if m.hasSteps {
-		m.query.stepBytes = need
-	}
 	if need > m.charged {
-		if m.query.charge(need-m.charged) != nil {
-			return m.query.failure()
+		var stepBytes int64
+		if m.hasSteps {
+			stepBytes = need
+		}
+		if m.query.ChargeEvaluation(need-m.charged, stepBytes) != nil {
+			return m.query.Failure()
 		}
 		m.charged = need
 	}
@@ -87,21 +109,21 @@ func (m *meter) update() error {
 // corresponds to a few seconds.
 const maxWork = 2e9
 
-func (m *meter) limitWork(operation string, steps float64) {
+func (m *Meter) limitWork(operation string, steps float64) {
 	if steps > maxWork {
 		m.err = fmt.Errorf("%s would take too long for this many series: select fewer series, or use shorter arguments", operation)
 	}
 }
 
 // Querier implements storage.Queryable.
-func (m *meter) Querier(mint, maxt int64) (storage.Querier, error) {
+func (m *Meter) Querier(mint, maxt int64) (storage.Querier, error) {
 	q, err := m.query.Querier(mint, maxt)
 	return meteredQuerier{q, m}, err
 }
 
 type meteredQuerier struct {
 	storage.Querier
-	meter *meter
+	meter *Meter
 }
 
 func (q meteredQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
@@ -115,7 +137,7 @@ func (q meteredQuerier) Select(ctx context.Context, sorted bool, hints *storage.
 		into = &selection{window: window{steps: span/step + 1, step: step}, lookback: m.lookback}
 		m.info = append(m.info, into)
 	}
-	if err := errors.Join(ctx.Err(), m.query.failure()); err != nil {
+	if err := errors.Join(ctx.Err(), m.query.Failure()); err != nil {
 		return storage.ErrSeriesSet(err)
 	}
 	return meteredSet{q.Querier.Select(ctx, sorted, hints, ms...), m, into}
@@ -123,7 +145,7 @@ func (q meteredQuerier) Select(ctx context.Context, sorted bool, hints *storage.
 
 type meteredSet struct {
 	storage.SeriesSet
-	meter *meter
+	meter *Meter
 	into  *selection
 }
 
@@ -144,7 +166,7 @@ func (s meteredSet) Next() bool {
 // parser and the engine never look.
 type hook struct {
 	parser.Expr
-	meter   *meter
+	meter   *Meter
 	observe func(promql.Sample) (weight float64) // callback for each sample; set only by meter.probe
 	charged float64                              // weight that the observe callback had returned when the memory estimate was last updated
 }
@@ -169,7 +191,7 @@ var probeFunction = &parser.Function{Name: "muster_probe", ArgTypes: []parser.Va
 // before the parent expression uses any of them. The callback returns a weight that grows with the
 // parent's memory use, and the memory estimate is updated whenever the weight has grown by an
 // eighth.
-func (m *meter) probe(expr *parser.Expr, observe func(promql.Sample) (weight float64)) {
+func (m *Meter) probe(expr *parser.Expr, observe func(promql.Sample) (weight float64)) {
 	call := &parser.Call{Func: probeFunction, Args: parser.Expressions{*expr}, PosRange: (*expr).PositionRange()}
 	attach(call, &hook{meter: m, observe: observe})
 	*expr = call

@@ -1,4 +1,4 @@
-package prom
+package estimate
 
 import (
 	"cmp"
@@ -39,7 +39,7 @@ type window struct {
 	fixed bool    // whether an @ modifier is used, which gives every series a point at every step
 }
 
-func (m *meter) newWindow(span float64, step time.Duration) window {
+func (m *Meter) newWindow(span float64, step time.Duration) window {
 	if step < time.Millisecond {
 		m.err = errors.New("query step must be at least 1ms")
 		step = time.Millisecond
@@ -68,7 +68,7 @@ func (w window) packedResult(out shape, capacity, work float64, inputs ...shape)
 	if w.steps > maxPreallocated {
 		slots = max(out.series*maxPreallocated, out.points*1.25)
 	}
-	out.held = out.series*resultSeriesCost + out.labels.sum + min(slots, capacity)*pointBytes +
+	out.held = out.series*resultSeriesCost + out.labels.sum + min(slots, capacity)*PointBytes +
 		min(out.points*out.histograms.max, w.steps*out.histograms.sum)
 	out.peak = 0
 	var kept float64
@@ -89,7 +89,7 @@ func (w window) single(labelBytes float64) shape {
 // compile returns a function that estimates the memory use of a preprocessed PromQL expression. The
 // function keeps no reference to the syntax tree, because the engine modifies the tree during
 // evaluation.
-func (m *meter) compile(expr parser.Expr, w window) estimate {
+func (m *Meter) compile(expr parser.Expr, w window) estimate {
 	switch e := expr.(type) {
 	case *parser.NumberLiteral:
 		s := w.result(w.single(0), 0)
@@ -107,7 +107,7 @@ func (m *meter) compile(expr parser.Expr, w window) estimate {
 		return func() shape {
 			s := in()
 			s.points = s.series * w.steps
-			s.held += s.points * pointBytes * 1.5
+			s.held += s.points * PointBytes * 1.5
 			s.peak = max(s.peak, s.held)
 			return s
 		}
@@ -125,7 +125,7 @@ func (m *meter) compile(expr parser.Expr, w window) estimate {
 		s.rawSamples = true
 		return func() shape {
 			out := s.current()
-			out.held = out.series*(resultSeriesCost+16*pointBytes) + out.points*(1.5*pointBytes+out.histograms.sum/max(out.series, 1))
+			out.held = out.series*(resultSeriesCost+16*PointBytes) + out.points*(1.5*PointBytes+out.histograms.sum/max(out.series, 1))
 			out.peak = out.held + s.windowBytes
 			return out
 		}
@@ -142,14 +142,14 @@ func (m *meter) compile(expr parser.Expr, w window) estimate {
 	}
 }
 
-func (m *meter) selection(e *parser.VectorSelector, w window, lookback float64) *selection {
+func (m *Meter) selection(e *parser.VectorSelector, w window, lookback float64) *selection {
 	w.fixed = e.Timestamp != nil
 	s := &selection{window: w, lookback: max(lookback, 1), noBuckets: e.SkipHistogramBuckets}
 	m.selectors[e] = s
 	return s
 }
 
-func (m *meter) rangeSelection(e *parser.MatrixSelector, w window) *selection {
+func (m *Meter) rangeSelection(e *parser.MatrixSelector, w window) *selection {
 	selector, length := e.VectorSelector.(*parser.VectorSelector), float64(e.Range.Milliseconds())
 	if selector.Anchored || selector.Smoothed {
 		length += 2 * m.lookback
@@ -157,14 +157,14 @@ func (m *meter) rangeSelection(e *parser.MatrixSelector, w window) *selection {
 	return m.selection(selector, w, length)
 }
 
-func (m *meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
+func (m *Meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
 	span := float64(e.Range.Milliseconds())
 	if e.Timestamp == nil {
 		span += (outer.steps - 1) * outer.step
 	}
-	w := m.newWindow(span, cmp.Or(e.Step, defaultSubqueryStep))
-	if maxSamples := m.query.api.cfg.State().QuerySettings().Samples; w.steps > float64(maxSamples) {
-		m.err = fmt.Errorf("%w: a subquery has %.0f steps, but the setting query_samples allows %d: ask for a shorter range or a larger step", budget.ErrMemory, w.steps, maxSamples)
+	w := m.newWindow(span, cmp.Or(e.Step, DefaultSubqueryStep))
+	if w.steps > float64(m.maxSteps) {
+		m.err = fmt.Errorf("%w: a subquery has %.0f steps, but the setting query_samples allows %d: ask for a shorter range or a larger step", budget.ErrMemory, w.steps, m.maxSteps)
 	}
 	in := m.compile(e.Expr, w)
 	return func() shape {
@@ -177,7 +177,7 @@ func (m *meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
 // rangeInput returns the memory estimate for a function's range vector argument. The estimate has as
 // many points as the function's result, and includes the memory for buffering one series' samples in
 // the range.
-func (m *meter) rangeInput(expr parser.Expr, w window) estimate {
+func (m *Meter) rangeInput(expr parser.Expr, w window) estimate {
 	if e, ok := expr.(*parser.MatrixSelector); ok {
 		s := m.rangeSelection(e, w)
 		return func() shape {
@@ -188,7 +188,7 @@ func (m *meter) rangeInput(expr parser.Expr, w window) estimate {
 	}
 	in, length := m.compile(expr, w), math.Inf(1)
 	if e, ok := expr.(*parser.SubqueryExpr); ok {
-		length = float64(e.Range)/float64(cmp.Or(e.Step, defaultSubqueryStep)) + 1
+		length = float64(e.Range)/float64(cmp.Or(e.Step, DefaultSubqueryStep)) + 1
 	}
 	return func() shape {
 		s := in()
@@ -199,7 +199,7 @@ func (m *meter) rangeInput(expr parser.Expr, w window) estimate {
 	}
 }
 
-func (m *meter) call(e *parser.Call, w window) estimate {
+func (m *Meter) call(e *parser.Call, w window) estimate {
 	name, main, ranged := e.Func.Name, -1, false
 	if name == "label_replace" || name == "label_join" {
 		return m.relabelling(e, w)
@@ -257,7 +257,7 @@ func warningsOf(param parser.Expr) float64 {
 
 // functionResult returns a function that estimates a PromQL function's result size and temporary
 // memory from the estimate for its vector argument.
-func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out shape, work float64) {
+func (m *Meter) functionResult(e *parser.Call, w window) func(in shape) (out shape, work float64) {
 	name, at := e.Func.Name, e.PositionRange()
 	quantiles, label := float64(len(e.Args)-2), ""
 	if name == "histogram_quantiles" {
@@ -278,7 +278,7 @@ func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out sha
 		case "scalar":
 			return w.single(0), 0
 		case "absent", "absent_over_time": // the result's labels come from the selector
-			return w.single(float64(at.End - at.Start)), w.result(out, 0).held + 3*pointBytes*w.steps
+			return w.single(float64(at.End - at.Start)), w.result(out, 0).held + 3*PointBytes*w.steps
 		case "timestamp": // the engine opens iterators for all series at once
 			work := in.series*512 + 3*in.histograms.sum
 			if iterated != nil { // an iterator has its own lists of packed or overlapping chunks
@@ -314,3 +314,10 @@ func textOf(arg parser.Expr) string {
 	}
 	return ""
 }
+
+// PointBytes is the size in bytes of one result point in the PromQL engine. A histogram counts as
+// several points.
+const PointBytes = 16
+
+// DefaultSubqueryStep is the step used for subqueries that do not specify one.
+const DefaultSubqueryStep = time.Minute

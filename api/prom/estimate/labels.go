@@ -1,4 +1,4 @@
-package prom
+package estimate
 
 import (
 	"regexp"
@@ -21,7 +21,7 @@ const (
 
 // relabelling returns the memory estimate for label_replace and label_join, which modify their
 // input in place.
-func (m *meter) relabelling(e *parser.Call, w window) estimate {
+func (m *Meter) relabelling(e *parser.Call, w window) estimate {
 	in, name, target := m.compile(e.Args[0], w), e.Func.Name, textOf(e.Args[1])
 	// The new label value consists of a fixed number of bytes plus some number of copies of each
 	// source label's value.
@@ -36,7 +36,7 @@ func (m *meter) relabelling(e *parser.Call, w window) estimate {
 	} else {
 		sources[textOf(e.Args[3])] = float64(strings.Count(textOf(e.Args[2]), "$"))
 		var err error
-		if pattern, err = m.query.patterns.Add(textOf(e.Args[4])); err != nil {
+		if pattern, err = m.patterns.Add(textOf(e.Args[4])); err != nil {
 			m.err = err
 		}
 	}

@@ -1,4 +1,4 @@
-package prom
+package estimate
 
 import (
 	"math"
@@ -18,7 +18,7 @@ const (
 	setEntryCost = 48
 )
 
-func (m *meter) aggregation(e *parser.AggregateExpr, w window) estimate {
+func (m *Meter) aggregation(e *parser.AggregateExpr, w window) estimate {
 	by := newGrouping(e.Grouping, e.Without, w.manySteps())
 	if e.Op == parser.COUNT_VALUES {
 		return m.countValues(e, w, by)
@@ -50,7 +50,7 @@ func (m *meter) aggregation(e *parser.AggregateExpr, w window) estimate {
 
 // countValues returns the estimate for count_values, which creates one series for each distinct
 // value across all steps.
-func (m *meter) countValues(e *parser.AggregateExpr, w window, by *grouping) estimate {
+func (m *Meter) countValues(e *parser.AggregateExpr, w window, by *grouping) estimate {
 	in, name, probed := m.compile(e.Expr, w), textOf(e.Param), w.steps > 1
 	var (
 		seen   = map[[2]uint64]struct{}{} // distinct output series of count_values so far, keyed by group hash and sample value
@@ -87,7 +87,7 @@ func (m *meter) countValues(e *parser.AggregateExpr, w window, by *grouping) est
 	}
 }
 
-func (m *meter) binary(e *parser.BinaryExpr, w window) estimate {
+func (m *Meter) binary(e *parser.BinaryExpr, w window) estimate {
 	lhs, rhs, op := m.compile(e.LHS, w), m.compile(e.RHS, w), e.Op
 	leftScalar, rightScalar := e.LHS.Type() == parser.ValueTypeScalar, e.RHS.Type() == parser.ValueTypeScalar
 	if !leftScalar && !rightScalar && !op.IsSetOperator() {
@@ -111,7 +111,7 @@ func (m *meter) binary(e *parser.BinaryExpr, w window) estimate {
 // join returns the memory estimate for an arithmetic or comparison operator between two vectors.
 // With group_left or group_right, each series on the "many" side pairs with every series on the
 // "one" side that has the same matching labels at any step.
-func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate {
+func (m *Meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate {
 	matching := e.VectorMatching
 	on, include := newGrouping(matching.MatchingLabels, !matching.On, true), newGrouping(matching.Include, false, true)
 	m.keepsSeries = m.keepsSeries || len(matching.Include) > 0
@@ -177,7 +177,7 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 // labelSources returns the selectors whose series determine an expression's output labels. If the
 // expression changes labels or filters series, the labels are known only after evaluation, and the
 // computed result is true.
-func (m *meter) labelSources(expr parser.Expr) (sources []*selection, computed bool) {
+func (m *Meter) labelSources(expr parser.Expr) (sources []*selection, computed bool) {
 	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
 		switch n := node.(type) {
 		case *parser.VectorSelector:

@@ -1,4 +1,4 @@
-package prom
+package estimate
 
 import (
 	"context"
@@ -64,7 +64,7 @@ func TestPrometheusFunctionHooks(t *testing.T) {
 	// the cancellation itself.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	m, observed := &meter{ctx: ctx}, 0
+	m, observed := &Meter{ctx: ctx}, 0
 	attach(call, &hook{meter: m})
 	m.probe(&subquery.Expr, func(promql.Sample) float64 { observed++; return 0 })
 

@@ -1,4 +1,4 @@
-package prom
+package estimate
 
 import (
 	"math/bits"
