@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"flag"
 	"strings"
 	"testing"
 
@@ -130,19 +129,4 @@ func TestErrorsAreJSONWhereThatIsAskedFor(t *testing.T) {
 		require.NotEmpty(t, e["error"], typed)
 		require.NotEmpty(t, e["next"], typed)
 	}
-}
-
-// helpFlag wraps the --help flag to avoid a data race between parallel tests: urfave/cli shares one
-// help flag between all apps and writes to it whenever a command starts.
-type helpFlag struct{ *cli.BoolFlag }
-
-// Apply registers a copy of the help flag, so that the instance shared by all apps is never written
-// to.
-func (f helpFlag) Apply(set *flag.FlagSet) error {
-	own := *f.BoolFlag
-	return own.Apply(set)
-}
-
-func init() {
-	cli.HelpFlag = helpFlag{&cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show help", DisableDefaultText: true}}
 }

@@ -25,11 +25,12 @@ func TestTheOnlyServerIsFound(t *testing.T) {
 
 // TestAServerIsFoundFromAnotherFolder looks up the server's socket in the real /proc/net/unix.
 func TestAServerIsFoundFromAnotherFolder(t *testing.T) {
-	b := slottedBed(t, 1, 1, fewSlots)
+	dir, err := openServer(t, nil)
+	require.NoError(t, err)
 	table, err := os.ReadFile("/proc/net/unix")
 	if err != nil {
 		testkit.Missing(t, "the /proc of Linux: "+err.Error())
 	}
-	own := b.nodes[0].cfg.DataDir + "/muster.sock"
+	own := dir + "/muster.sock"
 	require.Equal(t, own, onlySocket(string(table), func(path string) bool { return path == own }))
 }

@@ -102,7 +102,7 @@ func ignoredFlags(c *cli.Context) (lines []string) {
 		ignore(wantsJSON(c), "by muster server: use --log.format", "output")
 		ignore(len(c.StringSlice("store-gateway.address")) == 0, "without --store-gateway.address", "store-gateway.timeout", "store-gateway.all-clusters")
 		ignore(flagText(c, "join") == "", "without --join", "join-token-file")
-		compressed, _ := bytesOf(c, "max-request-bytes") // serverConfig reports invalid sizes
+		compressed, _ := bytesOf(c, "max-request-bytes") // ServerConfig reports invalid sizes
 		decoded, _ := bytesOf(c, "max-decoded-bytes")
 		ignore(compressed > decoded, "above --max-decoded-bytes, which also limits each request", "max-request-bytes")
 	case "demo", "completion":

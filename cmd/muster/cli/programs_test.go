@@ -3,25 +3,25 @@
 package cli
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestShellCompletion runs the completion scripts in the shells that are installed.
 func TestShellCompletion(t *testing.T) {
-	b := emptyBed(t, 1)
-	bash := b.cli(0, "completion", "bash")
+	script := func(shell string) string {
+		var out strings.Builder
+		require.Zero(t, Run(t.Context(), []string{"muster", "completion", shell}, &out, &out))
+		return out.String()
+	}
+	bash := script("bash")
 	for _, c := range [][2]string{
 		{"muster clu", "cluster"},
 		{"muster cluster st", "status"},
@@ -36,8 +36,8 @@ func TestShellCompletion(t *testing.T) {
 		require.NoError(t, err, "%s", out)
 		require.Equal(t, c[1], strings.TrimSpace(string(out)), c[0])
 	}
-	require.Contains(t, b.cli(0, "completion", "zsh"), bash)
-	fish := b.cli(0, "completion", "fish")
+	require.Contains(t, script("zsh"), bash)
+	fish := script("fish")
 	for _, v := range completions("", Commands().Commands, nil) {
 		if len(v.words) > 0 {
 			require.Contains(t, fish, fmt.Sprintf("__muster_at \"%s\"", v.path))
@@ -47,14 +47,6 @@ func TestShellCompletion(t *testing.T) {
 		out, err := exec.Command("fish", "-c", fish).CombinedOutput()
 		require.NoError(t, err, "%s", out)
 	}
-}
-
-// TestAlertsFireWhenTheyShould runs the unit tests of the alerts.
-func TestAlertsFireWhenTheyShould(t *testing.T) {
-	t.Parallel()
-	promtool := testkit.Program(t, "promtool")
-	out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", filepath.Join(monitoringIn, "rules_test.yml")).CombinedOutput()
-	require.NoError(t, err, "%s", out)
 }
 
 // Command lines are visible to other users, so the browser's command line must not contain a
@@ -82,16 +74,4 @@ func TestTheBrowserGetsTheAddressInAPrivateFile(t *testing.T) {
 	left, err := filepath.Glob(filepath.Join(dir, "muster-console-*"))
 	require.NoError(t, err)
 	require.Empty(t, left)
-}
-
-func TestSelftest(t *testing.T) {
-	t.Parallel()
-	bin, err := built()
-	require.NoError(t, err)
-	var out, msg bytes.Buffer
-	cmd := exec.Command(bin, "selftest")
-	cmd.Stdout, cmd.Stderr = &out, &msg
-	require.NoError(t, cmd.Run(), "%s%s", &out, &msg)
-	took := regexp.MustCompile(`\([0-9.]+ s\)`)
-	golden(t, "selftest", "$ muster selftest\n"+took.ReplaceAllString(out.String(), "(SECONDS)"))
 }

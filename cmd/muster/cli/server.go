@@ -110,7 +110,8 @@ func lockFailure(err error) error {
 	return f
 }
 
-func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
+// ServerConfig returns the configuration that the flags of `muster server` describe.
+func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	cfg := server.Config{
 		DataDir: dataDir(c), Name: c.String("node-name"), Zone: c.String("zone"), Advertise: c.String("advertise-address"),
 		Write: c.String("remote-write.address"), HTTP: c.String("http.address"), GRPC: c.String("grpc.address"), Peer: c.String("peer.address"), OTLP: c.String("otlp.grpc-address"),

@@ -44,7 +44,7 @@ func readServerFlags(t *testing.T, args ...string) (cfg server.Config, log strin
 	out := &bytes.Buffer{}
 	app := newApp(stdio{out, out})
 	app.Command("server").Action = func(c *cli.Context) (err error) {
-		cfg, err = serverConfig(c, slog.New(slog.NewTextHandler(out, nil)))
+		cfg, err = ServerConfig(c, slog.New(slog.NewTextHandler(out, nil)))
 		return err
 	}
 	err = app.RunContext(t.Context(), append([]string{"muster", "--data-dir", t.TempDir(), "server"}, args...))

@@ -42,7 +42,7 @@ func runServer(c *cli.Context, std stdio) (err error) {
 	if err != nil {
 		return usageError(err)
 	}
-	cfg, err := serverConfig(c, slog.New(throttle.Handler(handler)))
+	cfg, err := ServerConfig(c, slog.New(throttle.Handler(handler)))
 	if err != nil {
 		return usageError(err)
 	}

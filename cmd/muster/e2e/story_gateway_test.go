@@ -1,0 +1,91 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+)
+
+// TestAStoreInTheBucketOnlyIsReadThroughTheGateway removes the only replica of some slots with
+// --bucket-is-enough, and then stops the gateway.
+func TestAStoreInTheBucketOnlyIsReadThroughTheGateway(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		l := beginLeaving(t, 5, func(c *server.Config) {
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+		})
+		l.remove(true)
+		l.gone()
+		l.stop(l.last)
+		l.lacks("solo", "in the bucket only")
+
+		chunk, err := chunks.ChunkFromSamples(chunks.GenerateSamples(int(time.Now().UnixMilli()), 1))
+		require.NoError(t, err)
+		g := apitest.NewGateway(t, apitest.Block{
+			External: labels.FromStrings("tenant_id", "solo", "receive_replica", l.nodes[0].node.Cluster.State().Cluster().GetId()),
+			Series:   []apitest.BlockSeries{{Labels: labels.FromStrings("__name__", "uploaded"), Chunk: chunk}},
+		})
+		connect := func(g *apitest.Gateway) {
+			l.stop(0)
+			l.nodes[0].cfg.StoreGateway.Shards = [][]string{{g.Address}}
+			l.start(0)
+		}
+		connect(apitest.NewGateway(t))
+		out, msg, _ := l.try(0, "query", "-t", "solo", "count_over_time(uploaded[1h])")
+		require.Contains(t, out+msg, "may not have loaded its last blocks yet")
+		connect(g)
+		require.Len(t, l.query(0, "-t", "solo", "count_over_time(uploaded[1h])"), 1)
+		shows := func(want string, args ...string) {
+			testkit.Eventually(t, want, func() error {
+				if out, msg, _ := l.try(1, args...); !strings.Contains(out+msg, want) {
+					return errors.New(out + msg)
+				}
+				return nil
+			})
+		}
+		shows("no Store Gateway is configured on n2, n3, n4", "cluster", "status")
+
+		g.Stop()
+		l.lacks("solo", "the Store Gateway "+g.Address+" failed")
+		l.all("a")
+		shows("the Store Gateway "+g.Address+" has been failing", "cluster", "status")
+		shows("the Store Gateway "+g.Address+" has been failing", "cluster", "verify")
+	})
+}
+
+func TestWrongStoreGatewayFlagsAreRefused(t *testing.T) {
+	b := emptyBed(t, 1)
+	for flags, want := range map[string]string{
+		"address=store":                   "want HOST:PORT",
+		"address=a:1| ":                   "want HOST:PORT",
+		"address=grpc://store:10905":      "without a scheme",
+		"address=dns+store:10905":         "DNS discovery",
+		"address=a:1 address=b:1|a:1":     "listed twice",
+		"address=a:1 timeout=0s":          "positive duration",
+		"address=a:1 tls-cert=a.crt":      "must be given together",
+		"address=a:1 tls-ca=missing.crt":  "missing.crt",
+		"address=a:1 tls=false tls-ca=ca": "cannot be combined",
+		"tls":                             "need --store-gateway.address",
+	} {
+		args := []string{"server", "--advertise-address", "127.0.0.1"}
+		for _, port := range []string{"remote-write", "http", "grpc", "peer"} {
+			args = append(args, "--"+port+".address=127.0.0.1:0")
+		}
+		for flag := range strings.FieldsSeq(flags) {
+			args = append(args, "--store-gateway."+flag)
+		}
+		_, msg, code := b.try(0, args...)
+		require.NotZero(t, code, flags)
+		require.Contains(t, msg, want)
+	}
+}
