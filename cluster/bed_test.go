@@ -66,7 +66,7 @@ type bedNode struct {
 	door *door.Door
 	grpc *grpc.Server
 	run  chan struct{}
-	// The last field is the newest control state revision that the node has published, including
+	// last is the newest control state revision that the node has published, including
 	// before restarts.
 	last      atomic.Uint64
 	backwards atomic.Bool

@@ -21,7 +21,7 @@ func drain(name string) *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: name}}}
 }
 
-// The empty helper reports, on behalf of a node that is being removed, that all its data is in the
+// empty reports, on behalf of a node that is being removed, that all its data is in the
 // bucket. It retries until the command is accepted.
 func (b *bed) empty(name string) {
 	b.t.Helper()
@@ -41,7 +41,7 @@ func (b *bed) empty(name string) {
 	})
 }
 
-// The gone helper waits until no running node lists the named node as a member or a Raft server.
+// gone waits until no running node lists the named node as a member or a Raft server.
 func (b *bed) gone(name string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, name+" is gone", func() error {

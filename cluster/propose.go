@@ -40,7 +40,7 @@ type proposals struct {
 	// voters are reachable, so that waiting for a leader is pointless.
 	noLeader    func() error
 	cannotElect func() bool
-	// The settled callback reports whether a leader has accepted this process as the real node,
+	// settled reports whether a leader has accepted this process as the real node,
 	// rather than as a clone that runs on a copy of its data directory.
 	settled func() bool
 }

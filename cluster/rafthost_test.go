@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The heard type records the control state revisions that a node publishes after it starts.
+// heard records the control state revisions that a node publishes after it starts.
 type heard struct {
 	mu        sync.Mutex
 	revisions []uint64
@@ -29,7 +29,7 @@ func (h *heard) hear(c consensus.Change) {
 	h.revisions = append(h.revisions, c.New.Revision())
 }
 
-// The least method returns the lowest published revision and the first state change. It waits for
+// least returns the lowest published revision and the first state change. It waits for
 // that change, because a state is readable shortly before the change callbacks run.
 func (h *heard) least(b *bed) (uint64, consensus.Change) {
 	b.t.Helper()

@@ -16,7 +16,7 @@ type bodyFormat struct {
 	protocol    protocol
 	compression admit.Compression
 	otlp        *otlpRequest // nil unless this is an OTLP request
-	// The victoria field is true for vmagent and other senders that use the VictoriaMetrics
+	// victoria is true for vmagent and other senders that use the VictoriaMetrics
 	// protocol. They retry a request until the status is 2xx, 400, 409 or 415.
 	victoria bool
 }

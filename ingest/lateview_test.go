@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The late constant is the delay between the first node and the other nodes seeing a new slot table.
+// late is the delay between the first node and the other nodes seeing a new slot table.
 // It is longer than a replica waits for a missing revision, but shorter than the timeout of a write.
 const late = replicaWaits + 300*time.Millisecond
 

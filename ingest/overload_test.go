@@ -31,7 +31,7 @@ func (n *node) postAs(tenant string, req *prompb.WriteRequest) *httptest.Respons
 	return w
 }
 
-// The shared method gives all nodes a view of the cluster in which the given tenants are all assigned
+// shared gives all nodes a view of the cluster in which the given tenants are all assigned
 // to ring 1.
 func (b *bed) shared(rf, quorum int, tenants ...string) {
 	all := map[string]view.Tenant{}

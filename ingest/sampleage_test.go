@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The outage type is a test node whose maximum sample age can be raised only while its simulated
+// outage is a test node whose maximum sample age can be raised only while its simulated
 // cluster has a leader.
 type outage struct {
 	*node
@@ -53,7 +53,7 @@ func (o *outage) accept(_ context.Context, age time.Duration) error {
 	return nil
 }
 
-// The show method gives the node a new view of the cluster that contains the current maximum sample
+// show gives the node a new view of the cluster that contains the current maximum sample
 // age.
 func (o *outage) show() {
 	o.revision++

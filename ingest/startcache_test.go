@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The started method returns the number of series that this node has received with the given start
+// started returns the number of series that this node has received with the given start
 // timestamp since the last call.
 func (n *node) started(start int64) int {
 	n.t.Helper()

@@ -30,14 +30,14 @@ type promStorage struct {
 
 	mu  sync.Mutex
 	dbs map[string]*promtsdb.DB
-	// The gate hook, if set, is called before each append, and can block or fail it.
+	// gate, if set, is called before each append, and can block or fail it.
 	gate func(tenant string) error
-	// The judge hook, if set, returns the outcome that the storage reports for the samples of a
+	// judge, if set, returns the outcome that the storage reports for the samples of a
 	// series.
 	judge func(ls labels.Labels) peerpb.Outcome
 	// If strict is set, the judge hook can refuse even a series that another replica has stored.
 	strict bool
-	// The uncounted field is the number of series that were exempted from the series limit by calls of
+	// uncounted is the number of series that were exempted from the series limit by calls of
 	// Uncount.
 	uncounted int
 	// repeats is the number of shares that were marked as retries.

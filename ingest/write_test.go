@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The beds helper runs a test on two clusters: one of three nodes, where every node holds every slot,
+// beds runs a test on two clusters: one of three nodes, where every node holds every slot,
 // and one of five nodes.
 func beds(t *testing.T, f func(t *testing.T, b *bed)) {
 	for _, n := range []int{3, 5} {

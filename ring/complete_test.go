@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The moved helper returns a table with one slot that moved from stores {1 2 3} to {1 2 4} at time
+// moved returns a table with one slot that moved from stores {1 2 3} to {1 2 4} at time
 // 2000. The old epoch was closed at 3000.
 func moved(t *testing.T) *Table {
 	t.Helper()

@@ -70,7 +70,7 @@ func distinct(sets []Set) int {
 	return len(seen)
 }
 
-// The digest function hashes a list of replica sets. The hash depends on their order.
+// digest hashes a list of replica sets. The hash depends on their order.
 func digest(sets []Set) uint64 {
 	h := fnv.New64a()
 	for i, s := range sets {

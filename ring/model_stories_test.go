@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The stories helper returns all sequences of the given number of changes to a slot that starts
+// stories returns all sequences of the given number of changes to a slot that starts
 // with rf replicas among n nodes. Nodes that no change has used yet are interchangeable, so only
 // the first such node is tried.
 func stories(n, rf, quorum, changes int, forced, quorums bool) []story {
@@ -74,7 +74,7 @@ func stories(n, rf, quorum, changes int, forced, quorums bool) []story {
 	return slices.DeleteFunc(out, func(s story) bool { return len(s.changes) < changes })
 }
 
-// The bound type holds the cluster size and other limits for one exhaustive run of the model
+// bound holds the cluster size and other limits for one exhaustive run of the model
 // checker.
 type bound struct {
 	nodes, rf, quorum, changes int

@@ -49,21 +49,21 @@ func (s story) String() string {
 	return b.String()
 }
 
-// The rules type holds the decision functions under test. Each mutation test replaces one of them
+// rules holds the decision functions under test. Each mutation test replaces one of them
 // with a broken version.
 type rules struct {
 	fence    func(h Holding, c Claim, slot int) Verdict
 	closable func(e Epoch, announced func(Store) uint64, lost func(Store) bool) bool
-	// The announce function returns the revision that a node confirms to the leader, given the
+	// announce returns the revision that a node confirms to the leader, given the
 	// node's own revision and the oldest revision under which it admitted a write that is still in
 	// flight.
 	announce func(seen, oldest uint64) uint64
 	complete func(t *Table, at Period, answered func(Store, Period) bool) bool
-	// The left field reports whether slot 0 has left a store for good, so that the store expects no more
+	// left reports whether slot 0 has left a store for good, so that the store expects no more
 	// writes for it, given the revision that the store has confirmed. If the field is nil, the model does
 	// not check this.
 	left func(t *Table, st Store, announced uint64) bool
-	// The reader function selects the slot table that a read uses from the tables committed so far.
+	// reader selects the slot table that a read uses from the tables committed so far.
 	reader func(tables []*Table) *Table
 }
 
@@ -183,7 +183,7 @@ func (m *model) add(at *moment) *moment {
 	return at
 }
 
-// The follow method returns the commit history after one more commit, which closes the given epoch
+// follow returns the commit history after one more commit, which closes the given epoch
 // or, for the zero key, applies the next slot change.
 func (m *model) follow(at *moment, key EpochKey) (*moment, error) {
 	if next, ok := at.next[key]; ok {
@@ -325,7 +325,7 @@ func (m *model) catchUps(s state, at *moment) error {
 	return nil
 }
 
-// The sends method explores sending the sample from every revision that a sender can be at. Within
+// sends explores sending the sample from every revision that a sender can be at. Within
 // one epoch, only the first and last revision are tried.
 func (m *model) sends(s state, at *moment) error {
 	for from := 1; from <= len(at.tables); from++ {
@@ -357,7 +357,7 @@ func (m *model) sends(s state, at *moment) error {
 	return nil
 }
 
-// The shares method explores advancing the write by one step on each of the stores that it was sent
+// shares explores advancing the write by one step on each of the stores that it was sent
 // to.
 func (m *model) shares(s state, at *moment) error {
 	for i, life := range s.share {

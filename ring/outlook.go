@@ -90,7 +90,7 @@ func OutlookOf(t *Table, nodes []Node) Outlook {
 	return o
 }
 
-// The losses type counts the slots that lose their quorum when nodes fail. It stores a count for
+// losses counts the slots that lose their quorum when nodes fail. It stores a count for
 // each single node, and for each pair a correction to the sum of the two nodes' counts.
 type losses struct {
 	alone  []int
@@ -101,7 +101,7 @@ func newLosses(nodes int) *losses {
 	return &losses{alone: make([]int, nodes), beyond: make([]int32, nodes*nodes)}
 }
 
-// The slot method adds one slot to the counts of lost quorums. Its arguments are the slot's nodes
+// slot adds one slot to the counts of lost quorums. Its arguments are the slot's nodes
 // in ascending order, and how many of them may fail.
 func (l *losses) slot(members []int, spare int) {
 	more := int32(1)

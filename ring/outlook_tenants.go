@@ -59,7 +59,7 @@ func TenantOutlookOf(t *Table, nodes []Node, tenants []TenantLoad) TenantOutlook
 	return o
 }
 
-// The tenants method counts n tenants that use the same slots, in place of counting slots. A pair of
+// tenants counts n tenants that use the same slots, in place of counting slots. A pair of
 // nodes stops them once, however many of the slots lose their quorum.
 func (l *losses) tenants(c *nodeShares, slots []Slot, n int) {
 	alone, pairs := map[int]bool{}, map[[2]int]bool{} // the nodes and pairs that some slot cannot lose

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// The past type holds the ended epochs of a table that have not expired. Successive tables share
+// past holds the ended epochs of a table that have not expired. Successive tables share
 // the epochs of unchanged slots, because moving slots creates two tables per second and each adds
 // only a few epochs to thousands.
 type past struct {

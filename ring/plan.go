@@ -18,7 +18,7 @@ type plan struct {
 	held   []int64 // number of slots per node
 	quota  []int64
 	count  []uint8 // number of replicas by slot and zone
-	// The most and least fields are the maximum and minimum number of replicas that each zone has
+	// most and least are the maximum and minimum number of replicas that each zone has
 	// in one slot if replicas are spread evenly over zones.
 	most  []uint8
 	least []uint8
@@ -71,7 +71,7 @@ func (p *plan) load(t *Table) {
 	}
 }
 
-// The put method places node i at the given position in the replica list of slot s, or clears the
+// put places node i at the given position in the replica list of slot s, or clears the
 // position if i is the constant none.
 func (p *plan) put(s, at int, i int16) {
 	if old := p.rows[s][at]; old != none {
@@ -106,7 +106,7 @@ func (p *plan) setZoneLimits() {
 	}
 }
 
-// The pairs method returns by how much the number of same-zone replica pairs in slot s changes if
+// pairs returns by how much the number of same-zone replica pairs in slot s changes if
 // the second node replaces the first. Either node may be the constant none, to add or remove a
 // replica.
 func (p *plan) pairs(s int, from, to int16) int {
@@ -133,7 +133,7 @@ func (p *plan) replicas(s int) (n int) {
 	return n
 }
 
-// The trim method removes replicas from slots that exceed the replication factor. It prefers
+// trim removes replicas from slots that exceed the replication factor. It prefers
 // replicas that share a zone, and then replicas on the most overloaded nodes.
 func (p *plan) trim() {
 	for s := range p.rows {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// The fill method assigns every missing replica to a node that has fewer slots than its quota. If
+// fill assigns every missing replica to a node that has fewer slots than its quota. If
 // all such nodes already hold the slot, it uses another node, and a later pass corrects the
 // imbalance.
 func (p *plan) fill() {
@@ -16,7 +16,7 @@ func (p *plan) fill() {
 	}
 }
 
-// The level method moves replicas from nodes with more slots than their quota to nodes with fewer.
+// level moves replicas from nodes with more slots than their quota to nodes with fewer.
 // If all underloaded nodes already hold the slot, the replica is left for the final optimisation
 // pass.
 func (p *plan) level() {

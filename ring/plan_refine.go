@@ -71,7 +71,7 @@ func (p *plan) leastMoves() int64 {
 	return max(lack, int64(p.slots*p.rf)-min(inSlots, inNodes))
 }
 
-// The residual type is the residual flow network of a plan. For each pair of nodes it records the
+// residual is the residual flow network of a plan. For each pair of nodes it records the
 // cheapest slot in which one node can replace the other. An extra vertex connects the nodes whose
 // fractional number of slots can be rounded either way.
 type residual struct {

@@ -103,7 +103,7 @@ func (c *nodeShares) computeShares() {
 	c.distributeByZone(caps, total)
 }
 
-// The distribute method divides a total number of replicas among the given nodes in proportion to
+// distribute divides a total number of replicas among the given nodes in proportion to
 // their weights. Each node gets at most its cap, and the excess goes to the remaining nodes.
 func (c *nodeShares) distribute(members []int, total int64, caps []int64) {
 	free := slices.Clone(members)

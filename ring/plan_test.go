@@ -47,7 +47,7 @@ func planned(t fataler, slots int, nodes []Node, rf int) *Table {
 	return tableOf(t, Plan(emptyTable(t, slots), nodes, rf))
 }
 
-// The moves helper counts the planned replicas that the table does not have yet.
+// moves counts the planned replicas that the table does not have yet.
 func moves(t *Table, target []Set) int {
 	n := 0
 	for i, s := range target {

@@ -89,7 +89,7 @@ func (m *zoneBalancer) exchange(s int) bool {
 // covers all slots in rings of typical size, and in larger rings a cheap swap is found early.
 const maxSwapCandidates = 1024
 
-// The cheapest method finds the replica swap between slot s and a slot of the given group that
+// cheapest finds the replica swap between slot s and a slot of the given group that
 // moves the fewest replicas. Slot s gives up a replica in the first given zone and receives one in
 // the second.
 func (m *zoneBalancer) cheapest(s int, kind int32, out, in int) (best swap, found bool) {
@@ -111,7 +111,7 @@ func (m *zoneBalancer) cheapest(s int, kind int32, out, in int) (best swap, foun
 	return best, found
 }
 
-// The partner method returns the cheapest replica swap between two slots if it beats the best swap
+// partner returns the cheapest replica swap between two slots if it beats the best swap
 // so far, and that best swap otherwise.
 func (m *zoneBalancer) partner(s, other, out, in int, best swap, found bool) (swap, bool) {
 	for at, a := range m.rows[s] {

@@ -45,7 +45,7 @@ func Repairs(old, next Set, lost func(Store) bool) bool {
 	return next.Len() > kept
 }
 
-// The toward function changes one of a slot's current replicas to bring them closer to the planned
+// toward changes one of a slot's current replicas to bring them closer to the planned
 // replicas. It prefers adding to replacing, and replacing to removing, so that a slot never has
 // fewer replicas than necessary. Lost stores are removed first.
 func toward(now, target Set, lost []Store) Set {

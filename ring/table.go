@@ -39,12 +39,12 @@ type Table struct {
 	slots []Slot
 	past  past
 	sum   uint64
-	// The spans function groups the table's epochs lazily, on the first read. While slots are
+	// spans groups the table's epochs lazily, on the first read. While slots are
 	// moving, a table may be replaced after half a second without ever being read.
 	spans func() []Span
 	// closings returns the distinct values of Span.Closed in ascending order, starting with 0.
 	closings func() []uint64
-	// The parts map caches the results of For and Since by partKey.
+	// parts caches the results of For and Since by partKey.
 	parts sync.Map
 	// Only results of For and Since have the following fields.
 	first int      // the ring's number for slot 0

@@ -7,7 +7,7 @@ import (
 
 // Tenure records how long a store has held each slot of a table.
 type Tenure struct {
-	// The since field holds, for each slot, the time from which the store has held the slot
+	// since holds, for each slot, the time from which the store has held the slot
 	// continuously, in Unix milliseconds. It is sinceAlways if the slot has always had this store
 	// as a replica, and sinceNever if the store does not hold the slot.
 	since []int64

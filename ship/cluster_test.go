@@ -26,7 +26,7 @@ import (
 type cluster struct {
 	dir   string
 	nodes []*member
-	// The fault function is called before each call to a member, and before each series of a stream.
+	// fault is called before each call to a member, and before each series of a stream.
 	// An error fails the call or the stream.
 	fault func(call, node string) error
 }

@@ -141,11 +141,11 @@ func (s *Shipper) shippedBySources(b blockdir.Block) bool {
 
 // found is the result of scanning a tenant's local block directories.
 type found struct {
-	// The blocks field holds the waiting blocks, oldest first.
+	// blocks holds the waiting blocks, oldest first.
 	blocks []blockdir.Block
-	// The unread field holds the IDs of blocks whose meta.json cannot be read.
+	// unread holds the IDs of blocks whose meta.json cannot be read.
 	unread []ulid.ULID
-	// The present field holds the ID of every local block. It is nil if some blocks could not be
+	// present holds the ID of every local block. It is nil if some blocks could not be
 	// read.
 	present map[ulid.ULID]bool
 }

@@ -41,12 +41,12 @@ type attempt struct {
 	failedAt time.Time
 
 	failures int
-	// The id field is the ID for the merged block, and content identifies the files whose upload was
+	// id is the ID for the merged block, and content identifies the files whose upload was
 	// started under that ID. An ID is only reused for identical files, because a request that timed
 	// out may still reach the bucket.
 	id      ulid.ULID
 	content string
-	// The awaited field is the member that should build the window, and since is when that member
+	// awaited is the member that should build the window, and since is when that member
 	// last reported progress.
 	awaited candidate
 	since   time.Time
@@ -111,9 +111,9 @@ func candidatesByTenant(offers map[string]Offer, bucket string) map[tsdb.Key][]c
 type job struct {
 	Window
 	*attempt
-	// The forced field is true if the node builds the window whether or not it is due.
+	// forced is true if the node builds the window whether or not it is due.
 	forced bool
-	// The overdue field is true if the node no longer waits for another builder.
+	// overdue is true if the node no longer waits for another builder.
 	overdue bool
 }
 

@@ -98,7 +98,7 @@ type sourceState struct {
 	building    Window // zero unless a window is being built
 	unconfirmed bool   // whether the last scan could not confirm that the tenant exists
 
-	// The listed field holds the modification times of the tenant's directories when they were last
+	// listed holds the modification times of the tenant's directories when they were last
 	// listed. They are not listed again until they change, because there may be ten thousand, with two
 	// hundred blocks each.
 	listed changes

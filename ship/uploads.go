@@ -122,7 +122,7 @@ type recordedBlocks struct {
 	live      map[ulid.ULID]bool // blocks of newer tenants with the same name
 }
 
-// The of method reads the records of which blocks each store has uploaded for a tenant.
+// of reads the records of which blocks each store has uploaded for a tenant.
 func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (recordedBlocks, error) {
 	return u.readRecords(ctx, tenant, through, func(string) bool { return true })
 }

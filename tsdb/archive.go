@@ -42,7 +42,7 @@ type archive struct {
 	mu     sync.RWMutex
 	loaded bool
 	blocks []blockSpan // archived blocks, sorted by maximum time
-	// The newest map holds the timestamp of the newest sample of the out-of-order blocks that this
+	// newest holds the timestamp of the newest sample of the out-of-order blocks that this
 	// process wrote; see openReads.wroteLate.
 	newest map[ulid.ULID]int64
 }

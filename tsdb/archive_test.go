@@ -47,7 +47,7 @@ func openUnder(t testing.TB, dir string) (descriptors, maps int) {
 	return descriptors, maps
 }
 
-// The windows helper stores one sample in each of n block time ranges, compacts them all, and
+// windows stores one sample in each of n block time ranges, compacts them all, and
 // returns the samples.
 func windows(t testing.TB, db *DB, c *clock, n int, width time.Duration) []sample {
 	t.Helper()

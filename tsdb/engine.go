@@ -44,7 +44,7 @@ type engine struct {
 	// releaseStripes lets another TSDB start with a large head (see chooseStripes).
 	releaseStripes func()
 
-	// The writing channel is the lock that serializes appends. Appenders see only committed
+	// writing is the lock that serializes appends. Appenders see only committed
 	// samples, so concurrent appends to one series can silently lose samples. The lock is a channel
 	// so that a waiting caller can time out. It guards the fields from ooo to zeroSamples.
 	writing     chan struct{}
@@ -60,10 +60,10 @@ type engine struct {
 	reads   *openReads
 	readers sync.RWMutex // held for writing to pause new queries while series are evicted, and for reading to open a querier
 
-	// The cutting mutex is held during head compaction, and guards the fields below.
+	// cutting is held during head compaction, and guards the fields below.
 	cutting  sync.Mutex
 	cutRetry time.Time // earliest time to retry a failed compaction
-	// The relieved field holds when Relief last compacted each head. Only Relief uses it.
+	// relieved holds when Relief last compacted each head. Only Relief uses it.
 	relieved struct{ inOrder, outOfOrder time.Time }
 	boundary int64  // number of the newest block time range that was due for compaction at the last check
 	endTurn  func() // releases the node-wide semaphore for writing blocks; nil before the first compaction

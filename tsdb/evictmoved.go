@@ -133,7 +133,7 @@ const msgBlockFailed = "persist head portion: "
 type selection struct {
 	hashes []uint64
 	refs   []storage.SeriesRef
-	// The newest field is the start time of the newest chunk of the selected series. That time
+	// newest is the start time of the newest chunk of the selected series. That time
 	// falls into the last block that the eviction writes.
 	newest int64
 }

@@ -30,7 +30,7 @@ func hosts(n int, at int64, v float64) []series {
 
 func host(i int) string { return fmt.Sprintf(`{__name__="up", i="%d"}`, i) }
 
-// The these helper returns a predicate that matches the label hashes of the given series.
+// these returns a predicate that matches the label hashes of the given series.
 func these(all ...series) func(uint64) bool {
 	set := map[uint64]bool{}
 	for _, s := range all {

@@ -94,7 +94,7 @@ type sentExemplar struct {
 	i      int    // index in the share
 }
 
-// The series method appends the exemplars of the share's current series.
+// series appends the exemplars of the share's current series.
 func (p *exemplarPass) series(share ExemplarShare) {
 	ls, ok := keepLabels(string(share.Labels()))
 	list := p.collect(share)

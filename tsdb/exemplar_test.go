@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The marked type is an exemplar in tests.
+// marked is an exemplar in tests.
 type marked struct {
 	labels []byte
 	t      int64

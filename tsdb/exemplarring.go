@@ -123,7 +123,7 @@ func (r *exemplarRing) resize(e *engine, size int64) error {
 	return nil
 }
 
-// The added method records that n exemplars were appended to the buffer.
+// added records that n exemplars were appended to the buffer.
 func (r *exemplarRing) added(n int64) { r.used = min(r.used+n, r.size) }
 
 // configure sets the TSDB's out-of-order window, in milliseconds, and the size of its exemplar

@@ -50,7 +50,7 @@ func (e *engine) recoverWrite(f func() error) (err error) {
 	return f()
 }
 
-// The loss type notifies waiting goroutines that a TSDB instance was abandoned after a failed write.
+// loss notifies waiting goroutines that a TSDB instance was abandoned after a failed write.
 type loss struct {
 	done  chan struct{} // closed when the engine is abandoned
 	cause error         // write error that caused the abandonment; set before the done channel is closed

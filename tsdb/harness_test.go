@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// The unclosed options make goleak ignore the goroutines of WALs that the TSDB leaves open after a
+// unclosed makes goleak ignore the goroutines of WALs that the TSDB leaves open after a
 // write failure.
 var unclosed []goleak.Option
 
@@ -111,7 +111,7 @@ type sample struct {
 	v float64
 }
 
-// The series type is one series of a test write, with its samples.
+// series is one series of a test write, with its samples.
 type series struct {
 	labels  []byte
 	samples []sample
@@ -141,7 +141,7 @@ func appendString(dst []byte, s string) []byte {
 	return append(dst, s...)
 }
 
-// The share type implements Share over series held in memory.
+// share implements Share over series held in memory.
 type share struct {
 	all       []series
 	hashes    []uint64
@@ -227,7 +227,7 @@ func expect(t testing.TB, got []Outcome, want ...Outcome) {
 	}
 }
 
-// The held helper returns all stored samples of a tenant in time order, keyed by the series' label
+// held returns all stored samples of a tenant in time order, keyed by the series' label
 // string.
 func held(t testing.TB, db *DB, key Key) map[string][]sample {
 	t.Helper()
@@ -282,7 +282,7 @@ func engineOf(t testing.TB, db *DB) *engine {
 	return e
 }
 
-// The naively helper appends directly to the Prometheus TSDB, without this package's safeguards,
+// naively appends directly to the Prometheus TSDB, without this package's safeguards,
 // and returns how many appends returned no error.
 func naively(t testing.TB, db *promtsdb.DB, opts storage.AOptions, all ...series) (nils int) {
 	t.Helper()

@@ -56,7 +56,7 @@ type hashIndexes struct {
 	all []*hashIndex
 }
 
-// The of method returns the cached index of label hashes for the block in dir. The index may not be
+// of returns the cached index of label hashes for the block in dir. The index may not be
 // built yet.
 func (c *hashIndexes) of(dir string) *hashIndex {
 	c.mu.Lock()
@@ -172,7 +172,7 @@ func (h *hashIndex) choose(all index.Postings, chosen func(uint64) bool) index.P
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// The series method decodes a series like IndexReader.Series, but uses the cached symbol table.
+// series decodes a series like IndexReader.Series, but uses the cached symbol table.
 func (s *hashScan) series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error {
 	const alignment = 16 // series entries in the index file are aligned to 16 bytes
 	entry := encoding.NewDecbufUvarintAt(byteSlice(s.file.Bytes()), int(ref)*alignment, castagnoli)

@@ -72,7 +72,7 @@ func flts(n int) *histogram.FloatHistogram {
 	return tsdbutil.GenerateTestFloatHistogram(int64(n))
 }
 
-// The sparse helper returns a histogram with a single bucket. In a chunk with other histograms, it
+// sparse returns a histogram with a single bucket. In a chunk with other histograms, it
 // is read back with extra empty buckets.
 func sparse(bucket int32, count int64) *histogram.Histogram {
 	return &histogram.Histogram{
@@ -81,7 +81,7 @@ func sparse(bucket int32, count int64) *histogram.Histogram {
 	}
 }
 
-// The mixed type is a test series with either float samples or histograms.
+// mixed is a test series with either float samples or histograms.
 type mixed struct {
 	series
 	histograms []histogramSample

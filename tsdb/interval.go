@@ -39,14 +39,14 @@ func (g Interval) sameKind(o Interval) bool {
 	return g.PowerCut == o.PowerCut && g.Fetched == o.Fetched && g.Refetched == o.Refetched
 }
 
-// The part method returns the intersection of g with another interval, keeping the flags of g. It
+// part returns the intersection of g with another interval, keeping the flags of g. It
 // returns false if they do not overlap.
 func (g Interval) part(o Interval) (part Interval, ok bool) {
 	g.Mint, g.Maxt = max(g.Mint, o.Mint), min(g.Maxt, o.Maxt)
 	return g, g.Mint <= g.Maxt
 }
 
-// The fetched method returns an interval with the same time range and with PowerCut and Fetched
+// fetched returns an interval with the same time range and with PowerCut and Fetched
 // set.
 func (g Interval) fetched() Interval {
 	return Interval{Mint: g.Mint, Maxt: g.Maxt, PowerCut: true, Fetched: true}

@@ -119,7 +119,7 @@ func (d *dataDir) requireLossesInGaps(t testing.TB, db *DB) (lost int) {
 
 const noGap = -1
 
-// The deletions table lists files to delete from the directory that busyDataDir builds. In each entry,
+// deletions lists files to delete from the directory that busyDataDir builds. In each entry,
 // the from and to fields give the time range that must then be reported as lost, in hours after the
 // test's start time. The end of the range is not checked if it is 0.
 var deletions = []struct {

@@ -135,7 +135,7 @@ func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
 	return next
 }
 
-// The with method computes the label order of the given series. It sorts only the series that r
+// with computes the label order of the given series. It sorts only the series that r
 // does not contain, and merges them with the series whose order is already known.
 func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 	next := &ranks{refs: make([]storage.SeriesRef, 0, len(refs))}

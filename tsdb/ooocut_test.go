@@ -39,7 +39,7 @@ func cutLateOnly(t testing.TB, e *engine) error {
 	return e.cutOutOfOrder(t.Context())
 }
 
-// The killed helper opens a copy of the DB's files, as if the process had just been killed.
+// killed opens a copy of the DB's files, as if the process had just been killed.
 func killed(t *testing.T, db *DB) *DB {
 	t.Helper()
 	dir := t.TempDir()

@@ -48,7 +48,7 @@ func (o *outOfOrder) width() int64 {
 	return o.window
 }
 
-// The rejects method reports whether out-of-order appends are currently blocked.
+// rejects reports whether out-of-order appends are currently blocked.
 func (o *outOfOrder) rejects() bool { return o.cutPending.Load() || o.cutRuns() }
 
 // cutRuns reports whether the out-of-order head is being compacted.

@@ -132,7 +132,7 @@ func (r *openReads) newestOf(id ulid.ULID) (newest int64, ok bool) {
 	return newest, ok
 }
 
-// The reloaded method is called after the TSDB has reloaded its blocks. It forgets the blocks that
+// reloaded is called after the TSDB has reloaded its blocks. It forgets the blocks that
 // were moved to the archive, which the TSDB no longer lists.
 func (r *openReads) reloaded(all []*promtsdb.Block) {
 	r.mu.Lock()
@@ -148,7 +148,7 @@ const maxReadWait = time.Minute
 
 var errReadEnded = errors.New("query canceled because it delayed a head compaction for too long: retry, and read the response faster")
 
-// The limit method cancels head queries that delay a compaction for too long. The written channel
+// limit cancels head queries that delay a compaction for too long. The written channel
 // is closed when the compaction starts waiting for queries, and the done channel when it ends.
 func (r *openReads) limit(written, done <-chan struct{}, most time.Duration) {
 	select {

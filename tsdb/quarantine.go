@@ -42,7 +42,7 @@ type DamagedBlock struct {
 	Tenant      string `json:"-"`
 }
 
-// The written method returns the period during which the damaged block's unrepaired samples were
+// written returns the period during which the damaged block's unrepaired samples were
 // ingested. It extends to the block's creation time, because old samples may have arrived late.
 func (b DamagedBlock) written() Interval {
 	g := b.Interval
@@ -52,7 +52,7 @@ func (b DamagedBlock) written() Interval {
 	return g
 }
 
-// The filled method returns the damaged block's record updated for a repair. The repair fetched the
+// filled returns the damaged block's record updated for a repair. The repair fetched the
 // samples of the given interval, except for the listed time ranges that are still incomplete.
 func (b DamagedBlock) filled(in Interval, left []Interval) DamagedBlock {
 	missing := b.written()
@@ -67,7 +67,7 @@ func (b DamagedBlock) filled(in Interval, left []Interval) DamagedBlock {
 	return b
 }
 
-// The place method returns the damaged block's original directory, to which an operator may restore
+// place returns the damaged block's original directory, to which an operator may restore
 // it.
 func (b DamagedBlock) place() string {
 	before, _, _ := strings.Cut(b.Folder, blockdir.DamagedSuffix)

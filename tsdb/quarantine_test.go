@@ -31,7 +31,7 @@ func changeFile(name string, change func([]byte) []byte) func(dir string) error 
 	}
 }
 
-// The damages map lists the ways in which power failures, disks and operators can corrupt a block.
+// damages lists the ways in which power failures, disks and operators can corrupt a block.
 var damages = map[string]func(dir string) error{
 	"empty index":         changeFile(blockdir.IndexName, func([]byte) []byte { return nil }),
 	"cut index":           changeFile(blockdir.IndexName, func(b []byte) []byte { return b[:len(b)/2] }),

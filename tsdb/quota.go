@@ -78,7 +78,7 @@ func (q Quota) limit(replicated bool) float64 {
 	return most
 }
 
-// The applies method reports whether a series limit is set and this store can estimate the tenant's
+// applies reports whether a series limit is set and this store can estimate the tenant's
 // number of series.
 func (q Quota) applies() bool { return q.Series > 0 && q.Slots != nil && q.Slots.counted > 0 }
 

@@ -34,7 +34,7 @@ func (l *lender) Borrow(n int64) bool {
 
 func (l *lender) Refund(n int64) { l.lent -= n }
 
-// The selected helper formats each series that a Select returns, with its labels and its samples in
+// selected formats each series that a Select returns, with its labels and its samples in
 // the queried range.
 func selected(ctx context.Context, t *testing.T, db *DB, hints storage.SelectHints) (all []string) {
 	t.Helper()

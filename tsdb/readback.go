@@ -62,7 +62,7 @@ type readBack struct {
 	zeroes bool // whether a stored zero may be a synthetic start-timestamp sample
 }
 
-// The head method looks up refused samples in the head, where nearly all retried samples are found.
+// head looks up refused samples in the head, where nearly all retried samples are found.
 // It returns the samples of each series for which some were not found.
 func (r readBack) head(e *engine, refused []deferredSample) (missing [][]deferredSample, err error) {
 	mint, maxt := timeRange(refused)
@@ -100,7 +100,7 @@ func isMissing(group []deferredSample) bool {
 	return slices.ContainsFunc(group, func(s deferredSample) bool { return !s.held })
 }
 
-// The blocks method searches the blocks for the refused samples that were not found in the head.
+// blocks searches the blocks for the refused samples that were not found in the head.
 func (r readBack) blocks(ctx context.Context, e *engine, groups [][]deferredSample) (err error) {
 	mint, maxt := timeRange(groups[0])
 	for _, group := range groups {

@@ -92,7 +92,7 @@ func (r *refTable) grow() {
 	}
 }
 
-// The bound method clears the cache of series references if it holds far more series than the head
+// bound clears the cache of series references if it holds far more series than the head
 // does.
 func (r *refTable) bound(series uint64) {
 	if uint64(r.used) > 2*series+spareRefs {

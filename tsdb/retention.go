@@ -55,7 +55,7 @@ func (t *tenant) retain() error {
 	return t.files.expireArchived(over)
 }
 
-// The expired method returns a predicate that reports whether a block is past the tenant's
+// expired returns a predicate that reports whether a block is past the tenant's
 // retention and, if a bucket is configured, safely uploaded.
 func (t *tenant) expired() func(blockSpan) bool {
 	t.mu.Lock()
@@ -95,7 +95,7 @@ func (c *Config) awaitsUpload(key Key, id ulid.ULID) bool { return c.Ship && !c.
 // archived anyway.
 const waitingBlocks = 3
 
-// The finished method returns the blocks in a tenant's directory that its TSDB no longer needs. The
+// finished returns the blocks in a tenant's directory that its TSDB no longer needs. The
 // newest block compacted from the head always stays: WAL replay skips samples before the end of
 // that block, and would otherwise cause them to be compacted again.
 func (c *Config) finished(key Key, all []promtsdb.BlockMeta) (out []blockSpan) {
@@ -124,7 +124,7 @@ func fromHead(m promtsdb.BlockMeta) bool {
 	return !m.Compaction.FromOutOfOrder() && !m.Compaction.FromSelectedSeries() && !m.Compaction.FromStaleSeries()
 }
 
-// The finished method returns the blocks that may be moved to the archive directory now. While
+// finished returns the blocks that may be moved to the archive directory now. While
 // archiving is disabled, it returns only expired blocks, which are then deleted from the archive.
 func (e *engine) finished(all []promtsdb.BlockMeta) []blockSpan {
 	out := e.cfg.finished(e.key, all)

@@ -40,7 +40,7 @@ func (a sampleValue) stale() bool {
 	}
 }
 
-// The same method reports whether two sample values are equivalent. It allows for the changes that
+// same reports whether two sample values are equivalent. It allows for the changes that
 // the TSDB makes: a stale marker takes the type of the preceding sample, and a histogram gains
 // empty buckets to match the other histograms in its chunk.
 func (a sampleValue) same(b sampleValue) bool {

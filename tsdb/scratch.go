@@ -116,7 +116,7 @@ func (s *seenTable) put(ref storage.SeriesRef, t int64, bits uint64) {
 	s.index[s.place(ref)] = uint32(len(s.entries))
 }
 
-// The place method returns the hash bucket that holds the series, or the free bucket where it would
+// place returns the hash bucket that holds the series, or the free bucket where it would
 // be inserted.
 func (s *seenTable) place(ref storage.SeriesRef) uint64 {
 	mask := uint64(len(s.index) - 1)

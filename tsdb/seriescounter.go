@@ -23,7 +23,7 @@ type seriesCounter struct {
 	slots    map[uint16]int32 // series count per slot; empty slots are omitted
 	lastPart *SlotSet         // slot set most recently passed to countIn
 	inPart   int64            // cached number of series in the slot set most recently passed to countIn
-	// The uncounted map holds the ring keys of the head series that do not count towards the
+	// uncounted holds the ring keys of the head series that do not count towards the
 	// tenant's series limit (see DB.Uncount). uncountedLen is the size of the map.
 	uncounted    map[storage.SeriesRef]uint64
 	uncountedLen atomic.Int64
@@ -121,7 +121,7 @@ func (c *seriesCounter) countOnce(p *SlotSet) int64 {
 	return c.scan(p)
 }
 
-// The counts method reports whether a series with the given ring key is in the slot set and counts
+// counts reports whether a series with the given ring key is in the slot set and counts
 // towards the tenant's series limit.
 func (c *seriesCounter) counts(ref storage.SeriesRef, key uint64, p *SlotSet) bool {
 	return p.has(key) && !c.isUncounted(ref)

@@ -106,7 +106,7 @@ func breakLog(t *testing.T, dir string) (repair func()) {
 	}
 }
 
-// The contains helper asserts that all wanted samples are stored. Samples of failed appends may or
+// contains asserts that all wanted samples are stored. Samples of failed appends may or
 // may not be present.
 func contains(t testing.TB, db *DB, want []sample) {
 	t.Helper()

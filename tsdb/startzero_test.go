@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 )
 
-// The since helper writes a series of float samples with a start timestamp.
+// since writes a series of float samples with a start timestamp.
 func since(t testing.TB, db *DB, repeat bool, began int64, one series) []Outcome {
 	t.Helper()
 	s := shareOf(one)

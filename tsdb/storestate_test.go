@@ -242,7 +242,7 @@ func TestSyncReachesEverySegment(t *testing.T) {
 	e.dir = db.Path(acme)
 }
 
-// The overlapped type is an appender that fsyncs the WAL and m-maps chunks just before it commits, to
+// overlapped is an appender that fsyncs the WAL and m-maps chunks just before it commits, to
 // simulate background work that runs concurrently with an append.
 type overlapped struct {
 	storage.AppenderV2

@@ -89,7 +89,7 @@ var (
 type logSyncer struct {
 	e    *engine
 	turn chan struct{} // held during an fsync
-	// The failed flag is never cleared. Linux may drop the data of a failed fsync and let a retry succeed.
+	// failed is never cleared. Linux may drop the data of a failed fsync and let a retry succeed.
 	failed atomic.Bool
 
 	mu   sync.Mutex

@@ -32,7 +32,7 @@ func (o exemplarOrder) compare(p exemplarOrder) int {
 
 func newTakenExemplars() takenExemplars { return takenExemplars{seed: maphash.MakeSeed()} }
 
-// The take method returns the outcome of an exemplar: Stored if it is stored now or was stored before,
+// take returns the outcome of an exemplar: Stored if it is stored now or was stored before,
 // and Conflict otherwise. The accepted argument tells whether the TSDB accepted the exemplar before
 // the commit. The window argument limits how far, in milliseconds, an exemplar may lag behind the
 // newest exemplar of its series. The boolean result is true if the exemplar was newly stored.

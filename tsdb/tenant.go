@@ -79,7 +79,7 @@ func (t *tenant) acquire(ctx context.Context, create bool) (*engine, error) {
 	return t.enter(ctx, create)
 }
 
-// The enter method returns the tenant's TSDB, opening it if needed. Unlike acquire, it does not
+// enter returns the tenant's TSDB, opening it if needed. Unlike acquire, it does not
 // reset the tenant's idle timer.
 func (t *tenant) enter(ctx context.Context, create bool) (*engine, error) {
 	for {

@@ -212,7 +212,7 @@ func TestOlderAbsentSampleGoesThroughTheWindow(t *testing.T) {
 	}
 }
 
-// The stuck type is a share that blocks its append until the goOn channel is closed.
+// stuck is a share that blocks its append until the goOn channel is closed.
 type stuck struct {
 	*share
 	began, goOn chan struct{}

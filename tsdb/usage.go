@@ -187,7 +187,7 @@ type diskUse struct {
 // directoryUse is the size of a directory.
 type directoryUse struct {
 	bytes int64 // total size of all files
-	// The temporary field is the part of the size in blocks that are being written or removed.
+	// temporary is the part of the size in blocks that are being written or removed.
 	temporary int64
 	BlockUse
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/census"
 )
 
-// The half helper returns a Part that selects the series in either the even or the odd slots.
+// half returns a Part that selects the series in either the even or the odd slots.
 func half(odd int) Part {
 	return Part{Slots: NewSlotSet(64, func(slot int) bool { return slot%2 == odd })}
 }
@@ -27,7 +27,7 @@ func writeAt(t testing.TB, db *DB, at time.Time, all ...[]byte) {
 	mustStore(t, db, one...)
 }
 
-// The pods helper returns the series of a metric for the pod numbers in [from, to).
+// pods returns the series of a metric for the pod numbers in [from, to).
 func pods(name string, from, to int) (all [][]byte) {
 	for i := from; i < to; i++ {
 		all = append(all, metric(name, "pod", fmt.Sprint("p", i)))

@@ -102,7 +102,7 @@ type api struct {
 	cfg  Config
 	log  *slog.Logger
 	mux  *http.ServeMux
-	// The key field is a random per-process HMAC key. It lets a retried request to create a token
+	// key is a random per-process HMAC key. It lets a retried request to create a token
 	// derive the same token secret.
 	key   []byte
 	plans sharedPlans

@@ -17,7 +17,7 @@ type Step struct {
 	Command string `json:"command"`
 }
 
-// The problem method adds an alarm to the status that makes the cluster unhealthy.
+// problem adds an alarm to the status that makes the cluster unhealthy.
 func (o *Status) problem(next []Step, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	o.Problems = append(o.Problems, text)

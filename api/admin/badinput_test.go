@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The objects method returns a hash of all API objects that an operator can change.
+// objects returns a hash of all API objects that an operator can change.
 func (b *testNode) objects() string {
 	b.t.Helper()
 	h := sha256.New()

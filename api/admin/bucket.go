@@ -101,7 +101,7 @@ func (s clusterView) checkBucket() check {
 // gatewayFault is a finding about the Store Gateways, and the first node that it concerns.
 type gatewayFault struct {
 	node, text string
-	// The lasting field is true if queries of old times have been failing for bucketGracePeriod.
+	// lasting is true if queries of old times have been failing for bucketGracePeriod.
 	lasting bool
 }
 

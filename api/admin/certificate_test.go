@@ -22,7 +22,7 @@ func csr(t *testing.T) string {
 	return base64.StdEncoding.EncodeToString(der)
 }
 
-// The certificates method exercises the certificate operations of the API. All nodes must be up.
+// certificates exercises the certificate operations of the API. All nodes must be up.
 func (d *document) certificates(b *testNode) {
 	d.t.Helper()
 	wish := fmt.Sprintf(`{"csr":%q,"role":"reader","name":"thanos","tenant":"c","ttl":"30d"}`, csr(d.t))

@@ -16,11 +16,11 @@ import (
 // change is the control state command for a request, with the callbacks that build the response.
 type change struct {
 	command *clusterpb.Command
-	// The current callback returns the object as it is now, for the response to a version conflict.
+	// current returns the object as it is now, for the response to a version conflict.
 	current func(*state.State) (object, error)
-	// The answer callback builds the response body. If it is nil, the body is just the Outcome.
+	// answer builds the response body. If it is nil, the body is just the Outcome.
 	answer func(Outcome) any
-	// The secretStored callback reports whether the control state contains the token that the response
+	// secretStored reports whether the control state contains the token that the response
 	// would reveal. The token is absent if another process already handled this request and generated a
 	// different one. The callback is nil if the response contains no secret.
 	secretStored func(*state.State) bool
@@ -34,7 +34,7 @@ type Outcome struct {
 	DryRun   bool     `json:"dry_run,omitempty"`
 }
 
-// The change method returns the HTTP handler for a request that maps to a single Raft command. With
+// change returns the HTTP handler for a request that maps to a single Raft command. With
 // `?dry_run=true`, the command is applied to a temporary copy of the latest state. A request that
 // is retried with the same ID is applied once and gets the same response.
 func (a *api) change(ask func(*http.Request) (change, error)) http.Handler {
@@ -123,7 +123,7 @@ func (a *api) secretShownBefore(revision uint64) error {
 	}
 }
 
-// The refused method converts the state machine's refusal of a command to an error. For a version
+// refused converts the state machine's refusal of a command to an error. For a version
 // conflict, the error includes the current object.
 func (a *api) refused(r *clusterpb.Refusal, c change) error {
 	p := refusal(r)

@@ -36,7 +36,7 @@ func result(name, fine string, found []string, next string) check {
 	return check{Name: name, Detail: strings.Join(found, "; "), Next: next}
 }
 
-// The each method calls f with the health of every member and collects the non-empty results.
+// each calls f with the health of every member and collects the non-empty results.
 func (s clusterView) each(f func(name string, h *clusterpb.Health) string) (found []string) {
 	for _, m := range s.st.Members() {
 		if what := f(m.GetName(), s.health(m.GetName())); what != "" {

@@ -28,7 +28,7 @@ type fieldChange struct {
 	After  string `json:"after"`
 }
 
-// The events method lists the audit events, oldest first. The `since` parameter, an RFC 3339 time
+// events lists the audit events, oldest first. The `since` parameter, an RFC 3339 time
 // or a duration before now, excludes earlier events.
 func (a *clusterAPI) events(r *http.Request, st *state.State) (object, error) {
 	since, err := sinceOf(r.URL.Query().Get("since"), time.Now())

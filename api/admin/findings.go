@@ -71,7 +71,7 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	return all
 }
 
-// The found method returns the descriptions of all problems on any member that fail the named
+// found returns the descriptions of all problems on any member that fail the named
 // cluster check.
 func (s clusterView) found(check string) (texts []string) {
 	for _, h := range s.healths {

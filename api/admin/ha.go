@@ -31,7 +31,7 @@ func haOf(o *clusterpb.HAOptions) *haObject {
 	}
 }
 
-// The options method converts the HA settings to their protobuf form. The prefix argument is their
+// options converts the HA settings to their protobuf form. The prefix argument is their
 // JSON path in the request body, for error messages.
 func (o *haObject) options(prefix string) (*clusterpb.HAOptions, error) {
 	if o == nil {

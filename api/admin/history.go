@@ -9,13 +9,13 @@ type history struct {
 	ChangedBy string `json:"changed_by,omitempty"`
 }
 
-// The changed interface is implemented by control state objects that record their last change.
+// changed is implemented by control state objects that record their last change.
 type changed interface {
 	GetChangedMs() int64
 	GetChangedBy() string
 }
 
-// The created interface is implemented by control state objects that record their creation.
+// created is implemented by control state objects that record their creation.
 type created interface {
 	GetCreatedMs() int64
 	GetCreatedBy() string

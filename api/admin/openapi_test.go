@@ -28,7 +28,7 @@ func newDocument(t *testing.T) *document {
 	return d
 }
 
-// The at method returns the value at a path of keys in the OpenAPI document.
+// at returns the value at a path of keys in the OpenAPI document.
 func (d *document) at(keys ...string) any {
 	var v any = d.root
 	for _, k := range keys {
@@ -101,7 +101,7 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 	}
 }
 
-// The answer method returns the schema of an operation's response for a status code.
+// answer returns the schema of an operation's response for a status code.
 func (d *document) answer(op map[string]any, code string) map[string]any {
 	responses, _ := op["responses"].(map[string]any)
 	resp, found := responses[code].(map[string]any)
@@ -356,7 +356,7 @@ func (d *document) tenantsAndRings(b *testNode) {
 	d.call(b, "DELETE", "/rings/{name}", "/rings/pair", "", 200)
 }
 
-// The founder method exercises the API operation that makes a node stop waiting for another node to
+// founder exercises the API operation that makes a node stop waiting for another node to
 // create the cluster.
 func (d *document) founder(b *testNode) {
 	d.t.Helper()
@@ -371,7 +371,7 @@ func (d *document) founder(b *testNode) {
 	d.call(b, "DELETE", at, at, "", 404)
 }
 
-// The moves method exercises the ring operations of the API while a slot move is paused.
+// moves exercises the ring operations of the API while a slot move is paused.
 func (d *document) moves(b *testNode) {
 	d.t.Helper()
 	settings := b.call("GET", "/settings", "", 200).text

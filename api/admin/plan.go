@@ -167,7 +167,7 @@ func (p *plannedRing) setReplicationFactor(o planRequest) error {
 	return nil
 }
 
-// The answer method computes the new slot placement and compares the ring before and after the
+// answer computes the new slot placement and compares the ring before and after the
 // planned change.
 func (p *plannedRing) answer(healths []*clusterpb.Health) (Plan, error) {
 	now, quorum := p.r.Table, p.r.QuorumFor(p.rf)
@@ -191,7 +191,7 @@ func (p *plannedRing) answer(healths []*clusterpb.Health) (Plan, error) {
 	return o, nil
 }
 
-// The holders method returns the ring's nodes, plus any other nodes that still hold its slots.
+// holders returns the ring's nodes, plus any other nodes that still hold its slots.
 func (p *plannedRing) holders() []ring.Node {
 	nodes := p.st.Eligible(p.r)
 	for store := range p.r.Table.Held() {

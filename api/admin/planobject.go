@@ -107,7 +107,7 @@ func percentOf(part, of int) float64 {
 	return math.Round(float64(part)/float64(of)*10_000) / 100
 }
 
-// The name method returns the name of a store's node, which is either an existing node or one that the
+// name returns the name of a store's node, which is either an existing node or one that the
 // planned change adds.
 func (p *plannedRing) name(store ring.Store) string {
 	if name, planned := p.names[store]; planned {

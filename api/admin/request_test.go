@@ -108,7 +108,7 @@ func TestARepeatedTokenExpiresWithTheFirst(t *testing.T) {
 	})
 }
 
-// The lost type is a fake node whose Raft proposals always have an unknown outcome.
+// lost is a fake node whose Raft proposals always have an unknown outcome.
 type lost struct{ Node }
 
 func (lost) Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error) {

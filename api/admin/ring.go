@@ -100,7 +100,7 @@ func checkPatterns(patterns []string, existing *state.Ring) error {
 	return nil
 }
 
-// The put method converts a ring definition into a Raft command. The prefix argument is the ring's
+// put converts a ring definition into a Raft command. The prefix argument is the ring's
 // JSON path in the request body, for error messages.
 func (o ringObject) put(prefix string) (*clusterpb.PutRing, error) {
 	put := &clusterpb.PutRing{

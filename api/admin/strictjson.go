@@ -33,7 +33,7 @@ func checkShape(raw []byte, v any) error {
 // shapeWalker walks the tokens of a JSON text together with the corresponding Go types.
 type shapeWalker struct{ dec *json.Decoder }
 
-// The value method validates one JSON value against the Go type t, which is nil if unknown.
+// value validates one JSON value against the Go type t, which is nil if unknown.
 func (w shapeWalker) value(path string, t reflect.Type, depth int) error {
 	tok, err := w.dec.Token()
 	if err != nil {

@@ -86,7 +86,7 @@ func effectiveWindow(ms *int64) *int64 {
 	return &least
 }
 
-// The spec method converts tenant settings to their protobuf form. The prefix argument is their
+// spec converts tenant settings to their protobuf form. The prefix argument is their
 // JSON path in the request body, for error messages.
 func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	retention, err1 := o.Retention.milliseconds(prefix + "retention")

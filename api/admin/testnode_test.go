@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 // leaderTimeout is how long test requests are retried while there is no leader.
 const leaderTimeout = 20 * time.Second
 
-// The fast variable holds the shortened intervals and timeouts of test clusters.
+// fast holds the shortened intervals and timeouts of test clusters.
 var fast = timing.Timing{
 	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second,
 	Report: 50 * time.Millisecond, Round: 50 * time.Millisecond, Fresh: 3 * time.Second, Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond,
@@ -153,7 +153,7 @@ type reply struct {
 	whole  string // response body including surrounding whitespace
 }
 
-// The as method decodes the JSON response body into v.
+// as decodes the JSON response body into v.
 func (r reply) as(v any) {
 	r.t.Helper()
 	if err := json.Unmarshal([]byte(r.text), v); err != nil {

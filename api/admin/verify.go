@@ -35,10 +35,10 @@ type clusterView struct {
 	healths []*clusterpb.Health
 	servers cluster.Servers
 	leader  string
-	// The stale field is the reason why this node's control state may be outdated, or nil if it is
+	// stale is the reason why this node's control state may be outdated, or nil if it is
 	// current.
 	stale error
-	// The checked field is the revision at which all nodes were asked to report their state hash,
+	// checked is the revision at which all nodes were asked to report their state hash,
 	// or 0 if that request failed.
 	checked uint64
 	now     time.Time
@@ -68,7 +68,7 @@ func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 const checkEvery = 3 * time.Second
 
 // sharedStateCheck records the latest Raft entry at which the nodes' state hashes were compared.
-// The turn field is a semaphore of size one, held by the request that commits the next such entry.
+// turn is a semaphore of size one, held by the request that commits the next such entry.
 type sharedStateCheck struct {
 	turn     chan struct{}
 	at       time.Time

@@ -34,7 +34,7 @@ var contentTypes = map[string]string{
 	".woff2": "font/woff2",
 }
 
-// The headers map holds the HTTP headers sent with every console file. They restrict the page to
+// headers holds the HTTP headers sent with every console file. They restrict the page to
 // its own scripts and its own server, and prevent other pages from framing it.
 var headers = map[string]string{
 	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; " +

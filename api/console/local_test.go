@@ -66,7 +66,7 @@ func (w *window) ask(method, path, body string, header ...string) (int, string) 
 	return resp.StatusCode, text.String()
 }
 
-// The once method returns the secret in the latest one-time URL.
+// once returns the secret in the latest one-time URL.
 func (w *window) once() string {
 	_, secret, _ := strings.Cut(w.shown[len(w.shown)-1], "/#once=")
 	return secret

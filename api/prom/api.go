@@ -158,7 +158,7 @@ type endpoint struct {
 	post      bool // whether POST is accepted
 	evaluates bool // whether the endpoint evaluates PromQL, which makes an invalid `timeout` parameter an error
 	local     bool // whether the endpoint reads no samples, and therefore works without a leader
-	// The decode function is set for an endpoint whose request is a POST body other than a form. It
+	// decode is set for an endpoint whose request is a POST body other than a form. It
 	// reads the body, charges its memory to the account, and returns the handler.
 	decode func(*http.Request, *budget.Account) (handler, error)
 }

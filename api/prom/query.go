@@ -29,7 +29,7 @@ type scope struct {
 	tenant   string
 	all      bool // whether the query covers all tenants, with the tenant label added to each series
 	operator bool // whether the request comes from an operator instead of the tenant
-	// The membersOnly field keeps the query from reading the bucket.
+	// membersOnly keeps the query from reading the bucket.
 	membersOnly bool
 }
 

@@ -26,7 +26,7 @@ type source interface {
 type cursor struct {
 	from source
 	at   *dedup.Series
-	// The kept field is true if the member's series stay valid until the querier is closed and
+	// kept is true if the member's series stay valid until the querier is closed and
 	// their memory is already reserved, so that they need not be copied.
 	kept bool
 }

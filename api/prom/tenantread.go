@@ -63,7 +63,7 @@ func (i *tenantRead) markNoBlocks() {
 	i.noBlocks = true
 }
 
-// The copies method describes how complete each copy of store s is, based on the responses. A response
+// copies describes how complete each copy of store s is, based on the responses. A response
 // counts only if it came from the store's own node, or from a node that is currently assigned to keep
 // a copy of the store.
 func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (out []coverage.Copy) {

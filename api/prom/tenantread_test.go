@@ -38,7 +38,7 @@ func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 			return i
 		}
 		period := ring.Period{Begin: 1000, End: 2000}
-		// The level helper returns how complete the store is according to its best valid response,
+		// level returns how complete the store is according to its best valid response,
 		// or coverage.Silent if there is none.
 		level := func(i *tenantRead) coverage.Level {
 			var levels []coverage.Level

@@ -28,7 +28,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// The base variable is the evaluation time of test queries. It is a whole minute, so that query
+// base is the evaluation time of test queries. It is a whole minute, so that query
 // steps align with the samples.
 var base = time.Unix(1_790_000_000/60*60, 0).UTC()
 

@@ -43,7 +43,7 @@ type DifferencesConfig struct {
 type Differences struct {
 	cfg      DifferencesConfig
 	question fanout.Call[repair.Period, memberDifferences]
-	// The running field is a semaphore that allows one replica comparison at a time, because a
+	// running is a semaphore that allows one replica comparison at a time, because a
 	// comparison keeps one CPU busy on every member.
 	running chan struct{}
 }
@@ -61,7 +61,7 @@ func NewDifferences(cfg DifferencesConfig) *Differences {
 	return d
 }
 
-// The own method compares this node's store with the other replicas and schedules a repair of the
+// own compares this node's store with the other replicas and schedules a repair of the
 // missing samples.
 func (d *Differences) own(ctx context.Context, p repair.Period) (out memberDifferences, _ error) {
 	select {

@@ -58,7 +58,7 @@ func (n *node) answer(since time.Time, nodes bool) Answer {
 	return n.Answer(context.Background(), since, nodes)
 }
 
-// The same helper requires two lists to be equal, treating NaN as equal to NaN.
+// same requires two lists to be equal, treating NaN as equal to NaN.
 func same(t *testing.T, want, got List) {
 	t.Helper()
 	require.Len(t, got, len(want), "%v", got)

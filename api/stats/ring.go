@@ -109,7 +109,7 @@ type Points struct {
 	copied bool // whether the values come from a backup copy on another member, because the member that recorded them is down
 }
 
-// The after method returns the values recorded after the given 10-second step. If all is true, it
+// after returns the values recorded after the given 10-second step. If all is true, it
 // includes the statistics that only per-node graphs need. Histogram buckets without any writes are
 // omitted.
 func (r *ring) after(step int64, all bool) Points {
@@ -150,7 +150,7 @@ func (p Points) length() (n int, err error) {
 	return n, nil
 }
 
-// The at function decodes the k-th float32 value of an encoded list.
+// at decodes the k-th float32 value of an encoded list.
 func at(list []byte, k int) float64 {
 	return float64(math.Float32frombits(binary.LittleEndian.Uint32(list[4*k:])))
 }

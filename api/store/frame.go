@@ -34,11 +34,11 @@ const (
 type frameWriter struct {
 	to    sender
 	batch int
-	// The pending field is the encoded response that has not been sent yet. The count and bytes
+	// pending is the encoded response that has not been sent yet. The count and bytes
 	// fields are the number of series in it and the total size of their chunks.
 	pending      []byte
 	count, bytes int
-	// The chunks field is the number of chunks sent so far.
+	// chunks is the number of chunks sent so far.
 	chunks int
 
 	series, part, raw []byte // encoding buffers for the current Series, AggrChunk and Chunk messages

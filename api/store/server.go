@@ -119,10 +119,10 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 // tenantView is one tenant's TSDB as it is presented to Thanos.
 type tenantView struct {
 	key tsdb.Key
-	// The external field holds the labels that are added to all of the tenant's series.
+	// external holds the labels that are added to all of the tenant's series.
 	external labels.Labels
 	data     Data
-	// The kept field is set if the TSDB is in this node's copy of the store of a node that has left the
+	// kept is set if the TSDB is in this node's copy of the store of a node that has left the
 	// cluster. It is nil for this node's own store.
 	kept *keptStore
 }

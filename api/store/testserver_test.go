@@ -68,7 +68,7 @@ type sample struct {
 type point struct {
 	labels  labels.Labels
 	samples []sample
-	// The histograms field, if set, is written instead of the float samples. The histograms start
+	// histograms, if set, is written instead of the float samples. The histograms start
 	// at time 0 and are one second apart.
 	histograms []*histogram.Histogram
 	floats     []*histogram.FloatHistogram
@@ -107,7 +107,7 @@ type tb interface {
 	Helper()
 }
 
-// The got type holds everything that a Series call streamed.
+// got holds everything that a Series call streamed.
 type got struct {
 	series   []*storepb.Series // series as received; a long series that was split across messages appears several times
 	messages []int             // number of series in each message

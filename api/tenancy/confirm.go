@@ -63,7 +63,7 @@ func (c *confirmer) Confirm(ctx context.Context) error {
 	return err
 }
 
-// The cached method returns the result of the last Raft read barrier if that result is still valid. If
+// cached returns the result of the last Raft read barrier if that result is still valid. If
 // it returns known == false, it has added the caller to the count of waiting requests, and the caller
 // must call the record method afterwards.
 func (c *confirmer) cached() (known bool, err error) {

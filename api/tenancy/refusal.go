@@ -17,7 +17,7 @@ type refusal struct {
 	code    int
 	message string
 	tenant  string // name of the tenant, set only if it is suspended or its token lacks the access
-	// The final field is true if the request itself is invalid, so that no newer control state
+	// final is true if the request itself is invalid, so that no newer control state
 	// would accept it.
 	final bool
 }

@@ -112,7 +112,7 @@ func (t *Authenticator) guard(kind string, write bool, writeRefusal func(http.Re
 // identity is the tenant of a request.
 type identity struct {
 	tenant string
-	// The authenticated field is true if a credential, and not just a header, identified the
+	// authenticated is true if a credential, and not just a header, identified the
 	// tenant.
 	authenticated bool
 }

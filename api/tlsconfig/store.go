@@ -78,7 +78,7 @@ func (s Store) CheckFiles() error {
 	return err
 }
 
-// The files method loads the operator's certificate files. It is called for each handshake, so
+// files loads the operator's certificate files. It is called for each handshake, so
 // certificates can be renewed in place.
 func (s Store) files() (*tls.Config, error) {
 	cert, err1 := usertext.ReadPEM(s.Cert)

@@ -163,7 +163,7 @@ func (f *WebFile) OperatorTLS() *tls.Config { return f.tls(forOperators) }
 // OTLPTLS returns the TLS configuration of the OTLP port.
 func (f *WebFile) OTLPTLS() *tls.Config { return f.tls(forGRPC) }
 
-// The tls method returns a TLS configuration that reads the web configuration file for each
+// tls returns a TLS configuration that reads the web configuration file for each
 // handshake. The change callback, if not nil, modifies the settings from the file.
 func (f *WebFile) tls(change func(*tls.Config)) *tls.Config {
 	return &tls.Config{

@@ -36,7 +36,7 @@ type testCluster struct {
 	// These sets name the members that are unreachable (down), replaying their WALs (replaying), or
 	// live but too old to support usage reports (old).
 	down, replaying, old map[string]bool
-	// The largest field is the size in bytes of the largest response from any member.
+	// largest is the size in bytes of the largest response from any member.
 	largest atomic.Int64
 }
 
@@ -134,7 +134,7 @@ func (b *testCluster) list(m *member, query string) List {
 	return body.(List)
 }
 
-// The one method requests the usage of a single tenant from a member.
+// one requests the usage of a single tenant from a member.
 func (b *testCluster) one(m *member, id string) (OneTenant, error) {
 	r := httptest.NewRequestWithContext(b.t.Context(), http.MethodGet, "/api/v1/tenants/x/usage", nil)
 	r.SetPathValue("id", id)

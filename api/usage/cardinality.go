@@ -183,7 +183,7 @@ func (s *cardinalitySum) labelsBy(number func(*census.LabelUse) int64) []*census
 	})
 }
 
-// The counts type sums counts by name. If there are too many names, it drops the smallest counts.
+// counts sums counts by name. If there are too many names, it drops the smallest counts.
 type counts map[string]int64
 
 func (c counts) add(list []census.Count) {

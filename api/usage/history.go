@@ -26,7 +26,7 @@ type History struct {
 	Refused          []*float64 `json:"refused"`
 }
 
-// The hour type holds one node's per-minute usage statistics for a tenant's last hour. Each list
+// hour holds one node's per-minute usage statistics for a tenant's last hour. Each list
 // has one value per minute, and ends with the minute before End.
 type hour struct {
 	End                   int64 // exclusive end of the hour, in minutes since the Unix epoch
@@ -121,11 +121,11 @@ func (s sum) per(n float64) *float64 {
 // about 240 bytes per tenant that has series on this node.
 type seriesHistory struct {
 	mu sync.Mutex
-	// The minutes field records which Unix minute each entry of the circular buffers holds. A
+	// minutes records which Unix minute each entry of the circular buffers holds. A
 	// minute is stored at index minute % historySize.
 	minutes [historySize]int64
 	tenants map[string]*[historySize]uint32
-	// The shares field holds, per range of slots and minute, the fraction of the slots whose series
+	// shares holds, per range of slots and minute, the fraction of the slots whose series
 	// this node was responsible for counting.
 	shares map[slotRange]*[historySize]float32
 }
@@ -169,7 +169,7 @@ func entry[K comparable, V any](in map[K]*V, key K) *V {
 	return in[key]
 }
 
-// The of method returns, for each minute of the hour before end, a tenant's series count on this
+// of returns, for each minute of the hour before end, a tenant's series count on this
 // node and the fraction of slots that the count covers.
 func (h *seriesHistory) of(st *state.State, t *clusterpb.Tenant, end int64) (series []uint32, shares []float32) {
 	h.mu.Lock()

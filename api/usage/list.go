@@ -23,7 +23,7 @@ const (
 	maxOffset = 1000
 )
 
-// The sorts map has, for each value of the `sort` parameter, a function that returns the number by
+// sorts has, for each value of the `sort` parameter, a function that returns the number by
 // which tenants are sorted in descending order.
 var sorts = map[string]func(*tenantUsage) float64{
 	"series":             func(u *tenantUsage) float64 { return float64(u.Series) },

@@ -13,7 +13,7 @@ import (
 // Each series is created when its next sample arrives.
 const settleTime = 10 * time.Minute
 
-// The moment type is a snapshot of which members are live and ready. All members use the same
+// moment is a snapshot of which members are live and ready. All members use the same
 // snapshot to decide which replica counts a slot's series, so that each series is counted once.
 type moment struct {
 	// Live lists the members that are responding. Members in Unready may be missing series, because
@@ -23,7 +23,7 @@ type moment struct {
 	At int64
 }
 
-// The parts type determines which of each tenant's series a store is responsible for counting in
+// parts determines which of each tenant's series a store is responsible for counting in
 // usage reports.
 type parts struct {
 	state   *state.State

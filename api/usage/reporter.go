@@ -64,13 +64,13 @@ type Reporter struct {
 	// operatorCache holds recent cardinality statistics for operators' requests, and tenantCache
 	// for tenants' requests.
 	operatorCache, tenantCache cardinalityCache
-	// The operators and tenants gates limit how many cardinality reports are merged concurrently
+	// operators and tenants limit how many cardinality reports are merged concurrently
 	// for each kind of caller.
 	operators, tenants *querylimit.Gate
 
 	list   fanout.Call[listQuery, listAnswer]
 	tenant fanout.Call[tenantQuery, tenantAnswer]
-	// The cardinality and ownCardinality fields send cardinality requests to all members, for
+	// cardinality and ownCardinality send cardinality requests to all members, for
 	// operators and for tenants respectively.
 	cardinality, ownCardinality fanout.Call[cardinalityQuery, *cardinality]
 }
@@ -96,7 +96,7 @@ func New(cfg Config) *Reporter {
 // listTimeout is how long a member may take to measure all of its tenants.
 const listTimeout = 10 * time.Second
 
-// The moment method returns a snapshot of which members are live and ready, from which each member
+// moment returns a snapshot of which members are live and ready, from which each member
 // determines the slots whose series it counts.
 func (r *Reporter) moment(live []string) moment {
 	m := moment{Live: live, At: r.cfg.Now().UnixMilli()}
@@ -208,7 +208,7 @@ const (
 	tableAgeFactor = 20
 )
 
-// The rows method returns the usage of each tenant on this node, sorted by tenant.
+// rows returns the usage of each tenant on this node, sorted by tenant.
 func (r *Reporter) rows(ctx context.Context, m moment) ([]tenantUsage, error) {
 	c := &r.table
 	select {

@@ -64,9 +64,9 @@ func (p *destination) due(now time.Time) bool {
 type Schedule struct {
 	dir   string
 	store SnapshotStore // snapshot storage in the bucket; nil if no bucket is configured
-	// The write callback writes a snapshot of this node's control state.
+	// write writes a snapshot of this node's control state.
 	write func(io.Writer) error
-	// The cluster callback returns the cluster ID ("" if there is no cluster) and whether this node
+	// cluster returns the cluster ID ("" if there is no cluster) and whether this node
 	// is the leader.
 	cluster func() (id string, leads bool)
 	log     *slog.Logger

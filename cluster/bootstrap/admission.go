@@ -41,7 +41,7 @@ type Cluster interface {
 // Admission issues join tokens to nodes that have the cluster secret.
 type Admission struct {
 	Cluster Cluster
-	// The Complete callback returns an error unless the live nodes have every sample acknowledged
+	// Complete returns an error unless the live nodes have every sample acknowledged
 	// since the given time.
 	Complete func(ctx context.Context, since time.Time) error
 	// Started is when this node started to observe its peers.

@@ -127,7 +127,7 @@ func (b *Bootstrap) round(ctx context.Context) string {
 	}
 }
 
-// The self method returns the description of this node that is sent to peers.
+// self returns the description of this node that is sent to peers.
 func (b *Bootstrap) self(ctx context.Context, held *entry.Promise) *clusterpb.BootstrapNode {
 	out := &clusterpb.BootstrapNode{Name: b.Name, StoreId: b.StoreID[:], Address: b.Address(), Creates: b.Expect > 0}
 	if b.Member.Credentials() == nil {

@@ -169,7 +169,7 @@ func names(nodes []*clusterpb.BootstrapNode) string {
 	return strings.Join(out, ", ")
 }
 
-// The store interface is implemented by the bootstrap messages that identify a node by its name and
+// store is implemented by the bootstrap messages that identify a node by its name and
 // the ID of its data directory.
 type store interface {
 	GetName() string

@@ -83,7 +83,7 @@ func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterp
 	return out, nil
 }
 
-// The promise method commits this node to letting the caller create the cluster. It returns the
+// promise commits this node to letting the caller create the cluster. It returns the
 // reason for a refusal, or "". If this node is creating a cluster itself, the node that sorts first
 // by name and store ID wins.
 func (s *Service) promise(ctx context.Context, from *clusterpb.BootstrapNode) string {

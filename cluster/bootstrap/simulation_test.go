@@ -133,7 +133,7 @@ func (w *world) nextCluster() string {
 	return fmt.Sprintf("cluster-%d", w.created)
 }
 
-// The set method sets the network's message loss rate and the machine that is partitioned from the
+// set sets the network's message loss rate and the machine that is partitioned from the
 // others.
 func (w *world) set(loss float64, cut string) {
 	w.mu.Lock()

@@ -29,7 +29,7 @@ type Engine struct {
 	ctx       context.Context // canceled before Raft is shut down
 	end       context.CancelFunc
 	transport *transport
-	// The outdated callback returns the reason why this node's Raft log must not be used, such as a
+	// outdated returns the reason why this node's Raft log must not be used, such as a
 	// rollback of its data directory, or "" if the log is valid.
 	outdated func() string
 

@@ -62,22 +62,22 @@ type FSM struct {
 	configuration atomic.Pointer[raft.Configuration]
 
 	published atomic.Pointer[state.State]
-	// The applied field is the newest revision for which all change callbacks have run.
+	// applied is the newest revision for which all change callbacks have run.
 	applied atomic.Uint64
 	notify  func()
 
-	// The checked field holds the control state's hash at the last CheckState command, which makes
+	// checked holds the control state's hash at the last CheckState command, which makes
 	// all nodes record their hash at the same revision.
 	checked atomic.Pointer[checkedHash]
-	// The halted field is the reason why the FSM has stopped applying the log. The doubted field is
+	// halted is the reason why the FSM has stopped applying the log. The doubted field is
 	// the reason why the published state is about to be replaced. Both are normally nil.
 	halted, doubted atomic.Pointer[string]
 
-	// The watching mutex serializes publishing a state and registering a change callback.
+	// watching serializes publishing a state and registering a change callback.
 	watching sync.Mutex
 	watchers []func(Change)
 
-	// The moving mutex guards the moved channel, which is closed and replaced whenever a state is
+	// moving guards the moved channel, which is closed and replaced whenever a state is
 	// published.
 	moving sync.Mutex
 	moved  chan struct{}

@@ -143,7 +143,7 @@ func (v View) Faults(s Source) []Part {
 	return slices.DeleteFunc(v.judge(s, true), func(p Part) bool { return p.Verdict == Complete || v.survivedPowerCuts(p) })
 }
 
-// The judge method implements Judge and Faults. If onlyFaults is set, it skips epochs that have a
+// judge implements Judge and Faults. If onlyFaults is set, it skips epochs that have a
 // complete read quorum or a complete backfilled copy.
 func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 	whole := func(h ring.Target, p ring.Period) bool {
@@ -181,7 +181,7 @@ type holder struct {
 	accepted    []*clusterpb.AcceptedLoss
 }
 
-// The at method returns how complete the store's samples are in a time range. No range of missing
+// at returns how complete the store's samples are in a time range. No range of missing
 // samples or accepted loss may start or end within that range.
 func (h holder) at(p ring.Period) (r Replica) {
 	noticed := int64(0)
@@ -226,7 +226,7 @@ func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
 	return all
 }
 
-// The split method divides an epoch wherever a range of missing samples or an accepted loss starts
+// split divides an epoch wherever a range of missing samples or an accepted loss starts
 // or ends, and appends the resulting parts. Splitting matters because stores can be missing samples
 // at different times and still form a complete quorum at every moment.
 func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
@@ -329,7 +329,7 @@ func replicaOf(store ring.Store, copies []Copy, p ring.Period, waived bool) Repl
 	return r
 }
 
-// The verdict method decides from the state of the replicas and backfilled copies whether a read is
+// verdict decides from the state of the replicas and backfilled copies whether a read is
 // complete. All reads use this rule. It does not distinguish lost samples from unreachable ones: for
 // both it returns Unavailable, never Lost.
 func (p Part) verdict(level func(Replica) Level) Verdict {

@@ -132,7 +132,7 @@ func sinceAny(reach ring.Reach, now int64) ring.Reach {
 	}
 }
 
-// The routes helper returns a Source for each current or former route of a tenant that may have its
+// routes returns a Source for each current or former route of a tenant that may have its
 // samples in a time range.
 func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reach) (out []Source) {
 	add := func(r *clusterpb.Route, closed int64) {

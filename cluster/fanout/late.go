@@ -18,10 +18,10 @@ var errLate = errors.New("member has not responded to an earlier report request 
 // absences tracks the members that do not respond to one kind of report.
 type absences struct {
 	mu sync.Mutex
-	// The late map has a channel for each member whose response is overdue but still awaited. The
+	// late has a channel for each member whose response is overdue but still awaited. The
 	// channel is closed when the request finishes.
 	late map[string]<-chan struct{}
-	// The missing field lists the members that did not respond to the last DoTogether call.
+	// missing lists the members that did not respond to the last DoTogether call.
 	missing []string
 }
 

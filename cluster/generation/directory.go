@@ -57,7 +57,7 @@ type Directory struct {
 type rollback struct {
 	why   string
 	heard time.Time // when this process last learned that a newer copy of its data directory was in use
-	// The harmless field is true if this node is a non-voter, so that it may receive the Raft log
+	// harmless is true if this node is a non-voter, so that it may receive the Raft log
 	// despite the rollback.
 	harmless atomic.Bool
 }

@@ -89,7 +89,7 @@ func RefusingSamples(healths []*clusterpb.Health) state.Absence {
 	return func(m *clusterpb.Member) string { return why[m.GetName()] }
 }
 
-// The replaying helper returns a function that treats members as unavailable while they replay
+// replaying returns a function that treats members as unavailable while they replay
 // their WALs. Such members serve no queries and cannot yet report which samples they are missing.
 func replaying(healths []*clusterpb.Health) state.Absence {
 	isReplaying := map[string]bool{}

@@ -58,7 +58,7 @@ func (k *custodianCluster) healths(silent ...string) []*clusterpb.Health {
 	return out
 }
 
-// The backfill method assigns all pending backfills to stores and marks them as finished.
+// backfill assigns all pending backfills to stores and marks them as finished.
 func (k *custodianCluster) backfill() {
 	k.assign()
 	k.backfilled = k.rev
@@ -84,7 +84,7 @@ func (k *custodianCluster) remove(nodes ...string) {
 	}
 }
 
-// The unreadable method counts the slots that cannot be read completely, for some time range, while
+// unreadable counts the slots that cannot be read completely, for some time range, while
 // the named node is down: no backfilled copy is finished and no read quorum responds.
 func (k *custodianCluster) unreadable(without string) int {
 	slots := map[int]bool{}
@@ -104,7 +104,7 @@ func (k *custodianCluster) unreadable(without string) int {
 	return len(slots)
 }
 
-// The found method returns the joined messages of all replication problems of one kind.
+// found returns the joined messages of all replication problems of one kind.
 func (k *custodianCluster) found(kind FindingKind, healths []*clusterpb.Health) string {
 	var texts []string
 	for _, f := range CoverageOf(k.state, healths, k.now).Of(kind) {

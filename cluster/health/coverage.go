@@ -19,7 +19,7 @@ type Coverage struct {
 	st      *state.State
 	now     int64
 	planner *coverage.Planner
-	// The tolerance field is how many nodes may fail before a query fails with 503. The weakest
+	// tolerance is how many nodes may fail before a query fails with 503. The weakest
 	// field is the newest range of samples that tolerates only that many failures.
 	tolerance int
 	weakest   coverage.Part
@@ -40,10 +40,10 @@ func coverageWithout(s *state.State, healths []*clusterpb.Health, absent state.A
 // sourceResult holds the replication problems found in one coverage.Source, such as a ring's
 // epochs, over all time.
 type sourceResult struct {
-	// The faults field lists the time ranges with a replication problem. Entries that differ only
+	// faults lists the time ranges with a replication problem. Entries that differ only
 	// in their slots are merged.
 	faults []fault
-	// The unprovable field lists the time ranges for which a store will always count as missing
+	// unprovable lists the time ranges for which a store will always count as missing
 	// samples, because no read quorum exists to confirm a repair.
 	unprovable []storePeriod
 }
@@ -189,7 +189,7 @@ func (c *Coverage) Losses() (all []*clusterpb.AcceptedLoss) {
 	return all
 }
 
-// The limit method returns a message that describes which queries need all remaining nodes or are
+// limit returns a message that describes which queries need all remaining nodes or are
 // already incomplete. It returns "" if queries tolerate another node failure.
 func (c *Coverage) limit() string {
 	w := c.weakest

@@ -52,7 +52,7 @@ type fault struct {
 	part   coverage.Part
 	stores []ring.Store
 	needed []ring.Store
-	// The backfill field is true if the missing replica will be restored by backfilling another
+	// backfill is true if the missing replica will be restored by backfilling another
 	// store.
 	backfill bool
 	// addedTo lists the findings to which this problem was already added for another tenant.
@@ -151,7 +151,7 @@ func (f fault) damaged() (stores []lostStore) {
 	return stores
 }
 
-// The add method records a replication problem for a tenant if it overlaps the given time range of
+// add records a replication problem for a tenant if it overlaps the given time range of
 // the tenant's samples. The class argument is the tenant's ID if the problem is specific to the
 // tenant, and "" otherwise.
 func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unprovable []storePeriod) {
@@ -221,7 +221,7 @@ func (f *Finding) String() string {
 	return fmt.Sprintf("%s are under-replicated and cannot be repaired (missing: %s)", samples, stores)
 }
 
-// The samples method describes the affected samples for a message, naming their tenants and time
+// samples describes the affected samples for a message, naming their tenants and time
 // range.
 func (f *Finding) samples() string {
 	text := "the samples of tenant"

@@ -34,7 +34,7 @@ func (m *model) heal() (progress bool) {
 	return m.endRemovals() || progress
 }
 
-// The assign method chooses and commits the stores that will backfill under-replicated epochs.
+// assign chooses and commits the stores that will backfill under-replicated epochs.
 func (h *history) assign() (assigned bool) {
 	for _, r := range h.state.AllRings() {
 		if c := coverage.NewPlanner(h.state, h.now).Assign(r); c != nil {
@@ -45,7 +45,7 @@ func (h *history) assign() (assigned bool) {
 	return assigned
 }
 
-// The assignments method returns the revisions at which a store was chosen to receive a backfill.
+// assignments returns the revisions at which a store was chosen to receive a backfill.
 func (h *history) assignments(store ring.Store) (revisions []uint64) {
 	for _, r := range h.state.AllRings() {
 		for s := range r.Table.Spans() {
@@ -80,7 +80,7 @@ func (m *model) endRemovals() (removed bool) {
 	return removed
 }
 
-// The fetch method copies a tenant's samples in a time range from the replicas of the selected
+// fetch copies a tenant's samples in a time range from the replicas of the selected
 // epochs, and returns the ranges that remain incomplete. It reads from no more stores than a
 // complete result requires.
 func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen func(*ring.Span) bool) (faults []coverage.Part) {

@@ -55,7 +55,7 @@ func (m *model) require(ok bool, format string, args ...any) {
 	}
 }
 
-// The query method returns the worst completeness result that a query for a tenant's samples in a
+// query returns the worst completeness result that a query for a tenant's samples in a
 // time range would get.
 func (m *model) query(tenant string, p ring.Period) (worst coverage.Verdict) {
 	for _, source := range coverage.Sources(m.state, m.state.TenantWithData(tenant), p, m.now) {

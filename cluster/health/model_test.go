@@ -24,16 +24,16 @@ type sample struct {
 	at, written int64
 }
 
-// The content type holds the data of one simulated store.
+// content holds the data of one simulated store.
 type content struct {
 	samples map[sample]bool
 	gaps    map[string][]coverage.Gap // ranges of write time with missing samples, by tenant
-	// The backfills field holds the progress of each backfill, keyed by the revision at which it
+	// backfills holds the progress of each backfill, keyed by the revision at which it
 	// was assigned to this store.
 	backfills map[uint64]*backfill
 }
 
-// The backfill type is the progress of one backfill: its watermark, and each tenant's time ranges
+// backfill is the progress of one backfill: its watermark, and each tenant's time ranges
 // after the watermark that are still missing.
 type backfill struct {
 	from int64
@@ -195,7 +195,7 @@ func (m *model) changeFactor() {
 	}
 }
 
-// The remove method starts the removal of a node. The heal method completes it later.
+// remove starts the removal of a node. The heal method completes it later.
 func (m *model) remove() {
 	if gone := m.member(); m.try(&clusterpb.BeginRemoval{Name: gone.GetName()}) {
 		m.settle()
@@ -216,7 +216,7 @@ func (m *model) loseDisk() {
 	m.settle()
 }
 
-// The damage method deletes the given tenants' recently written samples from a running node, and
+// damage deletes the given tenants' recently written samples from a running node, and
 // records that time range as missing.
 func (m *model) damage(tenants ...string) {
 	store := state.StoreOf(m.member().GetStore())

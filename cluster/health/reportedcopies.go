@@ -16,7 +16,7 @@ import (
 type allCopies struct {
 	st      *state.State
 	byStore map[ring.Store][]reportedCopy
-	// The named field holds the ID hashes of the tenants whose replication must be checked
+	// named holds the ID hashes of the tenants whose replication must be checked
 	// individually, because a report or an accepted loss refers to them.
 	named map[uint32]bool
 	// byWindows maps encoded window periods to the first unnamed tenant that has them.
@@ -29,7 +29,7 @@ type reportedCopy struct {
 	gaps   []*clusterpb.Gap
 	// watermarks is the backfill progress. It is only set for a member's own store.
 	watermarks []*clusterpb.Watermark
-	// The closed field is the set of tenants whose TSDB the node cannot open and therefore cannot
+	// closed is the set of tenants whose TSDB the node cannot open and therefore cannot
 	// serve.
 	closed closedSet
 }
@@ -90,7 +90,7 @@ func keptStore(r *clusterpb.Report, store uint32, custody uint64) *clusterpb.Kep
 	return nil
 }
 
-// The remaining method drops the copies that will go away: stores of nodes that are being removed,
+// remaining drops the copies that will go away: stores of nodes that are being removed,
 // and copies that members keep on behalf of other stores. It returns c.
 func (c *allCopies) remaining(s *state.State) *allCopies {
 	for of, list := range c.byStore {
@@ -162,7 +162,7 @@ func (c *allCopies) nameOf(t *clusterpb.Tenant) string {
 	return ""
 }
 
-// The of method returns a function that looks up a store's copies for one tenant and ring. For the
+// of returns a function that looks up a store's copies for one tenant and ring. For the
 // tenant "", the copies list only the missing time ranges that apply to all tenants.
 func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage.Copy {
 	known, reach := map[ring.Store][]coverage.Copy{}, c.st.ReachOf(c.st.TenantWithData(tenant))

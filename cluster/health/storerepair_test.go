@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The healing helper returns a cluster at the given cluster version, and a health report for each
+// healing returns a cluster at the given cluster version, and a health report for each
 // of its nodes.
 func healing(t *testing.T, nodes int, version state.Feature) (*history, []*clusterpb.Health) {
 	h := newCluster(t, 3, nodes)
@@ -22,7 +22,7 @@ func healing(t *testing.T, nodes int, version state.Feature) (*history, []*clust
 	return h, healths
 }
 
-// The missed method builds a member's report that the named node has missed the given number of
+// missed builds a member's report that the named node has missed the given number of
 // minutes of writes.
 func (h *history) missed(node string, minutes int64) []*clusterpb.MissedStore {
 	return []*clusterpb.MissedStore{{Store: h.state.Store(state.StoreOf(h.state.Member(node).GetStore())).GetId(), Minutes: minutes}}

@@ -69,14 +69,14 @@ func divergent(reports []*clusterpb.Report, voters map[string]bool) (names map[s
 // finding describes the problems with the members' control states. Each map holds a message per
 // node name.
 type finding struct {
-	// The diverged map lists nodes whose control state differs from the majority's. The disputed
+	// diverged lists nodes whose control state differs from the majority's. The disputed
 	// map lists voters whose states differ while no state has a majority.
 	diverged, disputed map[string]string
-	// The older map lists nodes whose data directory was rolled back.
+	// older lists nodes whose data directory was rolled back.
 	older map[string]string
 }
 
-// The wrong method returns the reason why a node's control state must not be trusted, or "".
+// wrong returns the reason why a node's control state must not be trusted, or "".
 func (f finding) wrong(node string) string { return cmp.Or(f.diverged[node], f.older[node]) }
 
 // Diverged returns the number of members whose control state differs from the majority's, or from

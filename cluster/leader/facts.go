@@ -18,7 +18,7 @@ import (
 type Facts struct {
 	now    time.Time
 	timing timing.Timing
-	// The node field is this node's name, the process field is the random ID of its process, and
+	// node is this node's name, the process field is the random ID of its process, and
 	// clockOffset is its clock minus the median of the members' clocks.
 	node        string
 	process     uint64
@@ -29,7 +29,7 @@ type Facts struct {
 	servers []raft.Server
 	local   raft.ServerID
 	leads   bool
-	// The heard field is a snapshot of the latest heartbeat that each member sent to this node.
+	// heard is a snapshot of the latest heartbeat that each member sent to this node.
 	heard *roster.Table
 	// lastSeen returns the time of the last contact with a node, even before this process started,
 	// or the zero time.

@@ -80,7 +80,7 @@ func (f testFacts) drain(name string, process uint64) {
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: name, Process: process}}})
 }
 
-// The reports helper records a heartbeat from a member. The adjust callback can modify the
+// reports records a heartbeat from a member. The adjust callback can modify the
 // heartbeat's contents.
 func (f testFacts) reports(name string, adjust func(*clusterpb.Report)) {
 	m := f.st.Member(name)
@@ -95,7 +95,7 @@ func (f testFacts) reports(name string, adjust func(*clusterpb.Report)) {
 	f.heard.Put(r, f.now, f.now)
 }
 
-// The silent helper makes a member appear unresponsive by backdating its last contact by an hour.
+// silent makes a member appear unresponsive by backdating its last contact by an hour.
 func (f testFacts) silent(name string) {
 	c := f.heard.ByNode[name]
 	c.Heard = f.now.Add(-time.Hour)

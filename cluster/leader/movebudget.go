@@ -17,7 +17,7 @@ import (
 // concurrent use.
 type moveBudget struct {
 	every time.Duration
-	// The last field is the time at which this leader committed its last batch of slot moves, or
+	// last is the time at which this leader committed its last batch of slot moves, or
 	// zero.
 	last       time.Time
 	allowances map[ring.Store]allowance
@@ -47,7 +47,7 @@ func (b *moveBudget) Sent(now time.Time) { b.last = now }
 // in batches of slot moves. Carrying some over keeps a late batch from slowing down the move.
 const maxSavedBatches = 2
 
-// The left method returns how many new series slot moves may create on a store at the given time.
+// left returns how many new series slot moves may create on a store at the given time.
 // The rate is in series per second.
 func (b *moveBudget) left(to ring.Store, rate float64, now time.Time) float64 {
 	batch := rate * b.every.Seconds()

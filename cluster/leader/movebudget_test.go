@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// The costs helper returns the replica changes that move a range of slots to one store, each
+// costs returns the replica changes that move a range of slots to one store, each
 // creating the given number of series.
 func costs(from, to int, store ring.Store, series float64, u urgency) []stepCost {
 	var out []stepCost

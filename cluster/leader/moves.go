@@ -59,7 +59,7 @@ type planKey struct {
 type moveRound struct {
 	*Facts
 	healths []*clusterpb.Health
-	// The absent callback returns the reason why a member accepts no samples, or "".
+	// absent returns the reason why a member accepts no samples, or "".
 	absent state.Absence
 
 	due  bool    // whether the next batch of slot moves may be committed

@@ -55,7 +55,7 @@ func (p *heartbeatSim) list() []*clusterpb.Health {
 	return out
 }
 
-// The second method simulates one second, in which every member except the named silent one sends a
+// second simulates one second, in which every member except the named silent one sends a
 // heartbeat.
 func (p *heartbeatSim) second(silent ...string) {
 	p.t.Helper()
@@ -81,7 +81,7 @@ func (p *heartbeatSim) second(silent ...string) {
 	}
 }
 
-// The of method returns the named member's health as another member sees it.
+// of returns the named member's health as another member sees it.
 func (p *heartbeatSim) of(by, name string) *clusterpb.Health {
 	p.t.Helper()
 	for _, h := range p.views[by].Members(p.now) {
@@ -173,7 +173,7 @@ func TestHeartbeatsOfManyMembersStayCheap(t *testing.T) {
 	}
 }
 
-// The answers method builds the leader's responses to one second of heartbeats. Each member
+// answers builds the leader's responses to one second of heartbeats. Each member
 // requests the full health list, instead of a delta, as often as a real member would.
 func (p *heartbeatSim) answers(list func() []*clusterpb.Health) {
 	for i, h := range p.all {

@@ -60,7 +60,7 @@ type Term struct {
 	moves *slotMoves
 
 	finding string // result of the last control state comparison, kept to avoid repeated log lines
-	// The supported field is the newest cluster version that all members support, or 0 if a member
+	// supported is the newest cluster version that all members support, or 0 if a member
 	// is unresponsive.
 	supported      uint32
 	supportedSince time.Time

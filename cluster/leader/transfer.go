@@ -37,11 +37,11 @@ type Transfers struct {
 
 // successorWanted holds the requirements for the next leader.
 type successorWanted struct {
-	// The to field is the name of the next leader. If it is empty, the current leader chooses.
+	// to is the name of the next leader. If it is empty, the current leader chooses.
 	to string
 	// minFreeBytes is the minimum free disk space of the successor, in bytes.
 	minFreeBytes int64
-	// The staying field, if true, excludes nodes that are draining or being removed.
+	// staying, if true, excludes nodes that are draining or being removed.
 	staying bool
 }
 

@@ -27,7 +27,7 @@ const (
 type News struct {
 	mu   sync.Mutex
 	made time.Time
-	// The number field is the version of the latest health list, and lastRemoval is the version in
+	// number is the version of the latest health list, and lastRemoval is the version in
 	// which a member was last removed. Versions are based on timestamps, so that two leaders never
 	// use the same version.
 	number, lastRemoval uint64

@@ -49,7 +49,7 @@ func memberBehind(conn *grpc.ClientConn) *Client {
 	}
 }
 
-// The reads map has one entry for each kind of read request that members send to each other.
+// reads has one entry for each kind of read request that members send to each other.
 var reads = map[string]func(ctx context.Context, m *Client) error{
 	"select": func(ctx context.Context, m *Client) error {
 		return m.SelectSeries(ctx, "n2", &peerpb.SelectRequest{}, func(*EncodedResponse) error { return nil })

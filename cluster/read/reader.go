@@ -52,7 +52,7 @@ type Reader struct {
 	// as uploaded.
 	shippedTo ShippedTo
 	openBlock OpenBlock // nil if this node has no bucket
-	// The watermarks function returns a tenant's backfill watermarks. If it is nil, responses
+	// watermarks returns a tenant's backfill watermarks. If it is nil, responses
 	// report none.
 	watermarks func(tsdb.Key) []*peerpb.TenantWatermark
 	// memory limits the memory of reads. If it is nil, there is no limit.

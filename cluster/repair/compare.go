@@ -29,7 +29,7 @@ type comparison struct {
 	conn    grpc.ClientConnInterface
 	minutes diff.Minutes
 	slots   ring.SlotSet
-	// The kept field is the ID of the store to compare if that store belongs to a removed node and
+	// kept is the ID of the store to compare if that store belongs to a removed node and
 	// the member holds a copy of its blocks. If it is nil, the member's own store is compared.
 	kept []byte
 	// chunksFirst compares chunk digests before sample digests; see scope.chunksFirst.
@@ -43,7 +43,7 @@ type comparison struct {
 // scope selects the tenants and slots to compare.
 type scope struct {
 	tenants map[string]bool // tenants to compare; nil means all
-	// The written field is the period in which the samples to compare were written. Both compared
+	// written is the period in which the samples to compare were written. Both compared
 	// stores should have these samples in the slots that both held during that period.
 	written ring.Period
 	// stableSlotsOnly excludes slots that either store gained or gave up since the samples were
@@ -53,7 +53,7 @@ type scope struct {
 	// number, and the turn field selects the subset to compare. If parts is 0, all slots are
 	// compared.
 	parts, turn int
-	// The acknowledged field limits the repair to acknowledged samples that never reached this
+	// acknowledged limits the repair to acknowledged samples that never reached this
 	// store. A quorum of the other replicas has them, so a slot is skipped once enough replicas
 	// that have lost no samples have been compared.
 	acknowledged bool
@@ -187,7 +187,7 @@ type difference struct {
 	surplus []int64
 	// disputed lists the minutes in which only values differ, or in which this store has recorded a tie.
 	disputed []int64
-	// The gaps field holds the time ranges for which the other replica reported that it may have
+	// gaps holds the time ranges for which the other replica reported that it may have
 	// lost samples of the tenant.
 	gaps []*peerpb.Interval
 }

@@ -36,8 +36,8 @@ type gapAttempt struct {
 	retryAt      time.Time // end of the backoff
 	failed       bool      // whether a replica returned an error or went out of contact
 	failures     int       // number of failed attempts
-	// The added and backfills fields record the situation at the start of the attempt, to detect changes.
-	// The added field is the store's counter of recorded losses (Gaps.Added). The backfills field encodes
+	// added and backfills record the situation at the start of the attempt, to detect changes.
+	// added is the store's counter of recorded losses (Gaps.Added). The backfills field encodes
 	// this store's backfill assignments and the data losses that an operator has accepted.
 	added     uint64
 	backfills string

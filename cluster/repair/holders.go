@@ -27,12 +27,12 @@ type fault struct {
 	key   tsdb.Key
 	table *ring.Table // the tenant's slots, to which the slot numbers in span refer
 	span  *ring.Span
-	// The revision field identifies the backfill assignment under which this store copies the
+	// revision identifies the backfill assignment under which this store copies the
 	// slots. It is 0 if the store is only one of their original replicas.
 	revision uint64
 	period   ring.Period
 	verdict  coverage.Verdict
-	// The silent field lists the nodes that may have the samples but have not delivered them.
+	// silent lists the nodes that may have the samples but have not delivered them.
 	silent []string
 }
 
@@ -42,16 +42,16 @@ type fault struct {
 type holderFetch struct {
 	*windowFetch
 	self ring.Store
-	// The wanted callback returns the periods for which this store needs a tenant's samples in the
+	// wanted returns the periods for which this store needs a tenant's samples in the
 	// given slots and epoch.
 	wanted  func(tsdb.Key, *ring.Span) []ring.Period
 	sources []peer
 	strays  []stray
-	// The announced map holds the nodes whose heartbeats had confirmed, when the fetch started, that they
+	// announced holds the nodes whose heartbeats had confirmed, when the fetch started, that they
 	// no longer write to the epochs being backfilled. Closing an epoch is not enough: until a replica has
 	// confirmed this, it may still store an acknowledged sample.
 	announced map[string]bool
-	// The copies map holds, by source store and tenant, the source's own report of how complete its data
+	// copies holds, by source store and tenant, the source's own report of how complete its data
 	// is. An entry is added once this store has all of the source's samples in the slots that were still
 	// incomplete.
 	copies map[peer]map[tsdb.Key]coverage.Copy

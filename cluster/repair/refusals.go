@@ -33,7 +33,7 @@ type refusals struct {
 	mu       sync.Mutex
 	byWindow map[int64]refusal
 
-	// The due field is the time of the next fetch of refused samples, and backoff is the current
+	// due is the time of the next fetch of refused samples, and backoff is the current
 	// delay after failures. Only the healer's loop uses these fields.
 	due     time.Time
 	backoff time.Duration

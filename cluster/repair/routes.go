@@ -91,7 +91,7 @@ func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 // tenantGroup is a set of tenants that can be compared in one request.
 type tenantGroup struct {
 	keys []tsdb.Key
-	// The routes field lists the rings to which all tenants in the group were assigned over time. Only the
+	// routes lists the rings to which all tenants in the group were assigned over time. Only the
 	// start of the first assignment may differ between the tenants, and the earliest is used.
 	routes []route
 }

@@ -67,7 +67,7 @@ type Server struct {
 	marks  *Watermarks
 	misses Misses
 	kept   *adopted.Stores // stores kept for departed nodes; may be nil
-	// The shippedTo field reports which samples of this node are in the bucket. It may be nil.
+	// shippedTo reports which samples of this node are in the bucket. It may be nil.
 	shippedTo read.ShippedTo
 	// digestSem allows one digest computation at a time, so that other members cannot saturate this
 	// node's CPUs.

@@ -21,7 +21,7 @@ import (
 type stray struct {
 	ring  *state.Ring
 	store ring.Store
-	// The all field describes the slots as a synthetic epoch, so that they can be backfilled like a real
+	// all describes the slots as a synthetic epoch, so that they can be backfilled like a real
 	// one. The uncovered field is a subset of it: it omits the slots for which the store to be deleted
 	// already has a real epoch that covers the time range.
 	all, uncovered *ring.Span

@@ -44,7 +44,7 @@ type testCluster struct {
 	key   tsdb.Key
 	nodes []*testNode
 	down  map[string]bool
-	// The announced map holds the control state revision that a lagging node confirms in its
+	// announced holds the control state revision that a lagging node confirms in its
 	// heartbeat. Nodes that are not listed confirm the latest revision.
 	announced map[string]uint64
 	gaps      []tsdb.Interval // time ranges that nodes started afterwards report as lost for the tenant
@@ -187,7 +187,7 @@ type fakeMisses struct {
 	mu     sync.Mutex
 	number uint64
 	of     map[ring.Store]map[int64]bool
-	// The written field is the range of write times passed to the last Add call.
+	// written is the range of write times passed to the last Add call.
 	written ring.Period
 }
 

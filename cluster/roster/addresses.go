@@ -23,7 +23,7 @@ type addressBook struct {
 
 	mu   sync.Mutex
 	list []peerAddress // sorted by name
-	// The announced field is true once this process has given its own address a new timestamp for
+	// announced is true once this process has given its own address a new timestamp for
 	// reporting to peers.
 	announced bool
 }

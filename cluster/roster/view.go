@@ -18,7 +18,7 @@ type View struct {
 	members []*clusterpb.Health
 	heard   time.Time
 	leader  string
-	// The list field is the version of the leader's list of member health, and lastFullList is when
+	// list is the version of the leader's list of member health, and lastFullList is when
 	// that list last arrived in full rather than as a delta.
 	list         uint64
 	lastFullList time.Time

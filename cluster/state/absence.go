@@ -31,7 +31,7 @@ type shortfall struct {
 	// The `slots` field counts the slots without a write quorum. For the worst of these slots, `have` is
 	// the number of available replicas and `need` is the write quorum.
 	slots, have, need int
-	// The missing field lists the unavailable replicas, each with the reason.
+	// missing lists the unavailable replicas, each with the reason.
 	missing []string
 }
 

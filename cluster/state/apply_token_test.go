@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The shared helper returns a command that creates a token with which several nodes may join.
+// shared returns a command that creates a token with which several nodes may join.
 func shared(id string, expires int64, uses uint32) *clusterpb.CreateToken {
 	c := nodeToken(id, expires)
 	c.Token.Uses = uses

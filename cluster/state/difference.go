@@ -77,7 +77,7 @@ func (d *Difference) settings(live, file *State) {
 	d.add("settings", "~", "", detail)
 }
 
-// The retentions method adds a message for the operator about tenants that lose samples because the
+// retentions adds a message for the operator about tenants that lose samples because the
 // restore shortens the retention that valueOf selects.
 func (d *Difference) retentions(live, file *State, valueOf func(TenantConfig) int64, name, lost string) {
 	var ids []string
@@ -245,7 +245,7 @@ func sameToken(t *clusterpb.TenantToken) func(*clusterpb.TenantToken) bool {
 	}
 }
 
-// The tokens method restores user tokens that were revoked after the snapshot. It never revokes a
+// tokens restores user tokens that were revoked after the snapshot. It never revokes a
 // token, so that a restore cannot lock anyone out. Short-lived node tokens are skipped.
 func (d *Difference) tokens(live, file *State, now int64) {
 	for _, t := range file.Tokens() {

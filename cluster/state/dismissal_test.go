@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The shown method returns the Credential that the named node presents when it connects with the
+// shown returns the Credential that the named node presents when it connects with the
 // given store.
 func (h *history) shown(name, store string) Credential {
 	add := joining(name, store, false)

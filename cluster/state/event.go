@@ -35,7 +35,7 @@ func (s *eventSet) Event(revision uint64) *clusterpb.Event {
 
 // eventDraft collects a command's event while the command is being applied.
 type eventDraft struct {
-	// The action, object and detail fields make up the event's text. If the action is empty, as for
+	// action, object and detail make up the event's text. If the action is empty, as for
 	// the individual steps of a slot move, no event is recorded.
 	action, object, detail string
 	changes                []objectChange

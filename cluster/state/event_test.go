@@ -20,7 +20,7 @@ func eventText(ev *clusterpb.Event) string {
 	return strings.Join(lines, "; ")
 }
 
-// The as method applies a change on behalf of the given user and source address.
+// as applies a change on behalf of the given user and source address.
 func (h *history) as(actor, source string, change proto.Message) Result {
 	h.t.Helper()
 	cmd := command(proto.CloneOf(change))

@@ -24,7 +24,7 @@ type history struct {
 	state *State
 	rev   uint64
 	now   int64
-	// The expect field is the object version that the next command requires, or nil for any
+	// expect is the object version that the next command requires, or nil for any
 	// version.
 	expect *int64
 }
@@ -91,7 +91,7 @@ func (h *history) fill(n int, change func(i int) proto.Message) {
 	h.do(change(n - 1))
 }
 
-// The do method applies a change and fails the test if it is refused.
+// do applies a change and fails the test if it is refused.
 func (h *history) do(change proto.Message) Result {
 	h.t.Helper()
 	res := h.apply(change)
@@ -101,7 +101,7 @@ func (h *history) do(change proto.Message) Result {
 	return res
 }
 
-// The refused method applies a change and asserts that it is refused with the given kind and field
+// refused applies a change and asserts that it is refused with the given kind and field
 // and has no effect.
 func (h *history) refused(kind clusterpb.Refusal_Kind, field string, change proto.Message) *clusterpb.Refusal {
 	h.t.Helper()
@@ -132,7 +132,7 @@ func (h *history) join(name string) {
 	h.do(&clusterpb.ActivateMember{Name: name})
 }
 
-// The spread method moves the ring's slots until all are on their planned replicas, and closes each
+// spread moves the ring's slots until all are on their planned replicas, and closes each
 // epoch as soon as it ends.
 func (h *history) spread(name string) {
 	h.t.Helper()
@@ -179,7 +179,7 @@ func initCommand(node string, rf uint32) *clusterpb.InitCluster {
 	}
 }
 
-// The joining helper returns the command that adds a node. The node's key hash and store ID are
+// joining returns the command that adds a node. The node's key hash and store ID are
 // derived from the store argument.
 func joining(name, store string, replace bool) *clusterpb.AddMember {
 	id := sha256.Sum256([]byte(store))
@@ -223,7 +223,7 @@ func encoded(t testing.TB, s *State) []byte {
 	return b.Bytes()
 }
 
-// The objects helper formats the state with a line for each object, omitting the recorded request
+// objects formats the state with a line for each object, omitting the recorded request
 // results and the revision.
 func objects(s *State) string {
 	var out strings.Builder

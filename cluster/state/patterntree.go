@@ -19,7 +19,7 @@ type patternTree struct {
 	end     *claim // the tenant pattern that ends at this trie node, if any
 	letters map[byte]*patternTree
 	classes []classBranch
-	// The star field is the child trie node for the wildcard *.
+	// star is the child trie node for the wildcard *.
 	star *patternTree
 }
 
@@ -30,7 +30,7 @@ type classBranch struct {
 	next    *patternTree
 }
 
-// The add method inserts a tenant pattern at this trie node. The rest argument is the part of the
+// add inserts a tenant pattern at this trie node. The rest argument is the part of the
 // pattern that the path from the root does not cover.
 func (t *patternTree) add(c *claim, rest string) {
 	if t.alone == nil && t.end == nil && t.letters == nil && t.classes == nil && t.star == nil {
@@ -44,7 +44,7 @@ func (t *patternTree) add(c *claim, rest string) {
 	t.branch(c, rest)
 }
 
-// The branch method inserts a tenant pattern into the child trie node for the pattern's next
+// branch inserts a tenant pattern into the child trie node for the pattern's next
 // element.
 func (t *patternTree) branch(c *claim, rest string) {
 	if rest == "" {
@@ -104,12 +104,12 @@ func PatternElement(pattern string) int {
 // patternSearch finds the matching pattern with the highest precedence for a tenant ID.
 type patternSearch struct {
 	best *claim
-	// The stars field lists the trie nodes for * that were already searched. The first visit to such a
+	// stars lists the trie nodes for * that were already searched. The first visit to such a
 	// node has the longest remainder of the tenant ID, so later visits cannot find more matches.
 	stars []*patternTree
 }
 
-// The search method finds the patterns below trie node t that match the remainder of a tenant ID.
+// search finds the patterns below trie node t that match the remainder of a tenant ID.
 func (s *patternSearch) search(t *patternTree, id string) {
 	if t.alone != nil {
 		if ok, err := path.Match(t.rest, id); ok && err == nil {

@@ -29,7 +29,7 @@ import (
 //	MUSTER_RELEASE=NAME go test ./cluster/state -run TestEachReleaseAppliesTheSame
 const releasedIn = "testdata/released"
 
-// The applied type records a command that a release has applied, and the resulting state hash.
+// applied records a command that a release has applied, and the resulting state hash.
 type applied struct {
 	rev  uint64
 	cmd  []byte

@@ -13,12 +13,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The repairs type simulates a cluster in which some nodes are down, and a leader that moves its
+// repairs simulates a cluster in which some nodes are down, and a leader that moves its
 // slots.
 type repairs struct {
 	*history
 	away map[string]bool
-	// The announced field holds the newest revision that each store has reported to the leader.
+	// announced holds the newest revision that each store has reported to the leader.
 	announced map[ring.Store]uint64
 }
 
@@ -64,7 +64,7 @@ func (r *repairs) settle() {
 	r.t.Fatal("the slots do not come to rest")
 }
 
-// The lacking method describes a slot that is missing a replica that a running node could take, or
+// lacking describes a slot that is missing a replica that a running node could take, or
 // returns "". A restarted node is not a candidate while the state still marks it as down and the
 // ring has enough other nodes.
 func (r *repairs) lacking() string {
@@ -92,7 +92,7 @@ func (r *repairs) writable() int {
 	return of.countSlots(func(_ int, s *ring.Slot) bool { return present.Count(s.Replicas, 0) >= s.Quorum })
 }
 
-// The replace method rejoins the named node with an empty data directory and activates it.
+// replace rejoins the named node with an empty data directory and activates it.
 func (r *repairs) replace(name string) {
 	r.t.Helper()
 	id := fmt.Sprint(name, "-", r.rev)

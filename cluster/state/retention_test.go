@@ -33,7 +33,7 @@ func (h *history) retention(id string) int64 {
 	return h.state.TenantConfig(h.state.Tenant(id)).Retention
 }
 
-// The pass method advances the clock and, as the leader would, puts shortened retentions into
+// pass advances the clock and, as the leader would, puts shortened retentions into
 // effect once their delay is over.
 func (h *history) pass(ms int64) {
 	if h.now += ms; h.state.HasExpiredRetentionDelay(h.now) {

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// The claims type maps tenant IDs to rings. An exact name takes precedence, then the pattern with
+// claims maps tenant IDs to rings. An exact name takes precedence, then the pattern with
 // the longest literal prefix, then the longest pattern, then byte order. The ring without patterns
 // gets all remaining tenants. Rings are referenced by ID, so the mapping stays valid while slots
 // move.
@@ -53,7 +53,7 @@ func claimsOf(rings []*Ring) func() *claims {
 	})
 }
 
-// The find method returns the best-matching pattern for a tenant ID, and that pattern's ring. The
+// find returns the best-matching pattern for a tenant ID, and that pattern's ring. The
 // pattern is "" for the catch-all ring, and the ring is 0 if no ring matches.
 func (c *claims) find(tenant string) claim {
 	if own := c.byText[tenant]; own != nil {

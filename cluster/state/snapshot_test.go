@@ -213,7 +213,7 @@ func (r *rereader) read(b []byte) (*State, error) {
 	return ReadState(r.in)
 }
 
-// The again method writes a snapshot of a state and reads it back.
+// again writes a snapshot of a state and reads it back.
 func (r *rereader) again(t testing.TB, s *State) (*State, error) {
 	t.Helper()
 	r.text.Reset()

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The large helper builds the state of a cluster with many nodes and tenants. Each tenant has
+// large builds the state of a cluster with many nodes and tenants. Each tenant has
 // limits and a token.
 func large(b *testing.B, nodes, tenants int) *State {
 	b.Helper()

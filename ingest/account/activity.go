@@ -24,7 +24,7 @@ type activityLog struct {
 	began   time.Time
 	mu      sync.RWMutex
 	tenants map[string]*activity
-	// The unidentified field counts the refused requests and dropped samples of senders without a
+	// unidentified counts the refused requests and dropped samples of senders without a
 	// known tenant.
 	unidentified activity
 	losing       losingTenants
@@ -40,7 +40,7 @@ type activity struct {
 	keptIn       int64 // the last Unix minute in which the tenant's relabel rules let a sample through
 }
 
-// The minutes type is a ring buffer of per-minute counts, indexed by the Unix minute modulo
+// minutes is a ring buffer of per-minute counts, indexed by the Unix minute modulo
 // activityMinutes.
 type minutes [activityMinutes]uint32
 

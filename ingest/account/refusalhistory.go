@@ -88,7 +88,7 @@ func (h *refusalHistory) forgetOldest() {
 	h.size -= len(of.entries)
 }
 
-// The of method returns a tenant's refusals since the given time, newest first.
+// of returns a tenant's refusals since the given time, newest first.
 func (h *refusalHistory) of(tenant string, since time.Time) []Refusal {
 	h.mu.Lock()
 	defer h.mu.Unlock()

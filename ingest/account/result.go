@@ -39,7 +39,7 @@ type Result struct {
 	// refused permanently. It may be nil if there are no such samples.
 	EachRefused func(f func(sample int))
 
-	// The limited field counts the samples that must be retried because of a rate limit. The denied
+	// limited counts the samples that must be retried because of a rate limit. The denied
 	// field counts the samples that were refused because their tenant's entire part of the request
 	// was refused, and deniedBy is the HTTP status of that refusal.
 	limited, denied, deniedBy int

@@ -36,7 +36,7 @@ func newAdmission(limit int64) *Admission {
 	return New(cfg, slog.New(slog.DiscardHandler), nil)
 }
 
-// The decoded helper decompresses a body and checks that all its memory is released.
+// decoded decompresses a body and checks that all its memory is released.
 func decoded(t testing.TB, i *Admission, c Compression, raw []byte) ([]byte, error) {
 	t.Helper()
 	body := pool.Get(len(raw))

@@ -78,7 +78,7 @@ type groupKey struct{ tenant, group string }
 type chooser struct {
 	cfg  Config
 	wake chan struct{}
-	// The failing flag is set if the last Raft commit failed. Writes then do not wait for the next
+	// failing is set if the last Raft commit failed. Writes then do not wait for the next
 	// commit.
 	failing atomic.Bool
 

@@ -105,7 +105,7 @@ type sender struct {
 	// timestamp of this sender's newest sample that will be stored.
 	fills  bool
 	filled int64
-	// The returns field is true if this standby started or resumed sending less than the failover
+	// returns is true if this standby started or resumed sending less than the failover
 	// timeout ago.
 	returns  bool
 	evidence evidence

@@ -129,7 +129,7 @@ func encoded(t testing.TB, md pmetric.Metrics, isJSON bool) []byte {
 	return b
 }
 
-// The laid type holds the result of converting an OTLP request, with one line of text per sample,
+// laid holds the result of converting an OTLP request, with one line of text per sample,
 // in order.
 type laid struct {
 	points  *Points
@@ -173,7 +173,7 @@ func lay(t testing.TB, body []byte, isJSON bool, lim wire.Limits) (laid, error) 
 	return l, nil
 }
 
-// The reading type holds the callbacks that readAll calls for a batch's floats, histograms and
+// reading holds the callbacks that readAll calls for a batch's floats, histograms and
 // exemplars.
 type reading struct {
 	float    func(ls labels.Labels, at int64, v float64)

@@ -32,7 +32,7 @@ func bufferOf(frames []byte) *pool.Buffer {
 	return buf
 }
 
-// The pair type is a test fixture of a Sender and the member that it sends to.
+// pair is a test fixture of a Sender and the member that it sends to.
 type pair struct {
 	*writetest.Server
 	t      testing.TB

@@ -51,7 +51,7 @@ func (p *peer) reserve(limit int64, share *pendingShare) bool {
 	return true
 }
 
-// The end method delivers the result of a share, and releases its buffer and its bytes of the
+// end delivers the result of a share, and releases its buffer and its bytes of the
 // peer's limit. Shares that were waiting for that capacity may then be queued.
 func (p *peer) end(share *pendingShare, a Answer) {
 	share.Done(a)

@@ -84,7 +84,7 @@ func (s *stream) push(share *pendingShare) {
 	}
 }
 
-// The abandon method is called when a share's write completes. It fails the share if the share is
+// abandon is called when a share's write completes. It fails the share if the share is
 // still waiting for capacity within the peer's byte limit.
 func (s *stream) abandon(share *pendingShare) {
 	s.mu.Lock()
@@ -157,7 +157,7 @@ func (s *stream) silent() bool {
 	return len(s.queue) > 0 && s.queue[0].since.Before(limit)
 }
 
-// The next method takes the next share to send from the queue and records it as sent. It prefers
+// next takes the next share to send from the queue and records it as sent. It prefers
 // the first share whose tenant differs from the previous share's, so that no tenant waits behind
 // all shares of another. Each tenant's shares stay in order. The result holds its own reference to
 // the share's buffer, because an early response may release the share. The packs argument is true

@@ -36,13 +36,13 @@ func NewMissed() *Missed { return &Missed{stores: map[ring.Store]*missedTimes{}}
 // minute to be removed.
 type missedTimes struct {
 	minutes map[int64]uint64
-	// The older field is one time range that spans all minutes evicted from the map of missed
+	// older is one time range that spans all minutes evicted from the map of missed
 	// minutes, including the minutes between them. Its list number is 0 if nothing was evicted.
 	older struct {
 		from, to int64
 		list     uint64
 	}
-	// The written field is the wall-clock period in which the missed samples were written. The
+	// written is the wall-clock period in which the missed samples were written. The
 	// later field is the part of that period since the store last fetched its list of minutes to
 	// repair.
 	written, later ring.Period

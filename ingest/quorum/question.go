@@ -13,9 +13,9 @@ import (
 // another HA sender.
 type coverVotes struct {
 	covered, uncovered, failed uint8
-	// The decided field is true once no further replica response can change the outcome.
+	// decided is true once no further replica response can change the outcome.
 	decided bool
-	// The why field is the reason why the sample is not a duplicate. If replicas report different
+	// why is the reason why the sample is not a duplicate. If replicas report different
 	// reasons, it is the lowest peerpb.Outcome value.
 	why uint8
 	// needsLabels is true if a replica has asked for the query to be repeated with the series'

@@ -38,7 +38,7 @@ func (a *rerouteQueue) next() (changed <-chan struct{}) {
 	return changed
 }
 
-// The try method resends the series whose slots have moved, if this node has seen the new slot
+// try resends the series whose slots have moved, if this node has seen the new slot
 // table.
 func (a *rerouteQueue) try(ctx context.Context) {
 	w := a.write

@@ -16,18 +16,18 @@ const shareBytes = 1<<20 - 64<<10
 // share holds the encoded series of a write that go to one store.
 type share struct {
 	store ring.Store
-	// The need field is the minimum revision of the cluster state that the replica must have seen
+	// need is the minimum revision of the cluster state that the replica must have seen
 	// to validate the share.
 	need uint64
-	// The view and tenant fields hold the cluster state and tenant settings with which the share
+	// view and tenant hold the cluster state and tenant settings with which the share
 	// was routed.
 	view   *view.View
 	tenant view.Tenant
-	// The frames field holds the encoded series and points into buf. The share holds a reference to
+	// frames holds the encoded series and points into buf. The share holds a reference to
 	// buf until it has been sent.
 	frames []byte
 	buf    *pool.Buffer
-	// The series field holds the batch indexes of the share's series, in the order in which they
+	// series holds the batch indexes of the share's series, in the order in which they
 	// are sent. If it is nil, the indexes are the range [lo, hi).
 	series  []uint32
 	lo, hi  int
@@ -50,10 +50,10 @@ func (s *share) count() int { return s.hi - s.lo + len(s.series) }
 // plan is the result of routing a write: the shares to send to each store.
 type plan struct {
 	shares []share
-	// The short field lists the series that are not sent because their slots have fewer replicas
+	// short lists the series that are not sent because their slots have fewer replicas
 	// than the quorum.
 	short []uint32
-	// The vote callback returns the number of replicas of a series, and how many of them must store
+	// vote returns the number of replicas of a series, and how many of them must store
 	// it.
 	vote func(series uint32) (replicas, quorum int)
 }

@@ -67,7 +67,7 @@ type tracker struct {
 	series    []seriesVotes
 	samples   []sampleVotes // replica responses per sample; nil until the first failure
 	undecided int           // number of samples and exemplars whose result is not known yet
-	// The stale field lists the undecided series whose slots a replica has reported as moved. They
+	// stale lists the undecided series whose slots a replica has reported as moved. They
 	// are rerouted, unless the other replicas' responses decide them first.
 	stale []uint32
 }
@@ -286,7 +286,7 @@ func (t *tracker) decide(b *sampleVotes, v verdict) {
 type summary struct {
 	stored, deferred int
 	histograms       int // number of stored samples that are native histograms
-	// The refused array counts the refused samples by reason, and the first array holds the first
+	// refused counts the refused samples by reason, and first holds the first
 	// series that was refused for each reason. Both are indexed like refusalClasses.
 	refused       [len(refusalClasses)]int
 	first         [len(refusalClasses)]uint32

@@ -122,7 +122,7 @@ func rule(votes []peerpb.Outcome, replicas, quorum int) verdict {
 	return first
 }
 
-// The tallied type counts the replica responses for a sample: stored, conflicts, and other
+// tallied counts the replica responses for a sample: stored, conflicts, and other
 // permanent refusals.
 type tallied struct{ stored, conflicts, others int }
 

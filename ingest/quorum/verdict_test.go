@@ -19,7 +19,7 @@ type ruling struct {
 	reason  string // reason if the sample is refused
 }
 
-// The judged function is an independent implementation of the quorum rule. It computes a sample's
+// judged is an independent implementation of the quorum rule. It computes a sample's
 // result from the replicas' outcomes and the quorum size.
 func judged(answers []peerpb.Outcome, quorum int) ruling {
 	if len(answers) < quorum {
@@ -124,7 +124,7 @@ func TestConflictIsFinalOnceAQuorumHasAValue(t *testing.T) {
 	}
 }
 
-// The counted function returns the tracker's result for a sample with the given replica outcomes.
+// counted returns the tracker's result for a sample with the given replica outcomes.
 func counted(answers []peerpb.Outcome, quorum int) ruling {
 	tl := trackerOf(answers, quorum)
 	again := len(tl.takeStale()) == 1

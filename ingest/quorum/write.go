@@ -43,7 +43,7 @@ type Request struct {
 type write struct {
 	Request
 	writer *Writer
-	// The replicated field is true if another replica has stored every series that is being sent,
+	// replicated is true if another replica has stored every series that is being sent,
 	// so that the series limit does not apply.
 	replicated bool
 	question   bool // whether this only queries for HA duplicates; see Writer.Ask, which also explains dueBefore
@@ -53,7 +53,7 @@ type write struct {
 	quorum     *tracker
 	replies    *replyQueue
 	packer     peer.Packer
-	// The abandon field holds the functions to call when the write completes. They mark its
+	// abandon holds the functions to call when the write completes. They mark its
 	// outstanding shares as no longer awaited; only a limited amount of such shares may stay queued
 	// for a peer or for the local storage.
 	abandon []func()
@@ -98,7 +98,7 @@ func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 	return w.result()
 }
 
-// The end method completes a write once the results of all samples are known. Replica responses
+// end completes a write once the results of all samples are known. Replica responses
 // that arrive later are no longer passed to the write.
 func (w *write) end() {
 	for _, r := range w.replies.close() {

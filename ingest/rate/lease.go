@@ -27,19 +27,19 @@ const (
 // bucket for the whole cluster, so a tenant can use its full limit through any node. A node without
 // tokens requests them from the leader, which takes one heartbeat round trip.
 type tenantTokens struct {
-	// The used field is the total number of tokens consumed so far. Tokens are available while it
+	// used is the total number of tokens consumed so far. Tokens are available while it
 	// is below the granted total.
 	used, granted uint64
 	from, until   time.Time
-	// The uses array holds the tokens consumed per second in the last three seconds, newest first.
+	// uses holds the tokens consumed per second in the last three seconds, newest first.
 	// The field named second is the Unix time of the newest entry.
 	uses   [3]uint64
 	second int64
 
-	// The waiting field is the total number of tokens that the waiting requests need, and the least
+	// waiting is the total number of tokens that the waiting requests need, and the least
 	// field is the number that the smallest request needs.
 	waiting, least uint64
-	// The asked field is the sequence number of the last request that started waiting for tokens.
+	// asked is the sequence number of the last request that started waiting for tokens.
 	// The leader has responded to all requests up to the sequence number answeredTo.
 	asked, answeredTo uint64
 	changed           chan struct{}
@@ -47,7 +47,7 @@ type tenantTokens struct {
 	// the leader's estimate of the time until tokens are available.
 	emptyUntil time.Time
 	wait       time.Duration
-	// The unlisted field is true if the tenant was omitted from the last heartbeat, which reports at most
+	// unlisted is true if the tenant was omitted from the last heartbeat, which reports at most
 	// maxDemands tenants.
 	unlisted bool
 }

@@ -70,7 +70,7 @@ func (b *leaseBed) run(seconds int, each func(second int)) {
 	}
 }
 
-// The most method returns the highest number of samples accepted in any minute, and the total
+// most returns the highest number of samples accepted in any minute, and the total
 // accepted.
 func (b *leaseBed) most() (most, all int) {
 	for from, n := range b.accepted {

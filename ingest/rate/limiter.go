@@ -86,7 +86,7 @@ func New(now func() time.Time, ask func()) *Limiter {
 
 func perSecond(l limits.Values) bool { return l.SamplesPerSecond > 0 || l.NewSeriesPerSecond > 0 }
 
-// The of method returns a tenant's rate limiting state, or nil if the tenant has no rate limit or
+// of returns a tenant's rate limiting state, or nil if the tenant has no rate limit or
 // does not exist.
 func (r *Limiter) of(id string, t view.Tenant) *tenantRate {
 	if !perSecond(t.Limits) || t.IsNew() { // keep no state for nonexistent tenants, because a sender can make up any name

@@ -33,7 +33,7 @@ type nodeTokens struct {
 	at     time.Time
 	used   uint64
 	leased float64
-	// The open field is the number of tokens that the node may still use, and the missing field is
+	// open is the number of tokens that the node may still use, and the missing field is
 	// the number that it requested but did not get.
 	open, missing float64
 }

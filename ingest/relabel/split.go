@@ -41,7 +41,7 @@ type Part struct {
 	first     uint32 // index of this tenant's first series in the request
 }
 
-// The place type is the position of a series' samples in its tenant's relabelled batch.
+// place is the position of a series' samples in its tenant's relabelled batch.
 type place struct {
 	first, samples uint32
 	dropped        bool // whether a rule dropped the series

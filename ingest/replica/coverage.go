@@ -14,7 +14,7 @@ const (
 	// within that time does not imply a missed scrape.
 	usualInterval = 15_000
 	longInterval  = 60_000
-	// The present constant is how far a sample's timestamp can be from the current time if the timestamp
+	// present is how far a sample's timestamp can be from the current time if the timestamp
 	// is the time of the scrape and the sample was not delayed in a backlog.
 	present = 2 * 60_000
 	// coverageAge is how long HA deduplication remembers a series after its newest sample. It is
@@ -25,18 +25,18 @@ const (
 // A run is a period in which one HA sender has missed no scrape of a series.
 type run struct {
 	to int64 // timestamp of the period's newest sample that is not a stale marker
-	// The length field is the time from the oldest to the newest sample of a period without missed
+	// length is the time from the oldest to the newest sample of a period without missed
 	// scrapes, capped at 24 days. Its top bit (ended) is set if a stale marker was stored after the
 	// period.
 	length uint32
 	sender uint32 // HA sender ID; 0 if this entry is unused
 }
 
-// The ended flag is set in run.length if a stale marker followed the samples. The guessed flag is
+// ended is set in run.length if a stale marker followed the samples. The guessed flag is
 // set in seriesCoverage.interval if the scrape interval is based on only two samples.
 const ended, guessed = 1 << 31, 1 << 31
 
-// The first method returns the timestamp of the oldest sample in a period without missed scrapes.
+// first returns the timestamp of the oldest sample in a period without missed scrapes.
 func (r run) first() int64 { return r.to - int64(r.length&^ended) }
 
 // seriesCoverage holds, for one series, the most recent periods in which an HA sender missed no
@@ -237,13 +237,13 @@ type coverageTable struct {
 	series []seriesCoverage // entries of all series; index 0 is an empty sentinel for unknown series
 	places map[uint64]uint32
 	last   uint32 // index of the most recently found series
-	// The questions slice holds each series' history of duplicate checks, at the same index as in
+	// questions holds each series' history of duplicate checks, at the same index as in
 	// the series slice, and may be shorter. It is separate because most writes of the preferred
 	// sender do not access it.
 	questions []lastAsked
 }
 
-// The asked method returns the history of HA duplicate checks for the series that was last looked
+// asked returns the history of HA duplicate checks for the series that was last looked
 // up.
 func (t *coverageTable) asked() *lastAsked {
 	t.questions = append(t.questions, make([]lastAsked, len(t.series)-len(t.questions))...)

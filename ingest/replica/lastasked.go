@@ -6,7 +6,7 @@ import "math"
 // from stored samples.
 type lastAsked struct {
 	// t is the timestamp of the newest scrape that a standby sender has had checked for duplicates.
-	// The spacing field is the time since that standby's previous scrape, or 0 if unknown.
+	// spacing is the time since that standby's previous scrape, or 0 if unknown.
 	t       int64
 	standby uint32
 	spacing uint32
@@ -14,7 +14,7 @@ type lastAsked struct {
 	// that sender's ID.
 	endedAt int64
 	endedBy uint32
-	// The marker field is true if the standby's newest sample is a stale marker.
+	// marker is true if the standby's newest sample is a stale marker.
 	marker bool
 }
 

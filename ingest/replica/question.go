@@ -16,7 +16,7 @@ import (
 // already cover the sample's timestamp. Times are Unix milliseconds.
 type question struct {
 	wire.Asker
-	// The preferred field is the ID of the HA group's preferred sender. That sender is late if a
+	// preferred is the ID of the HA group's preferred sender. That sender is late if a
 	// scrape due before dueBefore has not arrived.
 	preferred         uint32
 	t, dueBefore, now int64

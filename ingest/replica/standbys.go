@@ -20,7 +20,7 @@ type presence struct{ since, last time.Time }
 // stored twice if the standby reconnected first.
 type standbyLog map[uint32]presence
 
-// The answer method records a request from an HA standby. If the standby has been sending for less
+// answer records a request from an HA standby. If the standby has been sending for less
 // than the failover timeout, it returns STANDBY_RETURNS, which holds back the standby's samples. A
 // pause during that period does not restart the period; otherwise a sender that retries rarely would
 // wait forever.

@@ -23,12 +23,12 @@ type Fence struct {
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when the view changes
-	// The revisions field counts the shares being stored per revision, oldest first. The last entry
+	// revisions counts the shares being stored per revision, oldest first. The last entry
 	// is for the current view of the cluster, and the earlier entries are kept until their shares
 	// are done.
 	revisions []*revisionShares
 
-	// The previous field holds the views of the cluster from before recent slot changes, oldest
+	// previous holds the views of the cluster from before recent slot changes, oldest
 	// first.
 	previous []*previousView
 	// previousFor is how long this node keeps routing writes with the old slot table after a

@@ -122,7 +122,7 @@ func (b *Batch) begin(n int) int {
 	return start
 }
 
-// The label and point types hold a decoded label and a decoded float sample until their series is
+// label and point hold a decoded label and a decoded float sample until their series is
 // validated and encoded.
 type (
 	label struct{ name, value []byte }

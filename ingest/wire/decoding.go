@@ -85,7 +85,7 @@ func (w *walker) layHistograms(part []histogramEntry, size int) {
 	b.Histograms += len(part)
 }
 
-// The decoding type holds the fields of the native histogram that is being decoded. Its memory is
+// decoding holds the fields of the native histogram that is being decoded. Its memory is
 // reused for the next histogram.
 type decoding struct {
 	t       int64
@@ -111,7 +111,7 @@ const (
 // keptBuckets is the largest bucket slice capacity that a batch keeps for reuse.
 const keptBuckets = 1 << 10
 
-// The kept method returns an empty histogram decoding state that reuses d's slices, unless they are
+// kept returns an empty histogram decoding state that reuses d's slices, unless they are
 // too large to retain.
 func (d *decoding) kept() decoding {
 	out := decoding{bounds: kept(d.bounds)}
@@ -197,7 +197,7 @@ func (d *decoding) read(f fields, v2 bool) error {
 	return f.err
 }
 
-// The side function maps the number of a protobuf bucket field to the index of the positive or the
+// side maps the number of a protobuf bucket field to the index of the positive or the
 // negative buckets. Its second argument is the field number that stands for the positive buckets.
 func side(number, of int32) int {
 	if number == of {

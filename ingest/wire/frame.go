@@ -224,7 +224,7 @@ func (r *Reader) Kind() Kind {
 // Samples returns the number of samples of the current frame, of any kind.
 func (r *Reader) Samples() int { return len(r.samples)/sampleBytes + r.count }
 
-// The entry method returns the next encoded histogram, exemplar or metadata entry of the current
+// entry returns the next encoded histogram, exemplar or metadata entry of the current
 // frame, or false if there is none.
 func (r *Reader) entry() ([]byte, bool) {
 	if r.entries == nil {

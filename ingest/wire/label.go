@@ -108,13 +108,13 @@ func Text(labels []byte) string {
 	return t.String()
 }
 
-// The text type formats a label set in PromQL notation, and truncates long output.
+// text formats a label set in PromQL notation, and truncates long output.
 type text struct {
 	b    strings.Builder
 	full bool
 }
 
-// The label method appends a name and value to the formatted label set. It returns false if the
+// label appends a name and value to the formatted label set. It returns false if the
 // output has reached its maximum length.
 func (t *text) label(name, value []byte) bool {
 	if t.b.Len() == 0 {

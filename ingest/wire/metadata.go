@@ -198,7 +198,7 @@ func (w *walker) slowMetadata(meta []byte, end int) error {
 	return w.describeV2(fields{b: meta, end: end}, name)
 }
 
-// The symbol method looks up the current protobuf field's value in the remote write 2.0 symbol
+// symbol looks up the current protobuf field's value in the remote write 2.0 symbol
 // table, and stores the string in *to.
 func (w *walker) symbol(f *fields, to *[]byte) {
 	s := w.symbols

@@ -256,7 +256,7 @@ func (c *cursor) varint() int64 {
 	return v
 }
 
-// The list function reads a count-prefixed list whose items take at least size bytes each. It returns
+// list reads a count-prefixed list whose items take at least size bytes each. It returns
 // nil for an empty list.
 func list[T any](c *cursor, size int, item func(*cursor) T) []T {
 	n := c.uvarint()

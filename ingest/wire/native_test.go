@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 )
 
-// The packed constant is a substring of the error message for a truncated packed protobuf field.
+// packed is a substring of the error message for a truncated packed protobuf field.
 const packed = "packed field"
 
 // textOf formats all fields of a histogram, with floats as their bit patterns.

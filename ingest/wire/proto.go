@@ -78,7 +78,7 @@ func (f *fields) double() float64 { return math.Float64frombits(f.value) }
 func (f *fields) int32() int32    { return int32(uint32(f.value)) }
 func (f *fields) zigzag32() int32 { return int32(uint32(f.value)>>1) ^ -int32(f.value&1) }
 
-// The numbers method passes each element of a repeated numeric protobuf field, packed or not, to
+// numbers passes each element of a repeated numeric protobuf field, packed or not, to
 // the callback.
 func (f *fields) numbers(wire int, take func(uint64)) {
 	if f.wire == wire {
@@ -149,7 +149,7 @@ func (f *fields) skip(n int) bool {
 	return true
 }
 
-// The group method skips a protobuf group. It does not recurse, so deeply nested groups cannot
+// group skips a protobuf group. It does not recurse, so deeply nested groups cannot
 // exhaust the stack.
 func (f *fields) group() bool {
 	for depth := 1; depth > 0; {

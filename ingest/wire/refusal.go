@@ -3,7 +3,7 @@ package wire
 // Reason is the reason why samples are refused permanently during decoding.
 type Reason uint8
 
-// The reasons for refusing samples during decoding.
+// Reasons for refusing samples during decoding.
 const (
 	NoMetricName Reason = iota
 	EmptyLabelName
@@ -74,7 +74,7 @@ type Refusals struct {
 	count [reasons]int
 	first [reasons]string
 	total int
-	// The old and young fields hold the timestamps of the first samples refused as too old and as
+	// old and young hold the timestamps of the first samples refused as too old and as
 	// too new.
 	old, young int64
 }

@@ -55,7 +55,7 @@ type senderFinder struct {
 	values, last [][]byte // values of the replica and cluster labels in the current and the previous series
 	lastSender   int32
 	known        map[Sender]int32
-	// The span field caches the previous series' encoded labels, from the second label through the
+	// span caches the previous series' encoded labels, from the second label through the
 	// last HA replica or cluster label. The next series usually has the same bytes there, and thus
 	// the same sender. The from and to offsets delimit the replica label within span.
 	span     []byte
@@ -88,7 +88,7 @@ func (w *walker) takeSender(at, size, samples int) int {
 	return size - (f.to - f.from)
 }
 
-// The read method extracts the values and positions of the HA replica and cluster labels from
+// read extracts the values and positions of the HA replica and cluster labels from
 // encoded labels into f, and returns how many of them it found. The last argument is the encoded
 // size of the series' first label.
 func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
@@ -117,7 +117,7 @@ func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
 	return found
 }
 
-// The find method looks up the HA sender for the replica and cluster label values in f.values, and
+// find looks up the HA sender for the replica and cluster label values in f.values, and
 // stores its index in f.lastSender.
 func (f *senderFinder) find(g *Grouping, s *Senders) {
 	if slices.EqualFunc(f.values, f.last, bytes.Equal) {

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// The slow method encodes a series that the fast paths cannot handle. It decodes the message as
+// slow encodes a series that the fast paths cannot handle. It decodes the message as
 // Prometheus does, drops labels with empty values and sorts the rest, so the frame is the same as
 // for a normalized series. An error means that the body is malformed or too large.
 func (w *walker) slow(ts []byte, end int) error {
@@ -150,7 +150,7 @@ func (w *walker) checkSeries() {
 	w.checkExemplars()
 }
 
-// The show method formats the current series' labels for error messages.
+// show formats the current series' labels for error messages.
 func (w *walker) show() string {
 	var t text
 	for _, l := range w.b.labels {
@@ -235,7 +235,7 @@ type labelRefs struct {
 	size     int // encoded size of the series' labels
 }
 
-// The field method reads the symbol references in a repeated protobuf field, packed or not. An
+// field reads the symbol references in a repeated protobuf field, packed or not. An
 // invalid reference sets f.err.
 func (p *labelRefs) field(f *fields) {
 	f.numbers(wireVarint, func(ref uint64) { p.add(f, uint32(ref)) })

@@ -43,7 +43,7 @@ func (r *Reader) nextStart(first []byte) bool {
 	return true
 }
 
-// The starts type tracks the start timestamp of a series in the fast decoding path, and counts the
+// starts tracks the start timestamp of a series in the fast decoding path, and counts the
 // samples that carry it.
 type starts struct {
 	n     int
@@ -60,7 +60,7 @@ func (s *starts) add(start int64) bool {
 	return s.began == start
 }
 
-// The start method appends a start timestamp to a frame if the wanted callback accepts it. The
+// start appends a start timestamp to a frame if the wanted callback accepts it. The
 // start timestamp is omitted if it is not before the frame's first sample, or if that sample is a
 // stale marker.
 func (b *Batch) start(at, samples int, hash uint64, began int64, wanted func(uint64, int64) bool) {
@@ -87,7 +87,7 @@ func (b *Batch) Start(s Series) int64 {
 	return int64(binary.LittleEndian.Uint64(frame[len(frame)-startBytes:]))
 }
 
-// The run function returns how many of the leading samples go into the next frame, and their start
+// run returns how many of the leading samples go into the next frame, and their start
 // timestamp. If the boolean argument is true, a change of the start timestamp ends the frame.
 func run(points []point, more bool) (n int, began int64) {
 	most := min(len(points), FrameSamples)

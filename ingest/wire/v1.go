@@ -124,7 +124,7 @@ type walker struct {
 	starts       starts   // start timestamps of the series being decoded in the fast path
 	name         []byte   // metric name of the series being decoded in the remote write 2.0 fast path
 	meta, metaOf []byte   // encoded Metadata and metric name of the previous series
-	// The work field counts the bytes of decoded labels towards the request's size limit, even for
+	// work counts the bytes of decoded labels towards the request's size limit, even for
 	// refused series, because a one-byte symbol reference can expand to a megabyte.
 	work    int
 	senders senderFinder
@@ -145,7 +145,7 @@ func (w *walker) walkSeries(ts []byte, end int) error {
 	return w.end()
 }
 
-// The begin method counts a new series, and fails if the request has too many series.
+// begin counts a new series, and fails if the request has too many series.
 func (w *walker) begin() error {
 	w.b.Received++
 	if w.series++; w.series > w.lim.Series {
@@ -154,7 +154,7 @@ func (w *walker) begin() error {
 	return nil
 }
 
-// The end method checks the request's sample and size limits after each series.
+// end checks the request's sample and size limits after each series.
 func (w *walker) end() error {
 	b := w.b
 	if b.received > w.lim.Samples {

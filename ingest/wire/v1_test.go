@@ -35,12 +35,12 @@ func series(samples []prompb.Sample, pairs ...string) prompb.TimeSeries {
 
 func one(t int64, v float64) []prompb.Sample { return []prompb.Sample{{Timestamp: t, Value: v}} }
 
-// The read type holds one sample decoded from a frame.
+// read holds one sample decoded from a frame.
 type read struct {
 	labels string
 	t      int64
 	bits   uint64
-	// The native field is a native histogram formatted as text, including every field that
+	// native is a native histogram formatted as text, including every field that
 	// Prometheus keeps.
 	native string
 }

@@ -57,7 +57,7 @@ func fastField(f *fields) bool {
 	return true
 }
 
-// The table method reads the symbol table of a remote write 2.0 request in a separate pass. Symbols
+// table reads the symbol table of a remote write 2.0 request in a separate pass. Symbols
 // may appear anywhere in the body, but are needed before the first series.
 func (w *walker) table(body []byte) error {
 	s := w.symbols

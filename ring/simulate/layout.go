@@ -45,7 +45,7 @@ func sorted(s ring.Set) ring.Set {
 	return ring.SetOf(stores...)
 }
 
-// The weight method returns the fraction of the key space that key range i covers.
+// weight returns the fraction of the key space that key range i covers.
 func (l Layout) weight(i int) float64 {
 	begin := uint64(0)
 	if i > 0 {

@@ -23,7 +23,7 @@ type Loss struct {
 	All   bool
 }
 
-// The holders type indexes the distinct replica sets of a layout: each set's fraction of the key
+// holders indexes the distinct replica sets of a layout: each set's fraction of the key
 // space, and the sets that each node belongs to.
 type holders struct {
 	weight []float64
@@ -49,7 +49,7 @@ func (l Layout) holders(nodes int) *holders {
 	return h
 }
 
-// The below method returns the fraction of the key space that loses more than the tolerated number
+// below returns the fraction of the key space that loses more than the tolerated number
 // of replicas when the given nodes fail. The last argument is scratch space with one counter per
 // replica set, and must be zeroed.
 func (h *holders) below(gone []int, spare int, down []uint8) float64 {
@@ -123,7 +123,7 @@ func combinations(n, k int) float64 {
 	return math.Round(c)
 }
 
-// The each helper calls f with every combination of k elements. The callback must not retain the
+// each calls f with every combination of k elements. The callback must not retain the
 // slice.
 func each(from []int, k int, f func([]int)) {
 	chosen := make([]int, 0, k)

@@ -91,7 +91,7 @@ type walk struct {
 	room   []int // number of remaining nodes in each zone
 }
 
-// The from method returns the replica set that starts at position i of the hash ring. It picks
+// from returns the replica set that starts at position i of the hash ring. It picks
 // successive nodes from the zones with the fewest replicas so far, ignoring zones that have no
 // unused node.
 func (w *walk) from(i int) ring.Set {

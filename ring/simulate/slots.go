@@ -6,7 +6,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// The planned helper converts the remaining simulated nodes to the planner's node type.
+// planned converts the remaining simulated nodes to the planner's node type.
 func planned(nodes []Node) []ring.Node {
 	var out []ring.Node
 	for i, n := range nodes {

@@ -21,7 +21,7 @@ type bin struct{ tenants, series float64 }
 // binWidth is the maximum relative difference in series count between the tenants in a bin.
 const binWidth = 0.02
 
-// The binned helper groups tenants of similar size, so that many small tenants can be evaluated at
+// binned groups tenants of similar size, so that many small tenants can be evaluated at
 // once. It takes their series counts in descending order.
 func binned(tenants []float64) []bin {
 	var bins []bin

@@ -21,7 +21,7 @@ import (
 // readRounds is how many samples each series has when it is read: five minutes.
 const readRounds = 20
 
-// The reads table lists the benchmarked queries, each as a Prometheus API path and a parameter. The
+// reads lists the benchmarked queries, each as a Prometheus API path and a parameter. The
 // first query runs only once: it makes the server sort all series, and later queries reuse that order.
 var reads = []read{
 	{"first count", "query", "query", `count({__name__=~".+"})`},
@@ -46,7 +46,7 @@ type cost struct {
 	memory    int64 // peak growth of the resident memory
 }
 
-// The reading type holds the state of the query benchmark, which compares servers that hold the
+// reading holds the state of the query benchmark, which compares servers that hold the
 // same series.
 type reading struct {
 	options
@@ -93,7 +93,7 @@ func (r *reading) fill(ctx context.Context, s *server) error {
 	return fill(ctx, r.options, s, slices.Collect(load.From(0, r.series)), r.start, readRounds)
 }
 
-// The read method measures each benchmark query on the server s, and prints a table row per query.
+// read measures each benchmark query on the server s, and prints a table row per query.
 func (r *reading) read(ctx context.Context, s *server) {
 	for i, q := range reads {
 		times := r.times
@@ -202,7 +202,7 @@ func (c cost) String() string {
 	return fmt.Sprintf("%v\t%v\t+%d MiB", short(c.wall), short(c.cpu), c.memory>>20)
 }
 
-// The against method formats two table columns: the ratios of c's wall time and CPU time to those
+// against formats two table columns: the ratios of c's wall time and CPU time to those
 // of the given cost.
 func (c cost) against(other cost) string {
 	return ratio(c.wall, other.wall) + "\t" + ratio(c.cpu, other.cpu)

@@ -53,7 +53,7 @@ type peer struct {
 	processes []*exec.Cmd
 }
 
-// The start method launches one more process of a third-party server, and waits until it reports
+// start launches one more process of a third-party server, and waits until it reports
 // ready at the given address.
 func (p *peer) start(ctx context.Context, address, binary string, args ...string) error {
 	cmd := exec.CommandContext(ctx, binary, args...)

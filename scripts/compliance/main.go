@@ -90,7 +90,7 @@ func testV2(ctx context.Context, o options, url, dir string) error {
 	return err
 }
 
-// The answer type holds the HTTP response to one compliance test, and the status codes allowed for
+// answer holds the HTTP response to one compliance test, and the status codes allowed for
 // it.
 type answer struct {
 	test string

@@ -21,7 +21,7 @@ type chaos struct {
 	pause   time.Duration // maximum time between two actions
 }
 
-// The actions table maps names to the faults and operator actions that the simulation picks from. Each
+// actions maps names to the faults and operator actions that the simulation picks from. Each
 // action leaves the number of running nodes and tenants unchanged. An action that causes an outage may
 // also move, reshard or recreate a tenant during that outage.
 var actions = map[string]func(*chaos){
@@ -61,14 +61,14 @@ func (x *chaos) upTo(d time.Duration) time.Duration {
 	return time.Duration(x.random.Int64N(int64(d))).Truncate(time.Millisecond)
 }
 
-// The span method returns a random outage duration. It may be shorter than the heartbeat timeout,
+// span returns a random outage duration. It may be shorter than the heartbeat timeout,
 // or longer than the dead_after setting, a block duration or a retention period.
 func (x *chaos) span() time.Duration {
 	d := pick(x, []time.Duration{time.Second, 20 * time.Second, 10 * time.Minute, 45 * time.Minute, 45 * time.Minute, 3 * time.Hour, 3 * time.Hour, 7 * time.Hour, 17 * time.Hour})
 	return min(d+x.upTo(d/2), x.longest)
 }
 
-// The outage method sleeps for a random duration while a fault is active. If the cluster still has
+// outage sleeps for a random duration while a fault is active. If the cluster still has
 // a leader, it may move, reshard or recreate a tenant meanwhile.
 func (x *chaos) outage(what string, leaderRemains bool) {
 	d := x.span()

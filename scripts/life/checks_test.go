@@ -38,7 +38,7 @@ func (c *cluster) liveTenants() (live []*tenant) {
 
 func (t *tenant) isLive() bool { return slices.Contains(t.cluster.liveTenants(), t) }
 
-// The recover method waits until the cluster has recovered from all faults, and then runs all
+// recover waits until the cluster has recovered from all faults, and then runs all
 // correctness checks except the check of the bucket's contents.
 func (c *cluster) recover() {
 	c.await("the cluster is healthy", recoveryTimeout, c.checkHealthy)

@@ -47,10 +47,10 @@ type settings struct {
 	noBucket bool
 }
 
-// The production settings use the same timeouts and intervals as a real cluster.
+// production uses the same timeouts and intervals as a real cluster.
 var production = settings{scrape: time.Minute, slots: "4096"}
 
-// The stretched settings make heartbeat intervals 60 times as long as in production, which saves
+// stretched makes heartbeat intervals 60 times as long as in production, which saves
 // most of the simulation's CPU time. Certificates are renewed and the Raft log is compacted several
 // times per simulated week.
 var stretched = settings{scrape: 5 * time.Minute, slots: "64", timing: timing.Timing{
@@ -69,7 +69,7 @@ type cluster struct {
 	limits *oslimit.Limits
 	added  int // number of nodes ever created
 	disks  disks
-	// The droppable field is the latest time before which a full disk may have caused a drop, in Unix
+	// droppable is the latest time before which a full disk may have caused a drop, in Unix
 	// milliseconds.
 	droppable atomic.Int64
 	// accepting is true while the cluster may have accepted a loss that the ledgers do not record yet.
@@ -230,7 +230,7 @@ func copyDir(from, to string) error {
 	})
 }
 
-// The try method runs a CLI command once over a node's Unix socket, and returns its standard
+// try runs a CLI command once over a node's Unix socket, and returns its standard
 // output.
 func (c *cluster) try(n *node, args ...string) (string, error) {
 	var out, messages bytes.Buffer
@@ -245,7 +245,7 @@ func (c *cluster) try(n *node, args ...string) (string, error) {
 // commandTimeout limits how long a CLI command may run or be retried.
 const commandTimeout = 6 * time.Hour
 
-// The must method retries a CLI command on one node until it succeeds.
+// must retries a CLI command on one node until it succeeds.
 func (c *cluster) must(n *node, args ...string) (out string) {
 	c.await("muster "+strings.Join(args[:2], " ")+" succeeds", commandTimeout, func() (err error) {
 		out, err = c.try(n, args...)

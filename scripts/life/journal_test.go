@@ -63,12 +63,12 @@ func (j *journal) watchClock() (stop func()) {
 	return stop
 }
 
-// The age function formats a time as the day of the simulation and the time of day.
+// age formats a time as the day of the simulation and the time of day.
 func age(t time.Time) string {
 	return fmt.Sprintf("day %d %s", 1+t.Sub(testkit.Epoch.Truncate(day))/day, t.UTC().Format(time.TimeOnly))
 }
 
-// The note method adds an event to the timeline that is printed if the test fails.
+// note adds an event to the timeline that is printed if the test fails.
 func (j *journal) note(format string, args ...any) {
 	line := age(time.Now()) + "  " + fmt.Sprintf(format, args...)
 	if *logFlag {

@@ -19,21 +19,21 @@ type point struct {
 	at     int64
 }
 
-// The holders type is a bitmask of the nodes that store a given sample.
+// holders is a bitmask of the nodes that store a given sample.
 type holders uint64
 
 // anyHolder is a placeholder node bitmask for samples read from query results or the bucket, where
 // the test does not count replicas.
 const anyHolder holders = 1
 
-// The found type maps each sample that the test read back to the nodes that store it.
+// found maps each sample that the test read back to the nodes that store it.
 type found map[point]holders
 
 // expectation selects the sent samples that must be present: those whose timestamps are in (from, to]
 // and that were acknowledged before the time in the ackedBefore field.
 type expectation struct {
 	from, to, ackedBefore int64
-	// The replicated flag requires each sample to be on as many nodes as its ring's replication
+	// replicated requires each sample to be on as many nodes as its ring's replication
 	// factor.
 	replicated bool
 	// complete also requires the samples that are at risk.

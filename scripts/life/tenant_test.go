@@ -33,7 +33,7 @@ const (
 	scrapesPerRequest = 24
 )
 
-// The scrape type records one simulated scrape that the test sends: a set of series that each have
+// scrape records one simulated scrape that the test sends: a set of series that each have
 // one sample at the same timestamp.
 type scrape struct {
 	at     int64
@@ -47,7 +47,7 @@ type scrape struct {
 	first, count int32
 }
 
-// The series method returns the IDs of the scrape's series. To simulate churn, two of them are
+// series returns the IDs of the scrape's series. To simulate churn, two of them are
 // replaced every hour.
 func (s scrape) series() []int {
 	count := cmp.Or(s.count, steadySeries)
@@ -65,7 +65,7 @@ func (s scrape) series() []int {
 	return append(ids, 2*hour, 2*hour+1)
 }
 
-// The tenant type simulates a tenant's sender. Like Prometheus, it queues samples until they are
+// tenant simulates a tenant's sender. Like Prometheus, it queues samples until they are
 // acknowledged. It also keeps a ledger, a record of all samples sent, to check the cluster against.
 type tenant struct {
 	cluster *cluster
@@ -84,7 +84,7 @@ type tenant struct {
 	next   int // index in the ledger field of the first scrape that still has to be sent
 	copies int8
 	moved  bool // whether the tenant has ever changed its ring
-	// The retention field is the tenant's current retention. The shorter field is a pending,
+	// retention is the tenant's current retention. The shorter field is a pending,
 	// reduced retention that takes effect at the time shorterAt, which is zero if no change is
 	// pending.
 	retention, shorter time.Duration

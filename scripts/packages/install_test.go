@@ -114,7 +114,7 @@ func installCommands(t *testing.T, behind, begin, end string) string {
 	return block + "\n"
 }
 
-// The documented function returns a script that runs the installation commands from
+// documented returns a script that runs the installation commands from
 // docs/install.md, for both the package and the tar archive. A stub systemctl only records its
 // arguments, so no node starts.
 func documented(t *testing.T) string {

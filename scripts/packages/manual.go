@@ -46,7 +46,7 @@ type manPage struct{ bytes.Buffer }
 
 func (p *manPage) printf(format string, args ...any) { fmt.Fprintf(p, format, args...) }
 
-// The command method writes one man page section for a CLI command and one for each of its
+// command writes one man page section for a CLI command and one for each of its
 // subcommands.
 func (p *manPage) command(parent string, c *urfave.Command) {
 	if c.Hidden {

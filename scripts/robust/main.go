@@ -50,7 +50,7 @@ type options struct {
 	untimed bool // skips the checks that need an idle machine
 }
 
-// The parts table lists the groups of fault scenarios in execution order. Groups marked as slow run
+// parts lists the groups of fault scenarios in execution order. Groups marked as slow run
 // only if --only names them.
 var parts = []struct {
 	name string

@@ -49,7 +49,7 @@ func (o options) onEachSize(ctx context.Context, part string, scenario func(cont
 	return errors.Join(failed...)
 }
 
-// The limits function runs the scenario in which tenants exceed their series limit, and counts the
+// limits runs the scenario in which tenants exceed their series limit, and counts the
 // accepted series.
 func limits(ctx context.Context, o options) error {
 	return o.onEachSize(ctx, "limits", func(ctx context.Context, r *testbed.Run) error {
@@ -112,7 +112,7 @@ func backlog(ctx context.Context, o options) error {
 // growthTime limits the duration of the growth measurement, excluding the final count of samples.
 const growthTime = 17 * time.Minute
 
-// The growth function runs the scenario in which one node joins and another is removed under write
+// growth runs the scenario in which one node joins and another is removed under write
 // load.
 func growth(ctx context.Context, o options) error {
 	began, left := time.Now(), len(o.sizes())
@@ -142,7 +142,7 @@ func coresOf(o options, nodes int) float64 {
 	return cores
 }
 
-// The storm function runs the scenario in which one tenant sends as fast as it can while other
+// storm runs the scenario in which one tenant sends as fast as it can while other
 // tenants write at a steady rate.
 func storm(ctx context.Context, o options) error {
 	c := scenarios.Storm{

@@ -23,10 +23,10 @@ import (
 
 // provider opens the buckets of one type.
 type provider struct {
-	// The config field is the zero value of the provider's configuration type.
+	// config is the zero value of the provider's configuration type.
 	config any
 	open   func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error)
-	// The connects field is set to the provider's name if opening a bucket contacts the object store or
+	// connects is set to the provider's name if opening a bucket contacts the object store or
 	// the instance metadata service, and is empty otherwise. If it is set, buckets are opened on first
 	// use.
 	connects objstore.ObjProvider

@@ -48,7 +48,7 @@ func (s sample) String() string {
 	return fmt.Sprintf("%v %v", s.t, s.v)
 }
 
-// The written variable holds the samples of three blocks: in-order, out-of-order, and future
+// written holds the samples of three blocks: in-order, out-of-order, and future
 // samples.
 var written = [][]sample{
 	{{series: "a", v: 1}, {series: "a", t: 5 * time.Millisecond, v: 2}, {series: "b", v: 7}, {series: "h", h: tsdbutil.GenerateTestHistogram(3)}},
@@ -138,7 +138,7 @@ func writeStore(t *testing.T, dir string, seal *Seal, blocks ...blockdir.Block) 
 	}
 }
 
-// The held helper returns all samples of the test tenant in the departed node's store.
+// held returns all samples of the test tenant in the departed node's store.
 func held(t *testing.T, s *Stores) map[string][]string {
 	t.Helper()
 	q, err := s.ChunkQuerier(leaver, acme, math.MinInt64, math.MaxInt64)
@@ -210,7 +210,7 @@ func TestAnUnfinishedRebuildIsReadWithItsGaps(t *testing.T) {
 	}
 }
 
-// The sealed helper opens a Stores that contains one completely transferred store, and returns it
+// sealed opens a Stores that contains one completely transferred store, and returns it
 // with the store's blocks.
 func sealed(t *testing.T, dir string) (*Stores, []blockdir.Block) {
 	t.Helper()

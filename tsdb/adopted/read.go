@@ -30,7 +30,7 @@ func (s *Stores) ChunkQuerier(id StoreID, key tsdb.Key, mint, maxt int64) (stora
 	return q, nil
 }
 
-// The within method returns the tenant's blocks that overlap [mint, maxt] in a completely
+// within returns the tenant's blocks that overlap [mint, maxt] in a completely
 // transferred store.
 func (s *Stores) within(id StoreID, key tsdb.Key, mint, maxt int64) (found []blockdir.Block) {
 	s.mu.RLock()

@@ -80,7 +80,7 @@ func (s *Seal) names(key tsdb.Key, id ulid.ULID) bool {
 	return slices.ContainsFunc(s.of(key).Blocks, func(b SealedBlock) bool { return b.ULID == id })
 }
 
-// The without method returns a copy of the seal without the expired blocks and the expired gaps (time
+// without returns a copy of the seal without the expired blocks and the expired gaps (time
 // ranges with missing samples). It omits tenants that are left with no blocks and no gaps.
 func (s *Seal) without(expired func(tsdb.Key, SealedBlock) bool) (left *Seal, changed bool) {
 	left = &Seal{Custody: s.Custody, Fetching: s.Fetching}

@@ -17,7 +17,7 @@ type safeBlocks map[ulid.ULID]bool
 
 func (s safeBlocks) Safe(_ string, _ uint64, id ulid.ULID) bool { return s[id] }
 
-// The rebuilt helper returns a Stores with three blocks that this node must upload.
+// rebuilt returns a Stores with three blocks that this node must upload.
 func rebuilt(t *testing.T) (*Stores, []blockdir.Block, safeBlocks) {
 	t.Helper()
 	cfg, safe := config(t, t.TempDir()), safeBlocks{}

@@ -85,7 +85,7 @@ func (p *Patterns) charge(n int64) error {
 // keep these numbers from overflowing.
 type programSize struct {
 	bytes, branches int64
-	// The alternatives field is the number of strings that the regular expression matches, up to
+	// alternatives is the number of strings that the regular expression matches, up to
 	// maxAlternatives, and the longest field is the length of the longest such string.
 	alternatives, longest int64
 }

@@ -12,7 +12,7 @@ import (
 type Distinct struct {
 	// Hashes holds the lowest hashes. It is sorted, and may be read, after a call to Count.
 	Hashes []uint64
-	// The bound field is the highest hash kept, or 0 while there are fewer than distinctHashes
+	// bound is the highest hash kept, or 0 while there are fewer than distinctHashes
 	// hashes.
 	bound uint64
 }

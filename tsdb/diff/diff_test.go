@@ -38,7 +38,7 @@ func openDB(t testing.TB, dir string) *tsdb.DB {
 	return db
 }
 
-// The one struct is a single test sample: a histogram if h is set, and a float otherwise.
+// one is a single test sample: a histogram if h is set, and a float otherwise.
 type one struct {
 	series int
 	t      int64
@@ -126,7 +126,7 @@ func fill(t testing.TB, to, from *tsdb.DB, in Minutes) (samples uint64) {
 	return samples
 }
 
-// The held helper returns how often each sample occurs in the DB, keyed by its formatted series,
+// held returns how often each sample occurs in the DB, keyed by its formatted series,
 // timestamp and value.
 func held(t testing.TB, db *tsdb.DB) map[string]int {
 	t.Helper()

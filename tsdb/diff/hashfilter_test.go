@@ -25,7 +25,7 @@ func seriesInABlock(t testing.TB, dir string, n int) *tsdb.DB {
 	return db
 }
 
-// The selected helper returns the labels of all series that a Select returns, and of the subset
+// selected returns the labels of all series that a Select returns, and of the subset
 // whose hash the given function accepts.
 func selected(ctx context.Context, db *tsdb.DB, chosen func(uint64) bool) (all, wanted []string, err error) {
 	in := minutesFrom(start, 10)

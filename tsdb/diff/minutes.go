@@ -53,7 +53,7 @@ func (m Minutes) indexes(mint, maxt int64) (first, last int64) {
 	return max(MinuteOf(mint)-m.first, 0), min(MinuteOf(maxt)-m.first, int64(len(m.has))-1)
 }
 
-// The touches method reports whether any one-minute interval in the set overlaps [mint, maxt].
+// touches reports whether any one-minute interval in the set overlaps [mint, maxt].
 func (m Minutes) touches(mint, maxt int64) bool {
 	for k, last := m.indexes(mint, maxt); k <= last; k++ {
 		if m.has[k] {
@@ -63,7 +63,7 @@ func (m Minutes) touches(mint, maxt int64) bool {
 	return false
 }
 
-// The covers method reports whether the set contains every minute that overlaps [mint, maxt].
+// covers reports whether the set contains every minute that overlaps [mint, maxt].
 func (m Minutes) covers(mint, maxt int64) bool {
 	from, to := MinuteOf(mint), MinuteOf(maxt)
 	return from <= to && m.Has(from) && m.Has(to) && !slices.Contains(m.has[from-m.first:to-m.first], false)

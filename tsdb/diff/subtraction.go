@@ -27,7 +27,7 @@ type subtraction struct {
 	heldRead     bool
 }
 
-// The missing method returns the samples that the remote series has and the local series does not, as
+// missing returns the samples that the remote series has and the local series does not, as
 // sorted, non-overlapping chunks. The local series may be nil. A chunk is copied without decoding if
 // it lies within the one-minute intervals being compared and overlaps no other chunk.
 func (s *subtraction) missing(ours, theirs storage.ChunkSeries) (out []chunks.Meta, err error) {

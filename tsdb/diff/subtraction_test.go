@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The chain helper is a Merge function for tests in which replicas never have different values for one
+// chain is a Merge function for tests in which replicas never have different values for one
 // timestamp.
 func chain(all []chunks.Meta) chunkenc.Iterator {
 	its := make([]chunkenc.Iterator, len(all))

@@ -103,7 +103,7 @@ func (n Names) undo(name string, p Part) []Part {
 	return append(out, Part{append(full, p.Matchers...), p.Label})
 }
 
-// The mentioned method returns the exported_ names that the given label could be renamed to, shortest
+// mentioned returns the exported_ names that the given label could be renamed to, shortest
 // first. The list ends with the longest such name that appears in p.Matchers or p.Label.
 func (n Names) mentioned(name string, p Part) []string {
 	var all []string

@@ -48,7 +48,7 @@ func shown(n Names, ls labels.Labels) labels.Labels {
 	return b.Labels()
 }
 
-// The family helper draws a random label name: r, t or job, with up to three exported_ prefixes.
+// family draws a random label name: r, t or job, with up to three exported_ prefixes.
 func family(rt *rapid.T) string {
 	return strings.Repeat(prefix, rapid.IntRange(0, 3).Draw(rt, "depth")) + rapid.SampledFrom([]string{"r", "t", "job"}).Draw(rt, "of")
 }

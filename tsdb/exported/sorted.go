@@ -19,7 +19,7 @@ type Series struct {
 // Labels returns the renamed labels that queries show, instead of the stored labels.
 func (s Series) Labels() labels.Labels { return s.Shown }
 
-// The sorted type is a series set that sorts renamed series by buffering one group of series at a
+// sorted is a series set that sorts renamed series by buffering one group of series at a
 // time.
 type sorted struct {
 	ctx  context.Context // context of the Select, which the set does not outlive
@@ -120,7 +120,7 @@ func (s *sorted) count(bytes int64) error {
 	return s.hold(bytes)
 }
 
-// The before function appends an encoding of the labels whose names sort before the given name.
+// before appends an encoding of the labels whose names sort before the given name.
 func before(dst []byte, ls labels.Labels, from string) []byte {
 	ls.Range(func(l labels.Label) {
 		if l.Name < from {

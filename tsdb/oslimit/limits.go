@@ -143,7 +143,7 @@ func (l *Limits) BlockFiles(have int64) int64 {
 	return most
 }
 
-// The free function returns how many more file descriptors or memory maps may be used, excluding
+// free returns how many more file descriptors or memory maps may be used, excluding
 // the reserve.
 func free(used, most int64) int64 {
 	if most <= 0 {

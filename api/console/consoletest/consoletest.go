@@ -105,7 +105,7 @@ func (c Cluster) whoami() any {
 
 func (c Cluster) silent(i int) bool { return i >= c.Nodes-c.Silent }
 
-// The moved method returns how many slots the simulated rebalance has moved after the given time.
+// moved returns how many slots the simulated rebalance has moved after the given time.
 func (c Cluster) moved(since time.Duration) int {
 	if !c.Moving {
 		return c.Slots

@@ -203,7 +203,7 @@ func (m *Meter) labelSources(expr parser.Expr) (sources []*selection, computed b
 type variants struct {
 	seen        map[[2]uint64]struct{}
 	bySignature map[uint64]float64
-	// The extra field is the total number of values beyond the first of each join signature, and
+	// extra is the total number of values beyond the first of each join signature, and
 	// mostExtra is the highest such number for one signature.
 	extra, mostExtra float64
 }

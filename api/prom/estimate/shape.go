@@ -15,7 +15,7 @@ import (
 // one series. Estimates are floats, because their products can overflow integers.
 type size struct{ sum, max float64 }
 
-// The each function returns the size of n series that all have the given number of bytes.
+// each returns the size of n series that all have the given number of bytes.
 func each(n, bytes float64) size { return size{n * bytes, bytes} }
 
 // plus returns the size of a result in which every series has both the bytes in s and the bytes in o.
@@ -42,10 +42,10 @@ type shape struct {
 	held float64 // bytes retained by the result
 	peak float64 // peak bytes during the evaluation, including the result
 
-	// The value function returns the size of a label's values. If it is nil, the size of the entire
+	// value returns the size of a label's values. If it is nil, the size of the entire
 	// label sets is used as the upper bound.
 	value func(name string) size
-	// The group function returns the number and largest size of the groups that a by or without
+	// group returns the number and largest size of the groups that a by or without
 	// clause forms. If it is nil, the number of series is used as the upper bound for both.
 	group func(g *grouping) groups
 }

@@ -48,7 +48,7 @@ type failure struct {
 	cause error
 	// status is the HTTP status code, or 0 if there was no response.
 	status int
-	// The sent field is true if the server may have received the request even though no response
+	// sent is true if the server may have received the request even though no response
 	// arrived.
 	sent bool
 }

@@ -31,7 +31,7 @@ func checkCreationFlags(c *cli.Context) error {
 	return nil
 }
 
-// The unchanged struct is added to the JSON output of a create command if --if-not-exists is set
+// unchanged is added to the JSON output of a create command if --if-not-exists is set
 // and the object already exists. The remaining output fields are the same as after a creation, so a
 // script can parse both cases.
 type unchanged struct {

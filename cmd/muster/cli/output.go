@@ -31,7 +31,7 @@ func (s stdio) json(v any) error {
 
 func (s stdio) table(heading []string, rows [][]string) { display.Table(s.out, heading, rows) }
 
-// The missing method warns that a cluster-wide report is incomplete because some members did not
+// missing warns that a cluster-wide report is incomplete because some members did not
 // respond.
 func (s stdio) missing(members []string) {
 	if len(members) > 0 {

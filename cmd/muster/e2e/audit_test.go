@@ -101,7 +101,7 @@ func (b *bed) owners(r *state.Ring, tenant string, ls labels.Labels) (nodes []in
 	return nodes
 }
 
-// The each method calls f for every series of a tenant that is stored on node i.
+// each calls f for every series of a tenant that is stored on node i.
 func (b *bed) each(i int, tn *clusterpb.Tenant, f func(labels.Labels)) {
 	b.t.Helper()
 	var q promstorage.ChunkQuerier

@@ -21,7 +21,7 @@ type kind struct {
 	file  string // the NAME part of the golden file name errors_NAME.golden
 	codes []int
 	lines func(mistake, leafCommand) []string
-	// The required callback reports whether the table of failing command lines (mistakes) must have
+	// required reports whether the table of failing command lines (mistakes) must have
 	// an entry in this error category for a command.
 	required func(mistake, leafCommand) bool
 }
@@ -181,7 +181,7 @@ var joinToken = "MUSTER1." + strings.Repeat("0a", 32) + ".abcdefgh." + strings.R
 
 func noMore(mistake) []string { return nil }
 
-// The files method writes the input files that the failing command lines in these tests refer to.
+// files writes the input files that the failing command lines in these tests refer to.
 func (b *bed) files(t *testing.T) {
 	t.Helper()
 	for name, text := range map[string]string{

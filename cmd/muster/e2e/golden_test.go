@@ -47,7 +47,7 @@ func (b *bed) golden(t *testing.T, name string, i int, args ...string) {
 	golden(t, name, b.transcript(i, args))
 }
 
-// The story method runs several command lines against node i and compares their combined output
+// story runs several command lines against node i and compares their combined output
 // with one golden file. An argument with spaces must be in single quotes: 'a b'.
 func (b *bed) story(t *testing.T, name string, i int, lines ...string) {
 	t.Helper()

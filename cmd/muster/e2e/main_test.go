@@ -25,7 +25,7 @@ import (
 // empty if MUSTER_BINARY is set.
 var binaryDir string
 
-// The built function returns the path of the muster binary for tests that run real processes,
+// built returns the path of the muster binary for tests that run real processes,
 // building it on first use.
 var built = sync.OnceValues(func() (string, error) {
 	if binary := testOptions["MUSTER_BINARY"]; binary != "" {

@@ -116,7 +116,7 @@ func (m manual) fill(text string) string {
 	).Replace(text)
 }
 
-// The stores method sends a sample to the given URL with the given Authorization header, and checks
+// stores sends a sample to the given URL with the given Authorization header, and checks
 // that it is stored for the tenant.
 func (m manual) stores(client *http.Client, otlp bool, url, authorization string) {
 	m.t.Helper()
@@ -190,7 +190,7 @@ func TestEveryConfigurationInTheManualWorks(t *testing.T) {
 	require.Contains(t, m.cli(0, "tenant", "relabel", "team-a", "go_goroutines"), "dropped")
 }
 
-// The use method tests one fenced code block of the documentation.
+// use tests one fenced code block of the documentation.
 func (m manual) use(page, language, text string) {
 	t, client := m.t, &http.Client{}
 	t.Helper()

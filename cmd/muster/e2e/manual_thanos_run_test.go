@@ -102,7 +102,7 @@ func (b thanosBed) startThanos(args []string) *exec.Cmd {
 	return cmd
 }
 
-// The shows method waits until a Thanos Querier is connected to the three nodes and the Store
+// shows waits until a Thanos Querier is connected to the three nodes and the Store
 // Gateway, then checks which tenants its query result contains.
 func (b thanosBed) shows(api string, want ...string) {
 	ask := func(path string, into any) error {

@@ -50,7 +50,7 @@ func TestManyIdleTenants(t *testing.T) {
 		return string(out)
 	}
 	id := func(k int) string { return fmt.Sprintf("team-%05d", k) }
-	// The writes function sends three samples to every step-th tenant, eight requests at a time.
+	// writes sends three samples to every step-th tenant, eight requests at a time.
 	writes := func(step int) time.Duration {
 		t.Helper()
 		began := time.Now()

@@ -13,19 +13,19 @@ import (
 // command's name, with alternatives separated by |. DIR stands for the test's temporary directory.
 type mistake struct {
 	verb string
-	// The good field holds the arguments of a valid command line.
+	// good holds the arguments of a valid command line.
 	good string
 	// role is the lowest role that may run the command; "" if the command contacts no server.
 	role string
 	// notFound holds arguments that name an object that does not exist.
 	notFound string
-	// The conflict field holds arguments that conflict with the cluster's state, such as the name
+	// conflict holds arguments that conflict with the cluster's state, such as the name
 	// of an existing object.
 	conflict string
-	// The refused field holds arguments that the command line parser accepts but the cluster
+	// refused holds arguments that the command line parser accepts but the cluster
 	// refuses.
 	refused string
-	// The usage field holds invalid arguments in addition to those that usageLines derives from the
+	// usage holds invalid arguments in addition to those that usageLines derives from the
 	// command's flags.
 	usage string
 	// withoutLeader is the reason why the command works without a leader; "" if it needs a leader.
@@ -42,7 +42,7 @@ const (
 	already    = "this node is a member already"
 )
 
-// The mistakes table lists failing command lines for every command that contacts a server, in the
+// mistakes lists failing command lines for every command that contacts a server, in the
 // order of --help.
 var mistakes = []mistake{
 	{verb: "cluster init", role: "admin", conflict: " ", refused: "--replication-factor 0|--slots 12|--tenant-auth magic|--tenant-label 9x", withoutLeader: already, withoutCluster: meantForIt},

@@ -85,7 +85,7 @@ func (s *promSender) scrape() int64 {
 	return at
 }
 
-// The reached method scrapes until the cluster holds all series of one scrape, and returns that
+// reached scrapes until the cluster holds all series of one scrape, and returns that
 // scrape's timestamp. Several scrapes may be needed, because a new remote_write entry starts
 // shortly after the reload and sends only samples appended after that.
 func (s *promSender) reached(b *bed) (since int64) {
@@ -108,7 +108,7 @@ func (s *promSender) reached(b *bed) (since int64) {
 	return since
 }
 
-// The times method returns, for each timestamp, the number of a tenant's series for which the
+// times returns, for each timestamp, the number of a tenant's series for which the
 // cluster stores a sample.
 func (b *bed) times(tenant string) map[int64]int {
 	b.t.Helper()

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The offline function runs a muster command that needs no server.
+// offline runs a muster command that needs no server.
 func offline(t *testing.T, args ...string) (out, msg string, code int) {
 	t.Helper()
 	var o, e bytes.Buffer

@@ -73,7 +73,7 @@ func (b *bed) holdsNone(through int, name string) error {
 	return nil
 }
 
-// The rounds type writes batches of samples that cover all slots, and records their timestamps.
+// rounds writes batches of samples that cover all slots, and records their timestamps.
 type rounds struct {
 	b       *bed
 	through int
@@ -92,7 +92,7 @@ func (r *rounds) write() {
 	r.times = append(r.times, r.at)
 }
 
-// The stored method returns an error unless each sample is in at least three stores, once in each.
+// stored returns an error unless each sample is in at least three stores, once in each.
 // More stores may have a sample, because a store backfills entire minutes even if it was assigned
 // the slot partway through a minute.
 func (r *rounds) stored() error {

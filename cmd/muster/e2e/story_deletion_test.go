@@ -72,7 +72,7 @@ func foreignBlock(t *testing.T, bucket, tenant, replica string) string {
 	return id.String()
 }
 
-// The purged method waits until all blocks of a deleted tenant are marked for deletion.
+// purged waits until all blocks of a deleted tenant are marked for deletion.
 func (b *bed) purged(i int, tenant string) *clusterpb.Purge {
 	b.t.Helper()
 	testkit.Eventually(b.t, "the deleted tenant's blocks are marked", func() error {

@@ -27,7 +27,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The prometheus method sends a request to the Prometheus HTTP API of node i. It uses the write
+// prometheus sends a request to the Prometheus HTTP API of node i. It uses the write
 // port to query one tenant, and the Unix socket to query all tenants (tenant "").
 func (b *bed) prometheus(i int, tenant, path string, form url.Values) (data json.RawMessage, err error) {
 	transport := &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}
@@ -124,7 +124,7 @@ func (b *bed) sameExemplars(tenant string, want []string) {
 	}
 }
 
-// The describes method writes the metadata of a metric family through node i.
+// describes writes the metadata of a metric family through node i.
 func (b *bed) describes(i int, tenant string, m prompb.MetricMetadata) {
 	b.t.Helper()
 	raw, err := (&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{m}}).Marshal()

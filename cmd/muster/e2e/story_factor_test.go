@@ -95,7 +95,7 @@ func (b *bed) writers(tenants ...string) (w writers) {
 	return w
 }
 
-// The all method returns the indexes of all nodes.
+// all returns the indexes of all nodes.
 func (b *bed) all() (nodes []int) {
 	for i := range b.nodes {
 		nodes = append(nodes, i)
@@ -125,7 +125,7 @@ func (w writers) complete() {
 	}
 }
 
-// The copies method waits until, on every node, each slot of the given rings has the given number
+// copies waits until, on every node, each slot of the given rings has the given number
 // of replicas and no former epoch is still open for writes.
 func (b *bed) copies(rf int, rings ...string) {
 	b.t.Helper()

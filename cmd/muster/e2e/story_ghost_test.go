@@ -45,7 +45,7 @@ func (b *bed) freeze(i int) (thaw func()) {
 	return thaw
 }
 
-// The change method proposes a control state change through node i, and retries until it is
+// change proposes a control state change through node i, and retries until it is
 // applied.
 func (b *bed) change(i int, cmd *clusterpb.Command) {
 	b.t.Helper()
@@ -72,7 +72,7 @@ func (b *bed) keyOf(i int, id string) tsdb.Key {
 	return tsdb.Key{Tenant: id, Incarnation: b.nodes[i].node.Cluster.State().Tenant(id).GetIncarnation()}
 }
 
-// The gone method waits until no running node has the deleted tenant's directory, and checks that a
+// gone waits until no running node has the deleted tenant's directory, and checks that a
 // new tenant of that name is empty.
 func (b *bed) gone(t *testing.T, dead tsdb.Key, now int64) {
 	t.Helper()

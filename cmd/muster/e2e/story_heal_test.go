@@ -97,7 +97,7 @@ func (w *missedWrites) add(s sample, value string) {
 	w.want[name][s.t] = value
 }
 
-// The stored method waits until each series is in three stores with all its samples and no
+// stored waits until each series is in three stores with all its samples and no
 // duplicates.
 func (w *missedWrites) stored() {
 	w.b.t.Helper()

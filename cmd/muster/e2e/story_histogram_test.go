@@ -24,7 +24,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// The native type is a native histogram sample, with integer or float counts.
+// native is a native histogram sample, with integer or float counts.
 type native struct {
 	labels labels.Labels
 	t      int64

@@ -26,7 +26,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The leaving type is a test cluster whose last node is to be removed. Two tenants have in-order,
+// leaving is a test cluster whose last node is to be removed. Two tenants have in-order,
 // out-of-order and slightly future samples: "a" with three replicas, and "solo" with one replica on
 // a ring of the last two nodes.
 type leaving struct {
@@ -60,7 +60,7 @@ func (l *leaving) remove(bucketIsEnough bool) {
 	require.Nil(l.t, answer.GetRefusal())
 }
 
-// The gone method waits until the last node is no longer a member.
+// gone waits until the last node is no longer a member.
 func (l *leaving) gone() {
 	l.t.Helper()
 	testkit.Eventually(l.t, "the last node has left", func() error {
@@ -81,7 +81,7 @@ func (l *leaving) count(i int, tenant string) (map[string]float64, error) {
 	return l.ask(i, "-t", tenant, fmt.Sprintf("sum(count_over_time(m[2h] @ %d))", l.now/1000+120))
 }
 
-// The all method checks that a query on every remaining node returns all samples.
+// all checks that a query on every remaining node returns all samples.
 func (l *leaving) all(tenants ...string) {
 	l.t.Helper()
 	for i := range l.last {
@@ -104,7 +104,7 @@ func storeIDOf(t *testing.T, c server.Config) []byte {
 	return id[:]
 }
 
-// The streamed method counts the series with the given replica label that the StoreAPI of node i
+// streamed counts the series with the given replica label that the StoreAPI of node i
 // returns.
 func (l *leaving) streamed(i int, tenant, replica string) int {
 	l.t.Helper()
@@ -268,7 +268,7 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 	})
 }
 
-// The lacks method waits until a query for the tenant fails as incomplete, with an error that
+// lacks waits until a query for the tenant fails as incomplete, with an error that
 // contains the given text.
 func (l *leaving) lacks(tenant, what string) {
 	l.t.Helper()

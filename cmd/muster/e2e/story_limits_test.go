@@ -43,7 +43,7 @@ func limitsHold(t *testing.T, b *bed) {
 	burstsPass(t, b)
 }
 
-// The over method writes one sample to each series of the tenant "over", through all nodes in turn,
+// over writes one sample to each series of the tenant "over", through all nodes in turn,
 // and returns the number of accepted samples.
 func (b *bed) over(round, series, each int) (accepted int) {
 	b.t.Helper()

@@ -224,7 +224,7 @@ func (lb *balancer) writesTo(i int) {
 	})
 }
 
-// The finds method waits until HAProxy's health checks report a node in the given state, UP or
+// finds waits until HAProxy's health checks report a node in the given state, UP or
 // DOWN.
 func (lb *balancer) finds(node, state string) {
 	lb.t.Helper()

@@ -56,7 +56,7 @@ func (l *lostDisk) put(minutes int64) {
 	l.samples += 200
 }
 
-// The backfilled method waits until n3 has finished its backfill.
+// backfilled waits until n3 has finished its backfill.
 func (l *lostDisk) backfilled() {
 	l.t.Helper()
 	testkit.Until(l.t, "n3 has backfilled", func() bool {
@@ -65,7 +65,7 @@ func (l *lostDisk) backfilled() {
 	l.settle()
 }
 
-// The complete method checks that a query without --partial returns all samples on each of the
+// complete checks that a query without --partial returns all samples on each of the
 // given nodes.
 func (l *lostDisk) complete(nodes ...int) {
 	l.t.Helper()

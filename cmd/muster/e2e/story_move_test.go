@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The moving method returns the slot move in progress in the default ring, according to node i.
+// moving returns the slot move in progress in the default ring, according to node i.
 func (b *bed) moving(i int) *clusterpb.Move {
 	return b.nodes[i].node.Cluster.State().Ring("default").Spec.GetMove()
 }
@@ -57,7 +57,7 @@ func (b *bed) leadBy(i int) {
 	})
 }
 
-// The rests method waits until no slot has moved for several iterations of the leader's control
+// rests waits until no slot has moved for several iterations of the leader's control
 // loop.
 func (b *bed) rests(i int) {
 	b.t.Helper()
@@ -142,7 +142,7 @@ func moveInManyBatches(t *testing.T, b *bed) {
 	p.complete(0, leader, last+1)
 }
 
-// The balanced method returns an error unless the slots of the default ring are spread over the
+// balanced returns an error unless the slots of the default ring are spread over the
 // given number of nodes, with counts that differ by at most one.
 func (b *bed) balanced(nodes int) error {
 	var show struct {

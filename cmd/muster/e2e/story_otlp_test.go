@@ -62,7 +62,7 @@ func (e *exporter) export(t *testing.T, r sdk.Reader) {
 	}
 }
 
-// The expected method returns the samples that the exported data points should become. It follows
+// expected returns the samples that the exported data points should become. It follows
 // the OTLP translation specification and is independent of the code under test.
 func (e *exporter) expected() [][]sample {
 	var rounds [][]sample

@@ -29,7 +29,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The visitors function returns an OTLP export request with one gauge, named "visitors".
+// visitors returns an OTLP export request with one gauge, named "visitors".
 func visitors(at time.Time, v float64) pmetricotlp.ExportRequest {
 	md := pmetric.NewMetrics()
 	m := md.ResourceMetrics().AppendEmpty().ScopeMetrics().AppendEmpty().Metrics().AppendEmpty()

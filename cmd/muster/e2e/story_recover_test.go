@@ -78,7 +78,7 @@ func TestLostQuorum(t *testing.T) {
 	})
 }
 
-// The token method creates a join token on node i.
+// token creates a join token on node i.
 func (b *bed) token(i int) string {
 	b.t.Helper()
 	return strings.TrimSpace(b.cli(i, "token", "create", "--role", "node"))

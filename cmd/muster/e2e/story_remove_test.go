@@ -67,7 +67,7 @@ func removeUnderWrites(t *testing.T, b *bed) {
 	}
 }
 
-// The member method returns the named member's state according to node i, or the zero value if
+// member returns the named member's state according to node i, or the zero value if
 // there is no such member.
 func (b *bed) member(i int, name string) admin.Member {
 	b.t.Helper()

@@ -129,7 +129,7 @@ func (b *bed) reachesAll(i int) {
 	b.t.Fatalf("n%d does not reach all replicas", i+1)
 }
 
-// The ladder function returns a write request with n series of k samples each, one second apart.
+// ladder returns a write request with n series of k samples each, one second apart.
 func ladder(n, k int, at int64) []byte {
 	var req prompb.WriteRequest
 	for _, s := range batch("m", n, at) {

@@ -92,7 +92,7 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 	})
 }
 
-// The writing method sends sequential writes through every node until the returned function is
+// writing sends sequential writes through every node until the returned function is
 // called, which returns the number of acknowledged writes per node. Any response other than 2xx
 // fails the test.
 func (b *bed) writing(t *testing.T) (stop func() []int) {
@@ -129,7 +129,7 @@ func (b *bed) writing(t *testing.T) (stop func() []int) {
 // detector.
 const readerPause = 500 * time.Millisecond
 
-// The reading method queries every node until the returned function is called, which returns the
+// reading queries every node until the returned function is called, which returns the
 // number of complete results. An incomplete result fails the test, unless the cluster briefly has
 // no leader because the machine is busy.
 func (b *bed) reading(t *testing.T) (stop func() int) {

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The routed function encodes samples as a Thanos router does. A router uses the remote-write
+// routed encodes samples as a Thanos router does. A router uses the remote-write
 // encoding for series both in the request's single-tenant field and in its list of per-tenant
 // series.
 func routed(t *testing.T, samples ...sample) []*storepb.WrittenSeries {

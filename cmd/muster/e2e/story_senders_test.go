@@ -35,7 +35,7 @@ var oddValues = []uint64{
 	1, math.Float64bits(math.MaxFloat64), 0, math.Float64bits(-1),
 }
 
-// The scrapes function returns the samples of several simulated scrapes of n series. Each series
+// scrapes returns the samples of several simulated scrapes of n series. Each series
 // includes one special float value from oddValues, and every fourth series ends with a stale
 // marker.
 func scrapes(name string, n, times int, at int64) [][]sample {
@@ -58,13 +58,13 @@ func scrapes(name string, n, times int, at int64) [][]sample {
 	return rounds
 }
 
-// The kept type is a stored sample: its timestamp and the bits of its value.
+// kept is a stored sample: its timestamp and the bits of its value.
 type kept struct {
 	t    int64
 	bits uint64
 }
 
-// The stored method returns a tenant's raw samples from the TSDB of node i, including stale
+// stored returns a tenant's raw samples from the TSDB of node i, including stale
 // markers, which queries do not return.
 func (b *bed) stored(i int, tenant string) map[string][]kept {
 	b.t.Helper()
@@ -95,7 +95,7 @@ func (b *bed) stored(i int, tenant string) map[string][]kept {
 	return all
 }
 
-// The identical method waits until three nodes hold a bit-identical copy of each series.
+// identical waits until three nodes hold a bit-identical copy of each series.
 func (b *bed) identical(tenant string, rounds [][]sample) {
 	b.t.Helper()
 	want := map[string][]kept{}
@@ -210,7 +210,7 @@ remote_write:
 	require.NoError(b.t, errors.Join(db.Close(), sender.Close()))
 }
 
-// The counted function returns the sum of all series of a metric. If a label value is given, only
+// counted returns the sum of all series of a metric. If a label value is given, only
 // series that have a label with that value count.
 func counted(b *bed, reg *prometheus.Registry, name string, value ...string) float64 {
 	families, err := reg.Gather()

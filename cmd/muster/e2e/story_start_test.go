@@ -20,14 +20,14 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The dated type is a float or histogram sample with the start timestamp of its series.
+// dated is a float or histogram sample with the start timestamp of its series.
 type dated struct {
 	native
 	v     float64
 	start int64
 }
 
-// The lives function returns six scrapes of n series from a simulated process that restarts after
+// lives returns six scrapes of n series from a simulated process that restarts after
 // the third scrape, which gives its series a new start timestamp.
 func lives(name string, n int, at int64, of func(s *dated, seen int)) [][]dated {
 	rounds := make([][]dated, 6)

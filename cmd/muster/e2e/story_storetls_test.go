@@ -92,7 +92,7 @@ func (q *querier) tenants(ctx context.Context) ([]string, error) {
 	return out, nil
 }
 
-// The refused method requires the StoreAPI to return an error, rather than an empty result.
+// refused requires the StoreAPI to return an error, rather than an empty result.
 func (q *querier) refused(t *testing.T, why string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -102,7 +102,7 @@ func (q *querier) refused(t *testing.T, why string) {
 	require.NotErrorIs(t, err, context.DeadlineExceeded, why)
 }
 
-// The issue method runs `muster cert issue` and loads the files that it writes.
+// issue runs `muster cert issue` and loads the files that it writes.
 func (b *bed) issue(i int, args ...string) (tls.Certificate, string) {
 	b.t.Helper()
 	var made struct {
@@ -200,7 +200,7 @@ func (b *bed) strangersAtTheStoreDoor(t *testing.T) {
 	}
 }
 
-// The signed method generates a key and returns a certificate for it, signed by the given CA.
+// signed generates a key and returns a certificate for it, signed by the given CA.
 func (b *bed) signed(ca *pki.CA, id pki.Identity, at time.Time) tls.Certificate {
 	b.t.Helper()
 	key, err := pki.NewKey()

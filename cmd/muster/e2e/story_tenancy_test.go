@@ -93,7 +93,7 @@ func (f *streams) stop() {
 	f.wg.Wait()
 }
 
-// The more method waits until each test writer has had n more writes acknowledged.
+// more waits until each test writer has had n more writes acknowledged.
 func (f *streams) more(n int) {
 	f.b.t.Helper()
 	want := make([]int, len(f.all))
@@ -113,7 +113,7 @@ func (f *streams) more(n int) {
 	})
 }
 
-// The count method stops the test writers and checks that no write was refused and that every node
+// count stops the test writers and checks that no write was refused and that every node
 // returns all acknowledged samples.
 func (f *streams) count() {
 	f.b.t.Helper()

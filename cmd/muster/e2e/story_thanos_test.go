@@ -132,7 +132,7 @@ func (m *thanosMigration) types(args []string) {
 	}
 }
 
-// The serves method starts three nodes with the flags that the migration guide gives for one node.
+// serves starts three nodes with the flags that the migration guide gives for one node.
 // Addresses and timing come from the test setup.
 func (m *thanosMigration) serves(args []string) {
 	if m.nodes[0].node != nil {
@@ -167,7 +167,7 @@ func (m *thanosMigration) inits(args []string) {
 	m.formed = true
 }
 
-// The imports method checks that a dry run of `ring import` changes nothing, that the real import
+// imports checks that a dry run of `ring import` changes nothing, that the real import
 // creates the rings, and that repeating it changes nothing.
 func (m *thanosMigration) imports(args []string) {
 	m.t.Helper()

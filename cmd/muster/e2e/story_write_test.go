@@ -39,7 +39,7 @@ func writesAreCountedOnEveryNode(t *testing.T, b *bed) {
 	b.assertPlacement("team-a", each*len(b.nodes))
 }
 
-// The held method returns the number of samples in each of a tenant's series on node i.
+// held returns the number of samples in each of a tenant's series on node i.
 func (b *bed) held(i int, tenant string) map[string]int {
 	b.t.Helper()
 	n := b.nodes[i].node
@@ -71,7 +71,7 @@ func (b *bed) assertPlacement(tenant string, series int) {
 	testkit.Eventually(b.t, "every replica has its series of "+tenant, func() error { return b.placed(tenant, series) })
 }
 
-// The placed method fails the test if a series is on a node that does not hold its slot. It returns
+// placed fails the test if a series is on a node that does not hold its slot. It returns
 // an error while a replica is missing a series.
 func (b *bed) placed(tenant string, series int) error {
 	b.t.Helper()

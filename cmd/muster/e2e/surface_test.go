@@ -111,7 +111,7 @@ func (s lines) commands(words string, flags []urfave.Flag, commands []*urfave.Co
 	}
 }
 
-// The asked map lists, by port, the HTTP routes that openapi.json does not describe. The test sends
+// asked lists, by port, the HTTP routes that openapi.json does not describe. The test sends
 // a request to each: a missing route returns 404, and a missing method 405.
 var asked = map[string][]string{
 	"write": {
@@ -128,7 +128,7 @@ var asked = map[string][]string{
 	},
 }
 
-// The doors method checks which of the HTTP routes missing from openapi.json exist, by sending a
+// doors checks which of the HTTP routes missing from openapi.json exist, by sending a
 // request to the Unix socket or the write port.
 func (s lines) doors(n *server.Node, tcp *http.Client) {
 	for door, requests := range asked {
@@ -169,7 +169,7 @@ func (s lines) services(door string, server *grpc.Server) {
 	}
 }
 
-// The described pattern matches the string form of a prometheus.Desc, and captures the metric name
+// described matches the string form of a prometheus.Desc, and captures the metric name
 // and labels.
 var described = regexp.MustCompile(`^Desc\{fqName: "([^"]+)", .*variableLabels: \{(.*)\}\}$`)
 
@@ -193,7 +193,7 @@ func (s lines) metrics(reg *prometheus.Registry) {
 	}
 }
 
-// The document method adds the routes and fields in the node's OpenAPI document to the recorded
+// document adds the routes and fields in the node's OpenAPI document to the recorded
 // public interface.
 func (s lines) document(t *testing.T, n *server.Node) {
 	client := socketClient(n)

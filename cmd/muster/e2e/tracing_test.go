@@ -86,7 +86,7 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.take(&req)
 }
 
-// The chain method returns nil if a write request's span under the given parent span has a
+// chain returns nil if a write request's span under the given parent span has a
 // descendant span for each replica that stored its samples.
 func (c *collector) chain(trace, parent string) error {
 	spans := c.of(trace)
@@ -125,7 +125,7 @@ func (c *collector) of(trace string) map[string][]collected {
 	return out
 }
 
-// The traced function returns an option that configures a node to send traces to the collector.
+// traced returns an option that configures a node to send traces to the collector.
 func traced(t *testing.T, conf string) func(*server.Config) {
 	c, err := tracing.Parse([]byte(conf))
 	require.NoError(t, err)

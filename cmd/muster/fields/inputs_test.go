@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The compiled function parses a list of relabel rules as in a tenant file and returns the rules
+// compiled parses a list of relabel rules as in a tenant file and returns the rules
 // that a node would run.
 func compiled(list string) ([]*relabel.Config, error) {
 	all, err := ParseTenants(strings.NewReader("id: a\nrelabel:\n" + list))

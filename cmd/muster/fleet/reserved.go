@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// The reserved type holds listeners on free ports until all ports of a node are chosen, so that the
+// reserved holds listeners on free ports until all ports of a node are chosen, so that the
 // kernel does not assign the same port twice.
 type reserved []net.Listener
 

@@ -13,16 +13,16 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// The counts type holds a fencing scenario's write statistics, which show whether the scenario
+// counts holds a fencing scenario's write statistics, which show whether the scenario
 // tested anything.
 type counts struct {
-	// The unaffected field counts writes to slots that did not move, sent to nodes that could reach
+	// unaffected counts writes to slots that did not move, sent to nodes that could reach
 	// a quorum. The refused field counts how many of these writes were refused, and must be 0.
 	unaffected, refused int
-	// The moving field counts writes to slots that moved to other nodes. movingRefused counts how
+	// moving counts writes to slots that moved to other nodes. movingRefused counts how
 	// many of these writes were refused and need a retry.
 	moving, movingRefused int
-	// The closed field counts writes that were refused because a node with an outdated slot table
+	// closed counts writes that were refused because a node with an outdated slot table
 	// sent them in an epoch that had been closed. The partly field counts requests that were stored
 	// except for the series of moved slots. The late field counts samples that reached a slot's
 	// former replica after the move, and which that replica must not store.

@@ -53,7 +53,7 @@ func (a *scenarioRun) setRingNodes(ctx context.Context, nodes []*fleet.Node, fla
 	return a.cli(ctx, append([]string{"ring", "rebalance"}, flags...)...)
 }
 
-// The moved method returns the slots under test that have changed replicas since the scenario
+// moved returns the slots under test that have changed replicas since the scenario
 // started.
 func (a *scenarioRun) moved(t testbed.Table) (all []int) {
 	for _, s := range a.watched {
@@ -64,7 +64,7 @@ func (a *scenarioRun) moved(t testbed.Table) (all []int) {
 	return all
 }
 
-// The settled method waits until the slots under test have stopped moving; some moves may be
+// settled waits until the slots under test have stopped moving; some moves may be
 // blocked by an unresponsive node. It also waits until the previous epoch is closed for each moved
 // slot that the filter selects, based on the slot's state before the move.
 func (a *scenarioRun) settled(ctx context.Context, which func(testbed.Slot) bool) error {

@@ -21,11 +21,11 @@ const (
 	readTimeout = 30 * time.Second
 )
 
-// The reading type holds a node's parsed response to a query.
+// reading holds a node's parsed response to a query.
 type reading struct {
 	complete bool
 	reason   string // reason why the result is incomplete
-	// The found map holds the returned sample values by series number and timestamp in Unix
+	// found holds the returned sample values by series number and timestamp in Unix
 	// milliseconds.
 	found map[int]map[int64]float64
 }
@@ -62,7 +62,7 @@ func readingOf(status int, complete string, answer []byte) (reading, error) {
 	return r, err
 }
 
-// The explains method reports whether an incomplete query result names the ring, the slots and the
+// explains reports whether an incomplete query result names the ring, the slots and the
 // missing nodes, or gives a reason why they are unknown.
 func (r reading) explains() bool {
 	switch {
@@ -74,7 +74,7 @@ func (r reading) explains() bool {
 	}
 }
 
-// The lost method counts the acknowledged samples that are missing from a query result, and
+// lost counts the acknowledged samples that are missing from a query result, and
 // describes the first missing sample.
 func (a *scenarioRun) lost(r reading, before load.Answers) (n int, first string) {
 	for i := range before {
@@ -94,7 +94,7 @@ func (a *scenarioRun) lost(r reading, before load.Answers) (n int, first string)
 	return n, first
 }
 
-// The readers type queries every node during a scenario and checks the results.
+// readers queries every node during a scenario and checks the results.
 type readers struct {
 	*scenarioRun
 	tenant string
@@ -104,7 +104,7 @@ type readers struct {
 	asked                map[string]time.Time // start time of the last completed query, by node
 }
 
-// The once method sends one query to a node and checks the result. It reports whether the result is
+// once sends one query to a node and checks the result. It reports whether the result is
 // marked complete, and the reason if not.
 func (r *readers) once(ctx context.Context, n *fleet.Node) (complete bool, says string) {
 	before := r.load.Answers() // Every write acknowledged before the query must be in its result.
@@ -142,7 +142,7 @@ func (r *readers) ask(ctx context.Context, n *fleet.Node) {
 	}
 }
 
-// The answered method waits until each node has responded to a query that was sent after the given
+// answered waits until each node has responded to a query that was sent after the given
 // time. If a member is unresponsive, the first response takes ten seconds.
 func (r *readers) answered(ctx context.Context, nodes []*fleet.Node, since time.Time) error {
 	return fleet.AwaitWithin(ctx, waitTimeout, 50*time.Millisecond, func(context.Context) error {

@@ -18,7 +18,7 @@ import (
 // Scenario injects one or more faults while slots move.
 type Scenario struct {
 	Name string
-	// The do function picks the nodes, starts the write load and injects the faults.
+	// do picks the nodes, starts the write load and injects the faults.
 	do func(context.Context, *scenarioRun) error
 }
 
@@ -63,7 +63,7 @@ type scenarioRun struct {
 	first  []*fleet.Node // nodes at the start of the scenario
 
 	load *load.Load
-	// The watched slice lists the slots that the test writes to, and the series slice holds the ID
+	// watched lists the slots that the test writes to, and the series slice holds the ID
 	// of one series in each slot. The parts map gives, for each prebuilt request, the indexes of
 	// its series in both slices. A request has either one series or all of them.
 	watched, series []int
@@ -241,12 +241,12 @@ func (a *scenarioRun) start(ctx context.Context, preferred func(testbed.Slot) bo
 	return fleet.Rest(ctx, 500*time.Millisecond)
 }
 
-// The once method sends a write request to a node without retrying.
+// once sends a write request to a node without retrying.
 func (a *scenarioRun) once(ctx context.Context, n *fleet.Node, t *load.Template) load.Answer {
 	return a.load.Once(ctx, load.TargetsOf([]*fleet.Node{n})[0], t)
 }
 
-// The request method returns the prebuilt write request to send as the i-th request to a node.
+// request returns the prebuilt write request to send as the i-th request to a node.
 func (a *scenarioRun) request(i int) *load.Template {
 	if i%mixedEvery == 0 {
 		return a.all
@@ -299,7 +299,7 @@ func (a *scenarioRun) cli(ctx context.Context, args ...string) error {
 	}
 }
 
-// The end method undoes the scenario's changes to node weights and ring membership, waits until no
+// end undoes the scenario's changes to node weights and ring membership, waits until no
 // slots are moving, and stops the write load.
 func (a *scenarioRun) end(ctx context.Context) error {
 	restoring, cancel := context.WithTimeout(ctx, 2*waitTimeout)

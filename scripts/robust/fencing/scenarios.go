@@ -319,7 +319,7 @@ func (a *scenarioRun) pickNodes() (suffers, gains *fleet.Node) {
 	return all[0], all[1]
 }
 
-// The unaware type is a period in which a partition kept a node from receiving Raft updates, so
+// unaware is a period in which a partition kept a node from receiving Raft updates, so
 // that its slot table may be outdated.
 type unaware struct {
 	node       string

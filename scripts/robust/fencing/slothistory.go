@@ -10,7 +10,7 @@ import (
 
 const lookPace = 150 * time.Millisecond
 
-// The look method reads the current slot table from one node and records it for the final checks.
+// look reads the current slot table from one node and records it for the final checks.
 // It also records which revision of the cluster state each healthy node has applied.
 func (a *scenarioRun) look(ctx context.Context) (testbed.Table, error) {
 	a.mu.Lock()
@@ -62,12 +62,12 @@ func revisionOf(ctx context.Context, n *fleet.Node) (uint64, error) {
 type slotPeriod struct {
 	changed  uint64
 	replicas []string
-	// The settled field is the time at which the test first saw all of the slot's earlier epochs
+	// settled is the time at which the test first saw all of the slot's earlier epochs
 	// closed, or zero if it never did.
 	settled time.Time
-	// The last field is the latest time at which the test saw the slot with these replicas.
+	// last is the latest time at which the test saw the slot with these replicas.
 	last time.Time
-	// The heard map holds, by node name, when the test first saw that the node knew the slot's new
+	// heard holds, by node name, when the test first saw that the node knew the slot's new
 	// replicas. Some nodes learn of a change slightly later than the nodes that close the previous
 	// epoch.
 	heard map[string]time.Time
@@ -77,7 +77,7 @@ type slotPeriod struct {
 // observed.
 type slotHistory map[int][]slotPeriod
 
-// The note method records the replicas in a slot table that was read during the given time
+// note records the replicas in a slot table that was read during the given time
 // interval.
 func (c slotHistory) note(watched []int, t testbed.Table, began, ended time.Time) {
 	for _, n := range watched {
@@ -98,7 +98,7 @@ func (c slotHistory) note(watched []int, t testbed.Table, began, ended time.Time
 	}
 }
 
-// The heard method records that a node has applied a revision of the cluster state, and thus knows
+// heard records that a node has applied a revision of the cluster state, and thus knows
 // of all slot moves up to that revision.
 func (c slotHistory) heard(node string, revision uint64, now time.Time) {
 	for _, all := range c {
@@ -108,7 +108,7 @@ func (c slotHistory) heard(node string, revision uint64, now time.Time) {
 	}
 }
 
-// The during method returns the slot's replica set if it is known to have been stable throughout
+// during returns the slot's replica set if it is known to have been stable throughout
 // the given interval, with all earlier epochs closed. Otherwise it returns nil.
 func (c slotHistory) during(slot int, begin, end time.Time) *slotPeriod {
 	for i := range c[slot] {

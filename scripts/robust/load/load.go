@@ -82,7 +82,7 @@ type Load struct {
 	newest  int64 // last timestamp returned by Now
 	answers Answers
 	taken   int // number of responses that Take has returned
-	// The abandoned map counts, by tenant, the samples whose requests had no final response when
+	// abandoned counts, by tenant, the samples whose requests had no final response when
 	// the load stopped. They may or may not have been stored.
 	abandoned map[string]int64
 }
@@ -219,7 +219,7 @@ func (l *Load) Once(ctx context.Context, to Target, t *Template) Answer {
 	return a
 }
 
-// The try method sends a request once and records the response. Canceled requests are not recorded.
+// try sends a request once and records the response. Canceled requests are not recorded.
 func (l *Load) try(ctx context.Context, to Target, a *Answer, body []byte) {
 	a.Target, a.Began = to.Name, time.Now()
 	a.Status, a.Says = fleet.Post(ctx, l.client, to.URL, a.Tenant, body, a.Attempt)

@@ -14,7 +14,7 @@ import (
 // faults injects random faults into a cluster, one at a time.
 type faults struct {
 	*testbed.Run
-	// The setNodes callback receives the new node list after a node is added or removed.
+	// setNodes receives the new node list after a node is added or removed.
 	setNodes func([]*fleet.Node)
 	done     int // number of faults so far
 }
@@ -62,7 +62,7 @@ func (f *faults) run(ctx context.Context) {
 	}
 }
 
-// The rest method sleeps for a random duration within the given bounds, or until ctx ends.
+// rest sleeps for a random duration within the given bounds, or until ctx ends.
 func (f *faults) rest(ctx context.Context, least, most time.Duration) time.Duration {
 	d := least + time.Duration(f.Rng.Int64N(int64(most-least)))
 	_ = fleet.Rest(ctx, d)
@@ -80,7 +80,7 @@ func (f *faults) victim(ctx context.Context) *fleet.Node {
 	return f.SomeNode()
 }
 
-// The lasting function returns a function that applies a fault to one node for a random duration
+// lasting returns a function that applies a fault to one node for a random duration
 // within the given bounds.
 func lasting(fault testbed.Fault, least, most time.Duration) func(*faults, context.Context) error {
 	return func(f *faults, ctx context.Context) error {
@@ -124,7 +124,7 @@ func (f *faults) drain(ctx context.Context) error {
 	return err
 }
 
-// The members method changes the cluster's membership. It adds a node, or removes one either
+// members changes the cluster's membership. It adds a node, or removes one either
 // gracefully or by force after killing it.
 func (f *faults) members(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
@@ -167,7 +167,7 @@ func (f *faults) removeByForce(ctx context.Context, n *fleet.Node) error {
 	return fleet.Await(ctx, time.Second, func() error { return removeMember(ctx, f.SomeNode(), n, "--force") })
 }
 
-// The end method cleans up after interrupted faults: it starts stopped nodes and undrains draining
+// end cleans up after interrupted faults: it starts stopped nodes and undrains draining
 // nodes.
 func (f *faults) end(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

@@ -155,7 +155,7 @@ func (g *growthRun) busyAt(ctx context.Context, rate float64) (float64, error) {
 	return float64(nowBusy-busy) / float64(nowAll-all), errors.Join(err1, rested, err2)
 }
 
-// The busy method returns the cumulative CPU time used and CPU time available.
+// busy returns the cumulative CPU time used and CPU time available.
 func (g *growthRun) busy(ctx context.Context) (busy, all time.Duration, err error) {
 	if g.Cores == 0 {
 		return fleet.Machine()
@@ -166,7 +166,7 @@ func (g *growthRun) busy(ctx context.Context) (busy, all time.Duration, err erro
 	return busy, time.Duration(float64(time.Since(g.began)) * g.Cores * float64(g.Nodes)), nil
 }
 
-// The change method runs and measures all phases of the scenario: the baseline, a node joining,
+// change runs and measures all phases of the scenario: the baseline, a node joining,
 // another node leaving, and the recovery.
 func (g *growthRun) change(ctx context.Context, rate float64) error {
 	pause := func(ctx context.Context) error { return fleet.Rest(ctx, g.Pause) }
@@ -275,7 +275,7 @@ func (g *growthRun) join(ctx context.Context) error {
 	return settled(ctx, n)
 }
 
-// The settled function waits until no slots are moving.
+// settled waits until no slots are moving.
 func settled(ctx context.Context, n *fleet.Node) error {
 	return fleet.Await(ctx, time.Second, func() error { // Poll slowly, because status requests use the node's CPU too.
 		st, err := n.Status(ctx)

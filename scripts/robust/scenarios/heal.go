@@ -42,13 +42,13 @@ type healRun struct {
 	meter *testbed.Meter
 	check *storeCheck
 	block time.Duration // block duration; 0 means the default
-	// The excused slice lists the outages during which the failed node is allowed to refuse writes.
+	// excused lists the outages during which the failed node is allowed to refuse writes.
 	excused []*testbed.Outage
-	// The looks slice lists the time intervals during which the test was reading the stores.
+	// looks lists the time intervals during which the test was reading the stores.
 	looks [][2]time.Time
-	// The missed map estimates how many samples each store was missing when the faults ended.
+	// missed estimates how many samples each store was missing when the faults ended.
 	missed map[string]int64
-	// The within field is the time from the end of the faults until all stores had all their
+	// within is the time from the end of the faults until all stores had all their
 	// samples. It is negative if repair stalled.
 	within time.Duration
 }
@@ -171,7 +171,7 @@ const (
 	lookEvery     = 5 * time.Second
 )
 
-// The moves method reports whether slots move between nodes in this run. In a three-node cluster
+// moves reports whether slots move between nodes in this run. In a three-node cluster
 // they cannot, because every node holds every slot.
 func (h *healRun) moves() bool { return h.Scenario.moves && h.Nodes > 3 }
 
@@ -193,7 +193,7 @@ func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part
 	return all, nil
 }
 
-// The look method spot-checks every store for missing samples. To keep the load low, it reads only
+// look spot-checks every store for missing samples. To keep the load low, it reads only
 // the series of the i-th of the fifty metric names. It returns the estimated number of missing
 // samples for each incomplete store, and the total number found missing in the checked series.
 func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing map[string]int64, sum int64, err error) {
@@ -213,7 +213,7 @@ func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing ma
 	return missing, sum, fleet.Rest(ctx, lookEvery)
 }
 
-// The rest method runs a phase without faults. It keeps spot-checking the stores as during repair,
+// rest runs a phase without faults. It keeps spot-checking the stores as during repair,
 // so that the test's reads cost the same in every phase.
 func (h *healRun) rest(ctx context.Context) error {
 	want := h.load.Ledger()

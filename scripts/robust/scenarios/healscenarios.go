@@ -14,17 +14,17 @@ import (
 // HealScenario is a fault that makes stores miss samples.
 type HealScenario struct {
 	Name string
-	// The nodes field is the only cluster size that the scenario runs on, or 0 for any size.
+	// nodes is the only cluster size that the scenario runs on, or 0 for any size.
 	nodes int
 	cuts  bool // whether the scenario partitions the network
 	moves bool // whether slots or tenants move, in which case a sample's replicas are counted across all nodes
-	// The blocks field is the number of TSDB blocks that the nodes write during the fault, each at
+	// blocks is the number of TSDB blocks that the nodes write during the fault, each at
 	// least a minute long. 0 keeps the default block duration.
 	blocks int
 	// noLateSamples makes the load generator send only in-order samples.
 	noLateSamples bool
 	do            func(context.Context, *healRun) error
-	// The after callback, if not nil, runs extra checks once the load has stopped and the stores
+	// after, if not nil, runs extra checks once the load has stopped and the stores
 	// have been checked.
 	after func(context.Context, *healRun, load.Ledger) error
 }
@@ -66,7 +66,7 @@ var RandomFaults = HealScenario{Name: "random", cuts: true, do: func(ctx context
 	return nil
 }}
 
-// The one function returns a scenario that applies the given fault to a single random node.
+// one returns a scenario that applies the given fault to a single random node.
 func one(fault testbed.Fault) func(context.Context, *healRun) error {
 	return func(ctx context.Context, h *healRun) error { return h.fail(ctx, fault, h.SomeNode(), h.Away) }
 }
@@ -106,7 +106,7 @@ func killedWhileFilling(ctx context.Context, h *healRun) error {
 	return nil
 }
 
-// The forgotten scenario kills a node and then restarts all other nodes in turn, before the first
+// forgotten kills a node and then restarts all other nodes in turn, before the first
 // node can fetch the samples it missed. The other nodes tracked the missed samples only in memory,
 // so the replicas must find them by comparing their blocks. Each block is compared once, so late
 // samples for older blocks are not found.

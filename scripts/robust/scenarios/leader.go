@@ -12,11 +12,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// The proxied configuration routes the traffic between nodes through proxies, so that the test can
+// proxied routes the traffic between nodes through proxies, so that the test can
 // disconnect nodes from each other.
 var proxied = fleet.Config{Proxied: true}
 
-// The reconnected constant is how long the other nodes need to reconnect to a restarted node.
+// reconnected is how long the other nodes need to reconnect to a restarted node.
 // Killing another node sooner would leave two of three nodes unreachable.
 const reconnected = time.Second
 

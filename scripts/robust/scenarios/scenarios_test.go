@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn"))
 }
 
-// The short helper runs a scaled-down `make robust` scenario on three nodes. The directory with the
+// short runs a scaled-down `make robust` scenario on three nodes. The directory with the
 // logs is kept if the test fails.
 func short(t *testing.T, seed uint64, scenario func(context.Context, *testbed.Run) error) {
 	t.Helper()

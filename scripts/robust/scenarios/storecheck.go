@@ -78,7 +78,7 @@ func (r StoreCount) String() string {
 	return s
 }
 
-// The whole method reports whether the store has every expected sample and no invalid samples.
+// whole reports whether the store has every expected sample and no invalid samples.
 func (r StoreCount) whole() bool { return r.Missing+r.Twice+r.Wrong+r.Unknown+r.Foreign == 0 }
 
 // count compares a node's store with the acknowledged samples, assuming that no slot has moved. If a
@@ -101,7 +101,7 @@ func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger,
 	return r, nil
 }
 
-// The copies method checks that each acknowledged sample has three replicas across all stores,
+// copies checks that each acknowledged sample has three replicas across all stores,
 // regardless of slot assignment. If a metric name is given, only that metric's series are checked, and
 // the last argument must be the index i for which load.Name(i) returns that name.
 func (c *storeCheck) copies(ctx context.Context, nodes []*fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
@@ -227,7 +227,7 @@ func (c *tenantCheck) finish() {
 	}
 }
 
-// The absent method counts the samples of series that are entirely missing from the store.
+// absent counts the samples of series that are entirely missing from the store.
 func (c *tenantCheck) absent(asked func(i int) bool) {
 	for t, sent := range c.want {
 		for i := range t.Samples() {

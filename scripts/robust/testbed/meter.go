@@ -42,7 +42,7 @@ func (p *Phase) P99() time.Duration { return p.Writes.Quantile(0.99).Round(100 *
 // CPU is the key in Phase.Used for CPU time in seconds.
 const CPU = "CPU"
 
-// The counted table lists the metrics that show the cost of moving slots and of repair, and maps
+// counted lists the metrics that show the cost of moving slots and of repair, and maps
 // each to its key in Phase.Used.
 var counted = map[string]string{
 	`muster_ingest_shares_refused_total{reason="stale"}`:         "stale shares",
@@ -71,7 +71,7 @@ type Meter struct {
 	mu     sync.Mutex
 	nodes  []*fleet.Node
 	series map[string]int64 // in-memory series by node
-	// The now map holds the metric counters of each node's current process. The before map holds
+	// now holds the metric counters of each node's current process. The before map holds
 	// their totals from the node's earlier processes, so that counts survive restarts.
 	now, before  map[string]map[string]float64
 	most, memory int64

@@ -44,7 +44,7 @@ func (n *Node) Write(key tsdb.Key, series ...Series) {
 	}
 }
 
-// The share type presents test series to the TSDB as a share of a write request. It implements
+// share presents test series to the TSDB as a share of a write request. It implements
 // tsdb.Share.
 type share struct {
 	series []Series

@@ -125,7 +125,7 @@ func (n *Net) Dial(ctx context.Context, from net.Addr, kind, address string) (ne
 	return client, nil
 }
 
-// The refused function returns the error that the operating system returns when nothing listens on
+// refused returns the error that the operating system returns when nothing listens on
 // an address.
 func refused(kind, address string) error {
 	var addr net.Addr = &net.UnixAddr{Net: kind, Name: address}

@@ -103,7 +103,7 @@ func (c CLI) changed(ctx context.Context, was Answer) []string {
 	return found
 }
 
-// The changes function lists the differences between a command's results before and after the
+// changes lists the differences between a command's results before and after the
 // upgrade.
 func changes(was, is Answer) ([]string, error) {
 	typed := "muster " + strings.Join(was.Args, " ")

@@ -89,7 +89,7 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 // changesPerSnapshot is enough Raft log entries to make a node take a snapshot.
 const changesPerSnapshot = 1100
 
-// The snapshots function updates a tenant repeatedly until Raft has taken a snapshot. It also waits
+// snapshots updates a tenant repeatedly until Raft has taken a snapshot. It also waits
 // for the first daily snapshot of the cluster state, which is taken a minute after startup.
 func snapshots(ctx context.Context, n *fleet.Node) error {
 	for i := range changesPerSnapshot {

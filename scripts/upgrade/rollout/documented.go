@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// The documented table lists CLI commands from the documentation of every release, including
+// documented lists CLI commands from the documentation of every release, including
 // invalid uses. Together they leave the cluster unchanged. DIR stands for a temporary directory,
 // and MADE for the ID of the last created token.
 var documented = []string{

@@ -79,7 +79,7 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	return err
 }
 
-// The form method starts a cluster of the old release with one extra node, and removes that node
+// form starts a cluster of the old release with one extra node, and removes that node
 // once it holds the only replica of some samples.
 func (u *upgrade) form(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
@@ -148,7 +148,7 @@ func (u *upgrade) fill(ctx context.Context) error {
 	return u.inventory.recordAnswers(ctx, cliOf(u.Release.Binary, first), end)
 }
 
-// The loaded slice lists the tenants that write during the upgrade.
+// loaded lists the tenants that write during the upgrade.
 var loaded = []string{"load-a", "load-b"}
 
 // replaceAll upgrades the nodes one at a time, starting with the leader, while the other nodes
@@ -211,7 +211,7 @@ func drain(ctx context.Context, n *fleet.Node) error {
 	})
 }
 
-// The note method records a test failure for each write refused by a node other than the one being
+// note records a test failure for each write refused by a node other than the one being
 // upgraded.
 func (u *upgrade) note(away string) {
 	for _, r := range u.load.Take().Refused() {
@@ -221,7 +221,7 @@ func (u *upgrade) note(away string) {
 	}
 }
 
-// The agree method checks that the nodes agree on the cluster state, by running `cluster verify` on
+// agree checks that the nodes agree on the cluster state, by running `cluster verify` on
 // every node.
 func (u *upgrade) agree(ctx context.Context) {
 	for _, n := range u.Fleet.Nodes {
@@ -237,7 +237,7 @@ func (u *upgrade) agree(ctx context.Context) {
 	}
 }
 
-// The unchanged method checks that every node still returns the tenants, settings and samples that
+// unchanged checks that every node still returns the tenants, settings and samples that
 // were recorded before the upgrade.
 func (u *upgrade) unchanged(ctx context.Context, when string) {
 	for _, n := range u.Fleet.Nodes {
