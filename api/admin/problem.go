@@ -157,7 +157,7 @@ func refusal(r *clusterpb.Refusal) *problem {
 		code = http.StatusServiceUnavailable
 	}
 	return &problem{
-		code: code, Message: r.GetMessage(), Field: r.GetField(),
+		code: code, Message: reword(r.GetMessage()), Field: r.GetField(),
 		unknown: r.GetKind() == clusterpb.Refusal_UNKNOWN_OUTCOME,
 	}
 }

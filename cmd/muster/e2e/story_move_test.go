@@ -191,7 +191,7 @@ func TestANodeIsRemovedWhileAnotherJoins(t *testing.T) {
 		})
 		_, msg, code = b.try(1, "ring", "rebalance", "--cancel")
 		require.Equal(t, exitConflict, code, msg)
-		require.Contains(t, msg, "`muster cluster remove n3 --cancel` ends that")
+		require.Contains(t, msg, "cancel the removal with `muster cluster remove n3 --cancel`")
 		b.cli(0, "settings", "set", "move_series_per_second=20000")
 		b.cli(0, "cluster", "remove", "n3")
 		b.stop(2)
