@@ -1,5 +1,5 @@
 // Command reference generates docs/reference.md from the program's own definitions: all commands
-// with their flags, the cluster settings and the tenant fields.
+// with their flags, the cluster settings and the tenant fields. It also generates docs/metrics.md.
 package main
 
 import (
@@ -33,9 +33,15 @@ Values have the same format everywhere. A duration needs a unit: ` + "`30s`, `1h
 
 func main() {
 	log.SetFlags(0)
-	text, err := reference()
+	generate("docs/reference.md", reference)
+	generate("docs/metrics.md", func() ([]byte, error) { return metricsPage(os.DirFS(".")) })
+}
+
+// generate writes a page to path, and exits if that fails.
+func generate(path string, render func() ([]byte, error)) {
+	text, err := render()
 	if err == nil {
-		err = os.WriteFile("docs/reference.md", text, 0o644) //nolint:gosec // the generated documentation may be world-readable
+		err = os.WriteFile(path, text, 0o644) //nolint:gosec // the generated documentation may be world-readable
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -61,7 +67,7 @@ func reference() ([]byte, error) {
 	p.printf(introduction, links)
 	p.printf("\n## Global flags\n\nThese flags select the node that a command connects to and the output format.\n")
 	p.flags(app.Flags)
-	p.printf("\nMost commands that change something also accept these flags:\n")
+	p.printf("\nMany commands that change something also accept some of these flags, as their sections state:\n")
 	p.flags(p.shared)
 	if err := p.fields(); err != nil {
 		return nil, err

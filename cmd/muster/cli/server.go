@@ -62,7 +62,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "grpc.tls-cert", Usage: "certificate file for --grpc.address, instead of the node's own certificate"},
 		&cli.StringFlag{Name: "grpc.tls-key", Usage: "key file for --grpc.tls-cert"},
 		&cli.StringFlag{Name: "grpc.tls-client-ca", Usage: "CA file to verify client certificates, for --grpc.tls-cert"},
-		&cli.StringFlag{Name: "web.config.file", Usage: "TLS configuration for --remote-write.address and --http.address, in Prometheus' exporter toolkit format"},
+		&cli.StringFlag{Name: "web.config.file", Usage: "TLS configuration for --remote-write.address, --http.address and --otlp.grpc-address, in Prometheus' exporter toolkit format"},
 		&cli.StringFlag{Name: "web.cors.origin", Usage: "regular expression for the whole origin of web pages that may query --remote-write.address; .* allows all", DefaultText: "none"},
 		&cli.StringFlag{Name: "tracing.config", Usage: "configuration for tracing writes, in Thanos' YAML format with type OTLP", DefaultText: "no traces"},
 		&cli.StringFlag{Name: "tracing.config-file", Usage: "file containing --tracing.config"},

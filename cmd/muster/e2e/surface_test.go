@@ -58,6 +58,28 @@ func TestNothingThatWasReleasedIsMissing(t *testing.T) {
 	})
 }
 
+// TestTheManualListsEachRegisteredMetric compares docs/metrics.md, which is generated from the source
+// code, with the descriptions in a node's registry. These include vectors without children.
+func TestTheManualListsEachRegisteredMetric(t *testing.T) {
+	listed := lines{}
+	for _, row := range regexp.MustCompile(`(?m)^\| .(muster_\w+). \| \w+ \|([^|]*)`).FindAllStringSubmatch(readDoc(t, "docs/metrics.md"), -1) {
+		listed.add("metric %s", row[1])
+		for label := range strings.FieldsSeq(row[2]) {
+			listed.add("metric %s{%s}", row[1], strings.Trim(label, "`,"))
+		}
+	}
+	inBubble(t, func(t *testing.T) {
+		checked := 0
+		for line := range surface(t) {
+			if strings.HasPrefix(line, "metric muster_") {
+				checked++
+				require.True(t, listed[line], "docs/metrics.md lacks the %s: run make generate", line)
+			}
+		}
+		require.Greater(t, checked, 100)
+	})
+}
+
 // surface returns the program's public interface, with one line for each command, flag, HTTP route,
 // field, gRPC method and metric that users may rely on.
 func surface(t *testing.T) map[string]bool {
