@@ -66,7 +66,7 @@ life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=
 	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
 
 .PHONY: check
-check: format vet lint vulnerabilities generated ## check formatting, vet, lint, known vulnerabilities, generated files, import rules and size limits
+check: format vet lint vulnerabilities generated breaking ## check formatting, vet, lint, known vulnerabilities, generated files, wire compatibility, import rules and size limits
 	$(GO) test ./scripts/repocheck
 
 .PHONY: format
@@ -93,13 +93,18 @@ fix: ## format the code and apply the linters' automatic fixes
 	$(LINT) run --fix ./...
 
 .PHONY: generate
-generate: ## regenerate the Go code of proto/ and docs/reference.md
+generate: ## regenerate the Go code of proto/, docs/reference.md and docs/metrics.md
 	$(GO) -C scripts/tools run ./protogen
 	$(GO) run ./scripts/reference
 
 .PHONY: generated
 generated: generate ## fail if a generated file is not current
-	@if [ -n "$$(git status --porcelain -- proto docs/reference.md)" ]; then echo "generated files are not current: run make generate and commit"; git status --short -- proto docs/reference.md; exit 1; fi
+	@if [ -n "$$(git status --porcelain -- proto docs/reference.md docs/metrics.md)" ]; then echo "generated files are not current: run make generate and commit"; git status --short -- proto docs/reference.md docs/metrics.md; exit 1; fi
+
+.PHONY: breaking
+breaking: ## fail if proto/ changes or removes a field, enum value or RPC of the last release
+	$(GO) -C scripts/tools test ./protogen
+	$(GO) -C scripts/tools run ./protogen -check ../../proto/released.txt
 
 .PHONY: libraries
 libraries: ## bundle the console's JavaScript libraries after a change in scripts/tools/console; needs npm

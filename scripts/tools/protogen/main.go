@@ -2,6 +2,8 @@
 // them. It uses the plugins from this module's go.mod, so protoc is not needed.
 //
 //	go -C scripts/tools run ./protogen -root ../../proto
+//
+// With -record or -check it generates nothing, and writes or checks the list of released declarations.
 package main
 
 import (
@@ -47,14 +49,16 @@ var plugins = []plugin{
 
 func main() {
 	root := flag.String("root", "../../proto", "directory of the .proto files")
+	record := flag.String("record", "", "write the declarations to this file")
+	check := flag.String("check", "", "fail if a declaration in this file was changed or removed")
 	flag.Parse()
-	if err := run(context.Background(), *root); err != nil {
+	if err := run(context.Background(), *root, *record, *check); err != nil {
 		fmt.Fprintln(os.Stderr, "protogen:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, root string) error {
+func run(ctx context.Context, root, record, check string) error {
 	names, err := protoFiles(root)
 	if err != nil {
 		return err
@@ -66,6 +70,12 @@ func run(ctx context.Context, root string) error {
 	files, err := compiler.Compile(ctx, names...)
 	if err != nil {
 		return fmt.Errorf("compile: %w", err)
+	}
+	switch {
+	case record != "":
+		return recordRelease(record, files)
+	case check != "":
+		return checkRelease(check, files)
 	}
 	for _, p := range plugins {
 		if err := generate(ctx, p, root, names, files); err != nil {
