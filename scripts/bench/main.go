@@ -3,6 +3,24 @@
 // query. With --reads it measures queries, with --dashboard a dashboard under write load, and with
 // --scaling how the cost of writes grows with the cluster. It also measures Prometheus, Thanos and
 // VictoriaMetrics if they are on the PATH. With --bursts it compares two muster binaries.
+//
+// # Comparing two binaries
+//
+// A cluster of each binary runs at the same time, and both get short bursts of the same work in the
+// order ABBA, so that a change in the machine's speed affects both. The report has the CPU time of
+// all nodes for each of the queries and per written sample, and the change against the baseline
+// with its 95 % confidence interval. It needs Linux. These variables of make bench ONLY=bursts
+// configure it:
+//
+//   - NODES: cluster sizes, such as 3,9; default 3.
+//   - LOAD: large (the default, one tenant of SERIES series), small (400 tenants), or large,small.
+//   - TIMES: cycles of four bursts, default 10; for writes, also set BENCH="--rounds N" to ten
+//     times as many.
+//   - BASELINE: the other binary; by default the same one, which shows the error of the method.
+//
+// The interval covers the noise between bursts. It does not cover differences between two starts of
+// a cluster, such as the layout of its heap, so repeat a run whose result is close to a limit. The
+// CPU time includes the nodes' background work during the other cluster's bursts.
 package main
 
 import (

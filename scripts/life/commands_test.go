@@ -20,38 +20,37 @@ var harmless = regexp.MustCompile(`^(server|query|console|top|demo|health|selfte
 	`cluster (status|members|events|blocks|verify|queries|forget-founder|transfer-leader)|ring (list|show|plan|simulate)|` +
 	`tenant (list|show|ring|usage|relabel)|settings show|snapshot (save|inspect))$`)
 
-// TestEachCommandThatChangesPlacementOrDataHasAnAction compares the table of commands in docs/testing.md
+// TestEachCommandThatChangesPlacementOrDataHasAnAction compares the list of actions in doc.go
 // with the actions' code, and with the commands in the generated reference.
 func TestEachCommandThatChangesPlacementOrDataHasAnAction(t *testing.T) {
-	_, table, _ := strings.Cut(readDoc(t, "testing.md"), "| action | event | commands |\n|---|---|---|\n")
-	table, _, _ = strings.Cut(table, "\n\n")
-	functions, listed, rows := parseFunctions(t), map[string]bool{}, strings.Split(table, "\n")
-	require.Len(t, rows, len(actions), "docs/testing.md needs one row for each action")
-	for _, row := range rows {
-		cells := strings.Split(row, "|")
-		name := strings.Trim(cells[1], " `")
+	_, list, _ := strings.Cut(readDoc(t, "doc.go"), "// # Actions\n")
+	list, _, _ = strings.Cut(strings.ReplaceAll(list, "\n//     ", " "), "// # ")
+	functions, listed, items := parseFunctions(t), map[string]bool{}, strings.Split(list, "//   - ")[1:]
+	require.Len(t, items, len(actions), "doc.go needs one item for each action")
+	for _, item := range items {
+		name, description, _ := strings.Cut(item, ":")
 		require.Contains(t, actions, name)
 		method := filepath.Ext(runtime.FuncForPC(reflect.ValueOf(actions[name]).Pointer()).Name())[1:]
 		literals := literalsOf(method, functions, map[string]bool{})
-		for _, match := range regexp.MustCompile("`(\\S+ [^ `]+) ?([^`]*)`").FindAllStringSubmatch(cells[3], -1) {
+		for _, match := range regexp.MustCompile(`"(\S+ [^ "]+) ?([^"]*)"`).FindAllStringSubmatch(description, -1) {
 			listed[match[1]] = true
 			for _, words := range append(strings.Fields(match[2]), match[1]) {
 				require.True(t, strings.Contains(literals, " "+words+" "), "the action %s does not run %s", name, match[0])
 			}
 		}
 	}
-	reference := readDoc(t, "reference.md")
+	reference := readDoc(t, "../../docs/reference.md")
 	commands := regexp.MustCompile(`(?m)^#+ muster (.*)$`).FindAllStringSubmatch(reference, -1)
 	require.NotEmpty(t, commands)
 	for _, match := range commands {
 		if command := match[1]; !strings.Contains(reference, "# muster "+command+" ") {
-			require.True(t, listed[command] != harmless.MatchString(command), "muster %s must either have an action in docs/testing.md or be harmless", command)
+			require.True(t, listed[command] != harmless.MatchString(command), "muster %s must either have an action in doc.go or be harmless", command)
 		}
 	}
 }
 
-func readDoc(t *testing.T, name string) string {
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
+func readDoc(t *testing.T, path string) string {
+	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	return string(text)
 }

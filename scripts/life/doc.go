@@ -1,8 +1,81 @@
 // Package life has tests in which complete nodes (Raft, gRPC over TLS, the TSDB and a bucket) run
 // for days on a virtual clock, with faults and operator actions chosen from a random seed.
-// docs/testing.md describes the checks and how to run them.
+// docs/testing.md describes how to run them.
 //
 // Work takes no time on the virtual clock, so these tests cannot cover clock skew, frozen
 // processes, slow disks, memory limits or a crash in the middle of an operation. scripts/robust and
 // each package's crash tests cover those cases.
+//
+// Three to five complete nodes run in one process. Four tenants in two rings (replication factors 3
+// and 2) send floats, native histograms and late samples, and record the acknowledged samples in a
+// ledger. One tenant has one shard and one uses all slots; both have durability: fsync. The other
+// two change their shards, also during outages and backfills. Some actions add a temporary tenant.
+//
+// # Actions
+//
+// The seed determines the order and duration of the actions. The list has every operator command
+// that changes placement or data. A test fails if an action does not run its commands, or if a new
+// command is neither listed here nor declared harmless in commands_test.go.
+//
+//   - stop: a node stops.
+//   - kill: one or two nodes are killed.
+//   - blackout: all nodes are killed.
+//   - power: one node or all lose power, and each unsynced file is truncated independently.
+//   - partition: links fail in one or both directions.
+//   - zone: the nodes get new zones; one fails once the status has no warning about zones. Runs
+//     "cluster set --zone --weight", "ring rebalance".
+//   - bucket: the bucket fails.
+//   - expiry: the bucket fails for longer than a retention, and the expired samples need a
+//     backfill. Runs "ring create", "ring set --nodes", "ring delete", "tenant delete --now".
+//   - drain: a node is drained and restarted. Runs "cluster drain", "cluster undrain", "ring set
+//     --write-quorum".
+//   - replace: one node joins and one is removed. Runs "cluster join", "cluster remove".
+//   - disk: a node rejoins with an empty disk; a node may crash or be removed during the backfill.
+//     Runs "cluster join --replace", "cluster accept-loss".
+//   - files: a tenant's WAL, block or directory is deleted, or a block is corrupted.
+//   - recover: the quorum is recovered on a node that may have missed changes; a node may be lost.
+//     Runs "cluster recover", "cluster join --reset-control-state", "cluster remove --force".
+//   - restore: a new node starts from a backup that lacks shards, moves and a tenant; some or all
+//     nodes return. Runs "cluster init --from-snapshot".
+//   - rollback: a backup undoes changes in the running cluster. Runs "settings set", "tenant
+//     apply", "ring import", "snapshot restore --prune".
+//   - factor: a ring's replication factor changes by one, and back. Runs "ring set
+//     --replication-factor".
+//   - move: a tenant moves to another ring. Runs "tenant set --ring".
+//   - shards: shards change to auto, 1, 2, 8 or all. Runs "tenant set --shards".
+//   - deferral: a working tenant is given shards on stopped nodes.
+//   - limit: new series exceed a tenant's limit while its shards grow.
+//   - conflict: a replica that missed samples is sent other values for them.
+//   - delete: a tenant is deleted, and restored or created again. Runs "tenant delete", "tenant
+//     undelete", "tenant create".
+//   - retention: a retention is halved for a while. Runs "tenant set --retention".
+//   - space: one or all disks are full, sometimes with a crash or a bucket outage.
+//   - memory: a node measures 70 to 90 % of its budget.
+//
+// # Invariants
+//
+// The checks depend on the phase:
+//
+//   - always: complete results have every acknowledged sample, no sample that was never sent and no
+//     refused value; results that warn of a drop, power cut or loss lack only samples that it can
+//     have destroyed; a loss names only tenants that it can affect, and ends within 15 minutes;
+//     only a full disk causes a drop; no valid sample is refused; no node logs more than 2,000
+//     lines per hour.
+//   - during space and memory: full nodes drop their uploaded blocks, and each sample stays on a
+//     node or in the bucket; a node whose series fill its memory frees them.
+//   - after most actions: the cluster becomes HEALTHY and cluster verify passes; each sample that
+//     was not dropped is in as many stores as the replication factor; no store has a refused value;
+//     tenants with three replicas tolerate a failure again; tenants with fsync get no power cut
+//     warning; no node outside a tenant's shards has its series; expired samples are deleted.
+//   - at the end: each sample is in the bucket; deleted tenants are removed from the nodes and
+//     marked in the bucket; ended epochs expire; the Raft log is compacted and grows slowly without
+//     operator actions; the heap is within 20 % of its size after the first day; goroutines,
+//     connections, file descriptors and files are bounded.
+//
+// With LIFE=-production, three days take 19 CPU-minutes, and the heap check excludes ended epochs,
+// because one move of 4,096 slots adds 5 % to the heap.
+//
+// In make test-all, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
+// dropped blocks and early compaction in turn, and expects the matching check to fail.
+// TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks.
 package life

@@ -185,7 +185,7 @@ func TestEveryConfigurationInTheManualWorks(t *testing.T) {
 	token := readText(t, filepath.Join(m.dir, matchIn(t, send, `-remoteWrite.bearerTokenFile=(\S+)`)))
 	m.stores(&http.Client{}, false, matchIn(t, send, `-remoteWrite.url=(\S+)`), "Bearer "+token)
 
-	_, rules, _ := strings.Cut(readDoc(t, "docs/operate.md"), "$ cat rules.yaml\n")
+	_, rules, _ := strings.Cut(readDoc(t, "docs/tenants.md"), "$ cat rules.yaml\n")
 	m.cli(0, "tenant", "set", "team-a", "--relabel", m.save("rules.yaml", matchIn(t, rules, `(?s)^(.*?)    \$ `)))
 	require.Contains(t, m.cli(0, "tenant", "relabel", "team-a", "go_goroutines"), "dropped")
 }

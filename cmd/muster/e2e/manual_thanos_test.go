@@ -66,7 +66,7 @@ func blocksForThanos(t *testing.T) (b thanosBed, oneTenant string, compact []str
 	section := sectionOf(t, "docs/long-term-storage.md", "Store Gateway and Compactor")
 	compact = []string{"thanos compact --objstore.config-file bucket.yaml " + matchIn(t, section, `(--wait .*)`) + " " + matchIn(t, section, `(--deduplication.replica-label=\w+)`)}
 	replica := matchIn(t, compact[0], `--deduplication.replica-label=(\w+)`)
-	require.Contains(t, readDoc(t, "docs/move-from-thanos.md"), "--deduplication.replica-label="+replica)
+	require.Contains(t, readDoc(t, "docs/move-from-thanos.md"), "--query.replica-label="+replica)
 	oneTenant = sectionOf(t, "docs/query.md", "A Querier for one tenant")
 	selector := fencedBlock.FindStringSubmatch(oneTenant)[2]
 	b.save(matchIn(t, oneTenant, `--selector.relabel-config-file (\S+)`), selector)

@@ -10,6 +10,11 @@
 //	slothistory.go  records the replicas of each slot over time
 //	check.go        checks the writes and the contents of each store
 //
+// Coordinators (nodes that receive writes) are frozen with requests in flight, replicas are
+// disconnected in one or both directions, a minority keeps writing with the old slot table, and all
+// voters are killed during a move. A returning node reconnects to the leader last, so that replicas
+// must refuse its stale writes. Every node receives writes and queries throughout.
+//
 // The following are reported as failures:
 //
 //   - a query result is marked complete but is missing a sample that was acknowledged before the
