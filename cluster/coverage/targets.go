@@ -116,7 +116,7 @@ func (p *Planner) zoneTarget(r *state.Ring, s *ring.Span, staying, added []ring.
 		}
 		outside := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return zoneOf(st) == zoneOf(h) })
 		if tolerance(outside) >= 0 || tolerance(holders) < 1 ||
-			len(slices.DeleteFunc(p.st.Eligible(r), func(n ring.Node) bool { return n.Zone == zoneOf(h) })) < r.Quorum() {
+			!r.Deleted() && len(slices.DeleteFunc(p.st.Eligible(r), func(n ring.Node) bool { return n.Zone == zoneOf(h) })) < r.Quorum() {
 			continue
 		}
 		for _, st := range append(outside, p.bestTarget(r, s.Slots[0], holders)) {
