@@ -105,12 +105,13 @@ next:
 
 // chunkRow iterates over a sequence of non-overlapping chunks.
 type chunkRow struct {
-	chunks  []Chunk
-	it      chunkenc.Iterator // iterator over chunks[0]; nil until that chunk is opened
-	kind    chunkenc.ValueType
-	t       int64
-	skipped bool // whether the sample before the current one in this chunk was skipped, or the current one is the chunk's first
-	err     error
+	chunks []Chunk
+	it     chunkenc.Iterator // iterator over chunks[0]; nil until that chunk is opened
+	kind   chunkenc.ValueType
+	t      int64
+	before int64 // time of the last sample that the row has passed
+	first  bool  // whether the current sample is the first of its chunk
+	err    error
 
 	fh     *histogram.FloatHistogram // histogram buffer, reused for comparisons
 	hasher *vote.Hasher              // nil until the first conflict
@@ -134,28 +135,25 @@ func (l *chunkRow) open(c Chunk) (chunkenc.Iterator, error) {
 // next advances to the next sample at or after t.
 func (l *chunkRow) next(t int64) {
 	for l.err == nil && len(l.chunks) > 0 {
-		if l.it == nil {
+		if l.first = l.it == nil; l.first {
 			if l.chunks[0].MaxTime < t {
-				l.chunks = l.chunks[1:]
+				l.t, l.chunks = l.chunks[0].MaxTime, l.chunks[1:]
 				continue
 			}
 			if l.it, l.err = l.open(l.chunks[0]); l.err != nil {
 				break
 			}
-			l.skipped = true
-		} else {
-			l.skipped = false
 		}
 		for l.kind = l.it.Next(); l.kind != chunkenc.ValNone; l.kind = l.it.Next() {
-			if l.t = l.it.AtT(); l.t >= t {
+			if l.before, l.t = l.t, l.it.AtT(); l.t >= t {
 				return
 			}
-			l.skipped = true
+			l.first = false
 		}
 		l.err = l.it.Err()
 		l.it, l.chunks = nil, l.chunks[1:]
 	}
-	l.kind = chunkenc.ValNone
+	l.kind, l.before = chunkenc.ValNone, l.t
 }
 
 // Sample classes. If replicas disagree on a sample's type, the higher class wins.
@@ -232,7 +230,8 @@ type mergedIterator struct {
 	rows           []*chunkRow
 	period         Period
 	current        *chunkRow // chunk sequence that holds the current sample; nil before the first sample and after the last
-	sameChunk      bool      // whether the current sample directly follows the previous one in the same chunk
+	sameChunk      bool      // whether the current histogram's chunk also has the series' previous sample
+	differedAt     int64     // time of the last returned sample for which the rows differed
 	exclusiveUntil int64     // time up to which only the current chunk sequence has samples, capped at the end of the queried range
 	ended          bool
 	votes          *Votes
@@ -244,7 +243,7 @@ type mergedIterator struct {
 }
 
 func (m *mergedIterator) reset(chunks []Chunk, p Period) {
-	*m = mergedIterator{period: p, singleRow: chunkRow{floats: m.singleRow.floats}, unpacked: m.unpacked}
+	*m = mergedIterator{period: p, differedAt: math.MinInt64, singleRow: chunkRow{floats: m.singleRow.floats}, unpacked: m.unpacked}
 	if chunks = Unpack(chunks, &m.unpacked); Disjoint(chunks) {
 		m.singleRow.chunks, m.singleRow.t = chunks, math.MinInt64
 		m.rowsBuf[0] = &m.singleRow
@@ -266,7 +265,7 @@ func (m *mergedIterator) Next() chunkenc.ValueType {
 	}
 	if before < m.exclusiveUntil { // fast path: no overlapping chunk has a sample at this time
 		if kind := l.it.Next(); kind != chunkenc.ValNone {
-			if l.kind, l.t, l.skipped = kind, l.it.AtT(), false; before < l.t && l.t <= m.exclusiveUntil {
+			if l.kind, l.before, l.t, l.first = kind, before, l.it.AtT(), false; before < l.t && l.t <= m.exclusiveUntil {
 				m.sameChunk = true
 				return kind
 			}
@@ -319,13 +318,36 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 	if differ && m.votes != nil {
 		m.current = m.votes.choose(m.labels, m.rows, m.current)
 	}
-	m.sameChunk, m.exclusiveUntil = before == m.current && !m.current.skipped, m.period.MaxTime
+	m.sameChunk = m.current.kind != chunkenc.ValFloat && m.preferSameChunk(before, differ)
+	if differ {
+		m.differedAt = m.current.t
+	}
+	m.exclusiveUntil = m.period.MaxTime
 	for _, l := range m.rows {
 		if l != m.current && l.kind != chunkenc.ValNone {
 			m.exclusiveUntil = min(m.exclusiveUntil, max(l.t, math.MinInt64+1)-1)
 		}
 	}
 	return m.current.kind
+}
+
+// preferSameChunk switches to a row whose chunk has both the current sample and the series' previous
+// sample, and reports whether there is one. Only such a chunk has a valid counter reset hint. Where the
+// rows differ, only the winning row counts as having the sample; last is the row that won the last time.
+func (m *mergedIterator) preferSameChunk(last *chunkRow, differ bool) bool {
+	previous := m.current.before
+	for _, l := range m.rows {
+		previous = max(previous, l.before)
+	}
+	for _, l := range m.rows {
+		hasCurrent := l == m.current || !differ && l.kind == m.current.kind && l.t == m.current.t
+		hasPrevious := !l.first && l.before == previous && (l == last || previous != m.differedAt)
+		if hasCurrent && hasPrevious {
+			m.current = l
+			return true
+		}
+	}
+	return false
 }
 
 func (m *mergedIterator) end() chunkenc.ValueType {
@@ -335,7 +357,7 @@ func (m *mergedIterator) end() chunkenc.ValueType {
 
 func (m *mergedIterator) At() (int64, float64) { return m.current.it.At() }
 
-// AtHistogram returns the current histogram. If the previous sample came from another chunk, the
+// AtHistogram returns the current histogram. If its chunk lacks the series' previous sample, the
 // counter reset hint does not apply and is dropped.
 //
 // A chunk pads its histograms with empty buckets for its later samples, and changes() treats

@@ -14,12 +14,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-// floats returns a chunk with the given float samples.
 type sample struct {
 	t int64
 	v float64
 }
 
+// floats returns a chunk with the given float samples.
 func floats(t require.TestingT, all ...sample) Chunk {
 	c := chunkenc.NewXORChunk()
 	app, err := c.Appender()
@@ -168,8 +168,46 @@ func TestHistogramsMerge(t *testing.T) {
 	h := chunkenc.ValHistogram
 	require.Equal(t, []chunkenc.ValueType{h, h, h, h, chunkenc.ValFloat}, kinds)
 	require.Equal(t, []histogram.CounterResetHint{
-		histogram.UnknownCounterReset, histogram.NotCounterReset, histogram.NotCounterReset, histogram.UnknownCounterReset,
-	}, hints, "what another chunk knew of resets does not hold here")
+		histogram.UnknownCounterReset, histogram.NotCounterReset, histogram.NotCounterReset, histogram.NotCounterReset,
+	}, hints, "the second chunk has both 30 and 40")
+}
+
+// A wrong hint hides a reset from rate(), and a missing hint hides a warning.
+func TestAHintIsKeptOnlyIfOneChunkHasASampleAndItsPredecessor(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		var chunks []Chunk
+		var all []int64
+		pairs := map[[2]int64]bool{}
+		for range rapid.IntRange(1, 5).Draw(rt, "chunks") {
+			times := rapid.SliceOfNDistinct(rapid.Int64Range(0, 15), 1, 8, rapid.ID[int64]).Draw(rt, "times")
+			slices.Sort(times)
+			for i, ts := range times[1:] {
+				pairs[[2]int64{times[i], ts}] = true
+			}
+			chunks, all = append(chunks, histograms(rt, true, times...)), append(all, times...)
+		}
+		slices.Sort(all)
+		m := newMergedIterator(chunks, always)
+		for m.Next() != chunkenc.ValNone && m.Seek(rapid.Int64Range(0, 15).Draw(rt, "to")) != chunkenc.ValNone {
+			ts, h := m.AtFloatHistogram(nil)
+			i := slices.Index(all, ts)
+			require.Equal(rt, i > 0 && pairs[[2]int64{all[i-1], ts}], h.CounterResetHint == histogram.NotCounterReset, "at %d", ts)
+		}
+	})
+}
+
+func TestAHintIsDroppedAfterAValueThatLost(t *testing.T) {
+	c := chunkenc.NewHistogramChunk()
+	app, err := c.Appender()
+	require.NoError(t, err)
+	_, _, _, err = app.AppendHistogram(nil, 0, 1, tsdbutil.GenerateTestHistogram(9), false)
+	require.NoError(t, err)
+	m := newMergedIterator([]Chunk{histograms(t, true, 1, 2), {1, 1, chunkenc.EncHistogram, false, 0, c.Bytes()}}, always)
+	m.Next()
+	_, winner := m.AtFloatHistogram(nil)
+	m.Next()
+	_, next := m.AtFloatHistogram(nil)
+	require.True(t, next.DetectReset(winner))
 }
 
 func TestDifferentHistogramsOfOneTimeHaveOneWinner(t *testing.T) {
