@@ -2,148 +2,194 @@ package ship
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"math"
-	"path"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
-// Inventory caches the tenant, size and end of every block in the bucket, regardless of who uploaded
-// it. Blocks are immutable, so each meta.json is read once. Only Bytes and EndingBy are safe for
-// concurrent use.
+// Inventory lists the bucket and builds its catalogue. It reads only the meta.json files that are new or
+// have changed. Only Catalogue, Bytes and EndingBy are safe for concurrent use.
 type Inventory struct {
 	Bucket objstore.Bucket
-	// TenantLabel is the name of the external label that holds a block's tenant.
-	TenantLabel string
+	// Uploads attributes blocks to their owners. It may be nil.
+	Uploads *Uploads
+	// Header describes the next listing. Only its labels are required.
+	Header catalogue.Header
 
-	listed []ulid.ULID // IDs of the blocks in the bucket, sorted
-	by     string      // value of TenantLabel when the blocks were cached
+	header catalogue.Header // of the last listing
 
-	mu     sync.Mutex // guards the block cache during concurrent reads
-	blocks map[ulid.ULID]inventoried
+	mu       sync.Mutex // guards the maps during concurrent reads
+	listed   map[ulid.ULID]listedBlock
+	blocks   map[ulid.ULID]catalogue.Block
+	examined map[ulid.ULID]bool // blocks that were looked up in the upload records
 
-	counted atomic.Pointer[map[uint64][]inventoried] // blocks by tenant hash; nil before the first Count
+	counted atomic.Pointer[catalogue.Catalogue] // nil before the first Count
 }
 
-type inventoried struct {
-	tenant uint64 // hash of the tenant name
-	bytes  int64
-	id     ulid.ULID
-	endMs  int64
-	// firstMs and lastMs are the creation times of the block's oldest and newest source.
-	firstMs, lastMs int64
-	// external is true if neither a receiver nor the Compactor uploaded the block.
-	external bool
+// listedBlock is the state of a block's directory in the last listing.
+type listedBlock struct {
+	modifiedMs      int64 // of meta.json
+	hasMeta, marked bool
+	read, damaged   bool // whether meta.json needs no further read, and whether it is corrupt
 }
 
 // inventoryReaders is the number of bucket objects that are read concurrently.
 const inventoryReaders = 16
 
+// Resume lets the first listing reuse the entries of a catalogue, which may be nil.
+func (n *Inventory) Resume(from *catalogue.Catalogue) {
+	if from == nil || n.blocks != nil {
+		return
+	}
+	n.header, n.blocks = from.Header, make(map[ulid.ULID]catalogue.Block, len(from.Blocks))
+	for _, b := range from.Blocks {
+		n.blocks[b.ID] = b
+	}
+}
+
 // List lists the blocks in the bucket.
+//
+// A listing is not atomic, and the Compactor uploads a block before it marks that block's inputs. List
+// therefore finds the marks first, and the blocks in a second pass.
 func (n *Inventory) List(ctx context.Context) error {
-	var blocks []ulid.ULID
-	err := n.Bucket.Iter(ctx, "", func(name string) error {
-		if id, err := ulid.ParseStrict(strings.TrimSuffix(name, objstore.DirDelim)); err == nil {
-			blocks = append(blocks, id)
+	files, listed := map[ulid.ULID]listedBlock{}, map[ulid.ULID]listedBlock{}
+	err := n.eachObject(ctx, func(name string, modifiedMs int64) {
+		dir, file, _ := strings.Cut(name, objstore.DirDelim)
+		if id, err := ulid.ParseStrict(dir); err == nil {
+			l := files[id]
+			if l.marked = l.marked || file == deletionMark; file == metaName {
+				l.hasMeta, l.modifiedMs = true, modifiedMs
+			}
+			files[id] = l
 		}
-		return nil
 	})
+	if err == nil {
+		err = n.Bucket.Iter(ctx, "", func(name string) error {
+			if id, err := ulid.ParseStrict(strings.TrimSuffix(name, objstore.DirDelim)); err == nil {
+				listed[id] = files[id]
+			}
+			return nil
+		})
+	}
+	if m, ok := n.Bucket.(*MonitoredBucket); ok && err == nil {
+		err = m.checkIdentity(ctx) // a missing or unmounted directory lists as empty
+	}
 	if err != nil {
 		return fmt.Errorf("list the bucket: %w", err)
 	}
-	if n.by != n.TenantLabel {
-		n.by, n.blocks = n.TenantLabel, nil
-	}
-	slices.SortFunc(blocks, ulid.ULID.Compare)
-	left := make(map[ulid.ULID]inventoried, len(blocks))
-	for _, id := range blocks {
-		if b, ok := n.blocks[id]; ok {
-			left[id] = b
+	blocks, examined := make(map[ulid.ULID]catalogue.Block, len(listed)), map[ulid.ULID]bool{}
+	for id, l := range listed {
+		if b, ok := n.blocks[id]; ok && n.header.Labels == n.Header.Labels {
+			b.Marked, l.read = l.marked, l.modifiedMs == b.ModifiedMs
+			blocks[id], listed[id] = b, l
+			if n.examined[id] && l.read && n.Header.ListedMs-b.UploadedMs > maxUploadAge.Milliseconds() { // a young block's record may be late
+				examined[id] = true
+			}
 		}
 	}
-	n.listed, n.blocks = blocks, left
+	n.header, n.listed, n.blocks, n.examined = n.Header, listed, blocks, examined
 	return nil
 }
 
-func (n *Inventory) has(id ulid.ULID) bool {
-	_, there := slices.BinarySearchFunc(n.listed, id, ulid.ULID.Compare)
-	return there
+// eachObject calls f for all objects. The time is 0 if the provider's listings have none.
+func (n *Inventory) eachObject(ctx context.Context, f func(name string, modifiedMs int64)) error {
+	if !slices.Contains(n.Bucket.SupportedIterOptions(), objstore.UpdatedAt) {
+		return n.Bucket.Iter(ctx, "", func(name string) error { f(name, 0); return nil }, objstore.WithRecursiveIter())
+	}
+	return n.Bucket.IterWithAttributes(ctx, "", func(o objstore.IterObjectAttributes) error {
+		modified, _ := o.LastModified()
+		f(o.Name, max(modified.UnixMilli(), 0))
+		return nil
+	}, objstore.WithRecursiveIter(), objstore.WithUpdatedAt())
 }
 
-// read reads the meta.json of a listed block. The result is empty if the file is corrupt, or is
-// missing because the upload is running or was abandoned.
-func (n *Inventory) read(ctx context.Context, id ulid.ULID) (m Meta, err error) {
-	text, err := bucket.Read(ctx, n.Bucket, path.Join(id.String(), metaName))
-	if err != nil {
-		if n.Bucket.IsObjNotFoundErr(err) {
-			return m, nil
-		}
-		return m, fmt.Errorf("read %s of block %s: %w", metaName, id, err)
+// read reads a block's meta.json. The result has no sources if the file is missing or corrupt.
+func (n *Inventory) read(ctx context.Context, id ulid.ULID) (catalogue.Meta, error) {
+	m, err := catalogue.ReadMeta(ctx, n.Bucket, id, n.header.Labels)
+	if errors.Is(err, catalogue.ErrNoMeta) || errors.Is(err, catalogue.ErrBadMeta) {
+		return m, nil
 	}
-	if json.Unmarshal(text, &m) != nil {
-		m = Meta{}
-	}
-	b := inventoried{tenant: xxhash.Sum64String(m.Thanos.Labels[n.TenantLabel]), bytes: int64(len(text))}
-	b.id, b.endMs, b.external = id, m.MaxTime, m.Thanos.Source != "receive" && m.Thanos.Source != "compactor"
-	sources := sourcesOf(id, m)
-	b.firstMs, b.lastMs = int64(slices.MinFunc(sources, ulid.ULID.Compare).Time()), int64(slices.MaxFunc(sources, ulid.ULID.Compare).Time())
-	for _, f := range m.Thanos.Files {
-		b.bytes += f.SizeBytes
-	}
+	return m, err
+}
+
+// ErrRelist indicates that a block was deleted after the listing, which may lack its replacement.
+var ErrRelist = errors.New("the bucket has changed since it was listed")
+
+// add reads the meta.json of a listed block. If the file has been damaged or lost, the block keeps its
+// former entry, so that queries still miss it.
+func (n *Inventory) add(ctx context.Context, id ulid.ULID) error {
+	m, err := catalogue.ReadMeta(ctx, n.Bucket, id, n.header.Labels)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.blocks[id] = b
-	return m, nil
-}
-
-// sourcesOf returns the blocks from which a block was compacted, or the block itself if it names none.
-func sourcesOf(id ulid.ULID, m Meta) []ulid.ULID {
-	if len(m.Compaction.Sources) == 0 {
-		return []ulid.ULID{id}
-	}
-	return m.Compaction.Sources
-}
-
-// Count reads the meta.json of all uncached blocks and groups the blocks by tenant. If ctx is
-// canceled, the next call resumes with the unread blocks.
-func (n *Inventory) Count(ctx context.Context) error {
-	unread := slices.DeleteFunc(slices.Clone(n.listed), func(id ulid.ULID) bool {
-		_, seen := n.blocks[id]
-		return seen
-	})
-	err := each(ctx, unread, func(ctx context.Context, id ulid.ULID) error {
-		_, err := n.read(ctx, id)
+	l := n.listed[id]
+	switch {
+	case err == nil:
+		m.Marked, m.ModifiedMs = l.marked, l.modifiedMs
+		n.blocks[id] = m.Block
+	case errors.Is(err, catalogue.ErrBadMeta):
+		l.damaged = true
+	case !errors.Is(err, catalogue.ErrNoMeta):
 		return err
+	case l.hasMeta && !l.marked:
+		return ErrRelist
+	}
+	l.read = true
+	n.listed[id] = l
+	return nil
+}
+
+// Count builds the catalogue of the last listing. After an error, the next call resumes.
+func (n *Inventory) Count(ctx context.Context) error {
+	unread := slices.DeleteFunc(slices.Collect(maps.Keys(n.listed)), func(id ulid.ULID) bool { return n.listed[id].read })
+	if err := each(ctx, unread, n.add); err != nil {
+		return err
+	}
+	c, tenants := catalogue.New(n.header, slices.AppendSeq(make([]catalogue.Block, 0, len(n.blocks)), maps.Values(n.blocks))), []string{}
+	for i, b := range c.Blocks {
+		if b.Tenant != "" && (i == 0 || c.Blocks[i-1].Tenant != b.Tenant) {
+			tenants = append(tenants, b.Tenant)
+		}
+	}
+	err := each(ctx, tenants, func(ctx context.Context, tenant string) error {
+		return errors.Join(n.attribute(ctx, c.Of(tenant)), n.findCovers(ctx, c.Of(tenant)))
 	})
+	for _, b := range c.Blocks {
+		n.blocks[b.ID] = b
+	}
 	if err != nil {
 		return err
 	}
-	byTenant := map[uint64][]inventoried{}
-	for _, b := range n.blocks {
-		byTenant[b.tenant] = append(byTenant[b.tenant], b)
+	for id, l := range n.listed {
+		if _, known := n.blocks[id]; l.damaged && !l.marked && !known {
+			c.Damaged = append(c.Damaged, id)
+		}
 	}
-	n.counted.Store(&byTenant)
+	slices.SortFunc(c.Damaged, ulid.ULID.Compare)
+	n.counted.Store(c)
 	return nil
 }
+
+// Catalogue returns the result of the last Count, or nil.
+func (n *Inventory) Catalogue() *catalogue.Catalogue { return n.counted.Load() }
 
 // Clear forgets all blocks.
 func (n *Inventory) Clear() {
-	n.listed, n.blocks = nil, nil
+	n.listed, n.blocks, n.examined = nil, nil, nil
 	n.counted.Store(nil)
 }
 
-// Bytes returns the total size of a tenant's blocks as of the last Count, or nil if they have not
+// Bytes returns the total size of a tenant's live blocks as of the last Count, or nil if they have not
 // been counted.
 func (n *Inventory) Bytes(tenant string) *int64 {
 	_, sum, counted := n.EndingBy(map[string]int64{tenant: math.MaxInt64})
@@ -153,41 +199,27 @@ func (n *Inventory) Bytes(tenant string) *int64 {
 	return &sum
 }
 
-// EndingBy returns the number and size of the blocks that end at or before their tenant's limit, in
+// EndingBy returns the number and size of the live blocks that end at or before their tenant's limit, in
 // Unix milliseconds, as of the last Count.
 func (n *Inventory) EndingBy(limits map[string]int64) (blocks, bytes int64, counted bool) {
-	byTenant := n.counted.Load()
-	if byTenant == nil {
-		return 0, 0, false
-	}
+	c := n.Catalogue()
 	for tenant, limit := range limits {
-		for _, b := range (*byTenant)[xxhash.Sum64String(tenant)] {
-			if b.endMs <= limit {
-				blocks, bytes = blocks+1, bytes+b.bytes
-			}
-		}
+		more, size := c.Size(tenant, limit)
+		blocks, bytes = blocks+more, bytes+size
 	}
-	return blocks, bytes, true
+	return blocks, bytes, c != nil
 }
 
-// blocksOf returns a tenant's blocks as of the last Count. The caller must not modify the result.
-func (n *Inventory) blocksOf(tenant string) []inventoried {
-	if byTenant := n.counted.Load(); byTenant != nil {
-		return (*byTenant)[xxhash.Sum64String(tenant)]
-	}
-	return nil
-}
-
-// each calls f for every block, several at a time, until one call fails.
-func each(ctx context.Context, blocks []ulid.ULID, f func(context.Context, ulid.ULID) error) error {
+// each calls f for every element, several at a time, until one call fails.
+func each[T any](ctx context.Context, all []T, f func(context.Context, T) error) error {
 	work, ctx := errgroup.WithContext(ctx)
 	work.SetLimit(inventoryReaders)
-	for _, id := range blocks {
+	for _, one := range all {
 		work.Go(func() error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			return f(ctx, id)
+			return f(ctx, one)
 		})
 	}
 	return work.Wait()

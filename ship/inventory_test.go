@@ -4,10 +4,16 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
+
+var listingHeader = catalogue.Header{Labels: catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}}
 
 // Blocks are attributed to the tenant in their labels, regardless of who uploaded them, and each
 // meta.json is read once.
@@ -20,7 +26,7 @@ func TestInventoryCountsTheBlocksOfEachTenant(t *testing.T) {
 	must(t, os.Remove(filepath.Join(b.root, running.String(), metaName)))
 	must(t, os.WriteFile(filepath.Join(b.root, running.String(), indexName), []byte("x"), 0o600))
 
-	n := &Inventory{Bucket: b.bucket, TenantLabel: "tenant_id"}
+	n := &Inventory{Bucket: b.bucket, Header: listingHeader}
 	count := func() {
 		t.Helper()
 		must(t, n.List(t.Context()))
@@ -43,18 +49,22 @@ func TestInventoryCountsTheBlocksOfEachTenant(t *testing.T) {
 	want("b", folderSize(t, filepath.Join(b.root, second.String())))
 	want("c", 0)
 
+	var mu sync.Mutex
 	reads := []string{}
 	b.bucket.refuse = func(op, name string) error {
+		mu.Lock()
+		defer mu.Unlock()
 		reads = append(reads, op+" "+name)
 		return nil
 	}
 	must(t, os.RemoveAll(filepath.Join(b.root, first.String())))
 	count()
 	want("a", folderSize(t, filepath.Join(b.root, compacted.String())))
-	require.Equal(t, []string{"get " + running.String() + "/" + metaName}, reads, "only the running upload is read again")
+	require.ElementsMatch(t, []string{"get " + running.String() + "/" + metaName, "get " + damaged.String() + "/" + metaName}, reads, "only unreadable blocks are read again")
+	require.Equal(t, []ulid.ULID{damaged}, n.Catalogue().Damaged)
 	b.bucket.refuse = nil
 
-	n.TenantLabel = "team"
+	n.Header.Labels.Tenant = "team"
 	count()
 	want("a", 0)
 	n.Clear()

@@ -207,6 +207,14 @@ func (b *MonitoredBucket) Iter(ctx context.Context, dir string, f func(string) e
 	return b.Timed.Iter(ctx, dir, f, opts...)
 }
 
+// IterWithAttributes implements objstore.Bucket.
+func (b *MonitoredBucket) IterWithAttributes(ctx context.Context, dir string, f func(objstore.IterObjectAttributes) error, opts ...objstore.IterOption) error {
+	if err := b.checkIdentity(ctx); err != nil {
+		return err
+	}
+	return b.Timed.IterWithAttributes(ctx, dir, f, opts...)
+}
+
 // Get implements objstore.Bucket.
 func (b *MonitoredBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	if err := b.admit(ctx); err != nil {

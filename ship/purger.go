@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 )
@@ -29,9 +28,6 @@ type Purger struct {
 	// Inventory holds the listing of the bucket's blocks. The listing must have been taken after
 	// the tenants were deleted.
 	Inventory *Inventory
-	// ReplicaLabel is the name of the external label that identifies the replica that uploaded a
-	// block.
-	ReplicaLabel string
 	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 
@@ -88,7 +84,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 	// record the end of an upload.
 	arriving := map[ulid.ULID]bool{}
 	for id := range known.ended {
-		if !p.Inventory.has(id) && !of.Again && p.now().Sub(id.Timestamp()) < maxUploadAge {
+		if _, listed := p.Inventory.listed[id]; !listed && !of.Again && p.now().Sub(id.Timestamp()) < maxUploadAge {
 			arriving[id] = slices.Contains(known.uploading, id)
 			blocks = append(blocks, id)
 		}
@@ -135,13 +131,13 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 
 // candidates returns the listed blocks that may belong to the tenant.
 func (p *Purger) candidates(of Purge, known recordedBlocks) []ulid.ULID {
-	tenant := xxhash.Sum64String(of.Tenant)
 	var out []ulid.ULID
-	for _, id := range p.Inventory.listed {
-		if b, seen := p.Inventory.blocks[id]; !seen || b.tenant == tenant || known.ended[id] {
+	for id, l := range p.Inventory.listed {
+		if b, seen := p.Inventory.blocks[id]; !seen || !l.read || b.Tenant == of.Tenant || known.ended[id] {
 			out = append(out, id)
 		}
 	}
+	slices.SortFunc(out, ulid.ULID.Compare)
 	return out
 }
 
@@ -156,27 +152,24 @@ const (
 
 // classify classifies a block by its owner, and also returns its replica label.
 func (p *Purger) classify(ctx context.Context, id ulid.ULID, of Purge, known recordedBlocks) (verdict, string, error) {
+	m, err := p.Inventory.read(ctx, id)
 	switch {
+	case err != nil, known.live[id]:
+		return foreign, "", err
+	case m.Sources == 0 && known.ended[id] && (!known.imported[id] || slices.Contains(known.uploading, id)):
+		return ours, "", nil // an unfinished upload
+	case m.Tenant != of.Tenant: // an operator can upload a recorded block again for another tenant
+		return foreign, "", nil
 	case known.ended[id]:
 		return ours, "", nil
-	case known.live[id]:
-		return foreign, "", nil
 	}
-	m, err := p.Inventory.read(ctx, id)
-	if err != nil || m.Thanos.Labels[p.Inventory.TenantLabel] != of.Tenant {
-		return foreign, "", err
-	}
-	replica := m.Thanos.Labels[p.ReplicaLabel]
-	claimed := replica != "" && (replica == p.Uploads.Cluster() || slices.Contains(of.Replicas, replica)) && of.covers(id, m.Compaction.Sources)
-	return classifySources(m.Compaction.Sources, known, claimed), replica, nil
+	claimed := m.Replica != "" && (m.Replica == p.Uploads.Cluster() || slices.Contains(of.Replicas, m.Replica)) && of.covers(m.SourceIDs)
+	return classifySources(m.SourceIDs, known, claimed), m.Replica, nil
 }
 
 // covers reports whether all blocks from which a block was compacted predate the tenant's deletion.
 // Labels cannot decide this, because a newer tenant of the same name has the same labels.
-func (of Purge) covers(id ulid.ULID, sources []ulid.ULID) bool {
-	if len(sources) == 0 {
-		sources = []ulid.ULID{id}
-	}
+func (of Purge) covers(sources []ulid.ULID) bool {
 	return of.Since.IsZero() || !slices.ContainsFunc(sources, func(s ulid.ULID) bool { return s.Timestamp().After(of.Since) })
 }
 

@@ -21,7 +21,7 @@ func purging(t *testing.T) (*bed, *Purger) {
 	t.Helper()
 	b := newBed(t, "a", "b")
 	b.shipper.cfg.Uploads = &Uploads{Bucket: b.bucket, Cluster: func() string { return "c1" }, Store: "s1"}
-	return b, &Purger{Bucket: b.bucket, Uploads: b.shipper.cfg.Uploads, Inventory: &Inventory{Bucket: b.bucket, TenantLabel: "tenant_id"}, ReplicaLabel: "receive_replica"}
+	return b, &Purger{Bucket: b.bucket, Uploads: b.shipper.cfg.Uploads, Inventory: &Inventory{Bucket: b.bucket, Header: listingHeader}}
 }
 
 // put writes a block's meta.json to the bucket, as the Compactor or another cluster would.
@@ -132,7 +132,7 @@ func TestAnInterruptedPurgeContinues(t *testing.T) {
 	b.bucket.refuse = nil
 	// Another node, which has not listed the bucket yet, continues marking the tenant's blocks for
 	// deletion.
-	p = &Purger{Bucket: b.bucket, Uploads: p.Uploads, Inventory: &Inventory{Bucket: b.bucket, TenantLabel: "tenant_id"}, ReplicaLabel: "receive_replica"}
+	p = &Purger{Bucket: b.bucket, Uploads: p.Uploads, Inventory: &Inventory{Bucket: b.bucket, Header: listingHeader}}
 	got, err := p.run(t, Purge{Tenant: "a", Through: 7}, nil)
 	must(t, err)
 	if got.Marked != 3 || got.New != 3 {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // Expiry selects the blocks of a tenant that are past its bucket retention.
@@ -36,13 +38,13 @@ var farFuture = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 // makes no requests unless a block has expired since the previous call.
 func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error) {
 	limit := of.Limit(farFuture)
-	var due []inventoried
+	var due []catalogue.Block
 	var ids []ulid.ULID
-	for _, b := range p.Inventory.blocksOf(of.Tenant) {
-		switch marked, checked := p.checked[b.id]; {
-		case !hasExpired(b.endMs, limit):
+	for _, b := range p.Inventory.Catalogue().Of(of.Tenant) {
+		switch marked, checked := p.checked[b.ID]; {
+		case !hasExpired(b.MaxTime, limit):
 		case !checked:
-			due, ids = append(due, b), append(ids, b.id)
+			due, ids = append(due, b), append(ids, b.ID)
 		case !marked:
 			out.LeftAlone++
 		}
@@ -63,10 +65,10 @@ func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error)
 	}
 	err = each(ctx, ids, func(ctx context.Context, id ulid.ULID) error {
 		m, err := p.Inventory.read(ctx, id)
-		if err != nil || m.Thanos.Labels[p.Inventory.TenantLabel] != of.Tenant || !hasExpired(m.MaxTime, of.Limit(bucketTime)) {
+		if err != nil || m.Tenant != of.Tenant || !hasExpired(m.MaxTime, of.Limit(bucketTime)) {
 			return err
 		}
-		own, fresh := classifySources(sourcesOf(id, m), known, p.hasClusterLabel(m)) == ours, false
+		own, fresh := classifySources(m.SourceIDs, known, p.hasClusterLabel(m)) == ours, false
 		if own {
 			if _, fresh, err = p.mark(ctx, id, "past the bucket_retention of tenant "+of.Tenant, false); err != nil {
 				return fmt.Errorf("mark block %s: %w", id, err)
@@ -88,9 +90,8 @@ func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error)
 // hasExpired reports whether a block ended by the limit. A block without an end never expires.
 func hasExpired(endMs, limitMs int64) bool { return endMs > 0 && endMs <= limitMs }
 
-func (p *Purger) hasClusterLabel(m Meta) bool {
-	replica := m.Thanos.Labels[p.ReplicaLabel]
-	return replica != "" && replica == p.Uploads.Cluster()
+func (p *Purger) hasClusterLabel(m catalogue.Meta) bool {
+	return m.Replica != "" && m.Replica == p.Uploads.Cluster()
 }
 
 // bucketTime returns the modification time that the bucket gives to a new object. It is independent
@@ -115,9 +116,9 @@ func monthOf(name string) (begin, end time.Time, ok bool) {
 }
 
 // mayList reports whether an upload record may list a source of one of the blocks.
-func mayList(name string, blocks []inventoried) bool {
+func mayList(name string, blocks []catalogue.Block) bool {
 	begin, end, ok := monthOf(name)
-	return !ok || slices.ContainsFunc(blocks, func(b inventoried) bool { return b.firstMs < end.UnixMilli() && begin.UnixMilli() <= b.lastMs })
+	return !ok || slices.ContainsFunc(blocks, func(b catalogue.Block) bool { return b.FirstMs < end.UnixMilli() && begin.UnixMilli() <= b.LastMs })
 }
 
 // RecordImports adds to the upload records the blocks that an operator imported for a tenant with
@@ -125,16 +126,16 @@ func mayList(name string, blocks []inventoried) bool {
 // and only the records then show that the compacted blocks belong to this cluster.
 func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation uint64) error {
 	var examined, sources []ulid.ULID
-	for _, b := range p.Inventory.blocksOf(tenant) {
-		if !b.external || p.imports[b.id] {
+	for _, b := range p.Inventory.Catalogue().Of(tenant) {
+		if !b.External || p.imports[b.ID] {
 			continue
 		}
-		m, err := p.Inventory.read(ctx, b.id)
+		m, err := p.Inventory.read(ctx, b.ID)
 		if err != nil {
 			return err
 		}
-		if examined = append(examined, b.id); m.Thanos.Labels[p.Inventory.TenantLabel] == tenant && p.hasClusterLabel(m) {
-			sources = append(sources, sourcesOf(b.id, m)...)
+		if examined = append(examined, b.ID); m.Tenant == tenant && p.hasClusterLabel(m) {
+			sources = append(sources, m.SourceIDs...)
 		}
 	}
 	own := *p.Uploads
@@ -153,7 +154,10 @@ func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation u
 
 // Recheck forgets which blocks Expire and RecordImports have examined. This releases the entries of
 // deleted blocks, and finds blocks whose upload was recorded late.
-func (p *Purger) Recheck() { p.checked, p.imports = nil, nil }
+func (p *Purger) Recheck() {
+	p.checked, p.imports = nil, nil
+	clear(p.Inventory.examined)
+}
 
 // recordGracePeriod is how long an upload record is kept at least after its month has ended,
 // because the blocks that it lists may still be uploading.
@@ -169,7 +173,7 @@ func (p *Purger) PruneRecords(ctx context.Context, now time.Time) error {
 	var unused []string
 	err := p.Bucket.Iter(ctx, folder, func(name string) error {
 		tenant, _, _ := strings.Cut(strings.TrimPrefix(name, folder), "/")
-		if _, end, ok := monthOf(name); ok && now.Sub(end) > recordGracePeriod && !mayList(name, p.Inventory.blocksOf(tenant)) {
+		if _, end, ok := monthOf(name); ok && now.Sub(end) > recordGracePeriod && !mayList(name, p.Inventory.Catalogue().Of(tenant)) {
 			unused = append(unused, name)
 		}
 		return nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -37,7 +38,11 @@ type Uploads struct {
 const (
 	uploadsPrefix = "muster/uploads/"
 	monthLayout   = "2006-01"
+	// importInfix is part of the store's name in the records of imported blocks.
+	importInfix = "-import"
 )
+
+var errBadRecord = errors.New("corrupt upload record")
 
 // uploadRecord is the object that lists one store's blocks for one tenant and month.
 type uploadRecord struct {
@@ -110,16 +115,28 @@ func (u *Uploads) read(ctx context.Context, name string) (r uploadRecord, err er
 		return r, err
 	}
 	if err := json.Unmarshal(data, &r); err != nil {
-		return r, fmt.Errorf("read %s: %w: if the error persists, delete this upload record; `muster tenant delete` then needs --replicas to delete the blocks that it listed", name, err)
+		return r, fmt.Errorf("%w %s: %w: if the error persists, delete this upload record; `muster tenant delete` then needs --replicas to delete the blocks that it listed", errBadRecord, name, err)
 	}
 	return r, nil
 }
 
 // recordedBlocks holds the blocks that this cluster has created for one tenant name.
 type recordedBlocks struct {
-	ended     map[ulid.ULID]bool // blocks of deleted tenants with this name
-	uploading []ulid.ULID        // blocks of deleted tenants whose upload may be in progress
-	live      map[ulid.ULID]bool // blocks of newer tenants with the same name
+	ended     map[ulid.ULID]bool   // blocks of deleted tenants with this name
+	uploading []ulid.ULID          // blocks of deleted tenants whose upload may be in progress
+	live      map[ulid.ULID]bool   // blocks of newer tenants with the same name
+	owner     map[ulid.ULID]uint64 // the newest incarnation that has recorded each block
+	imported  map[ulid.ULID]bool
+}
+
+// ownerOf returns the incarnation that has recorded all sources, or 0, and whether it imported any.
+func (r recordedBlocks) ownerOf(sources []ulid.ULID) (owner uint64, imported bool) {
+	for _, id := range sources {
+		if owner, imported = r.owner[id], imported || r.imported[id]; owner != r.owner[sources[0]] {
+			return 0, false
+		}
+	}
+	return owner, imported
 }
 
 // of reads the records of which blocks each store has uploaded for a tenant.
@@ -129,7 +146,7 @@ func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (record
 
 // readRecords is like the of method, but reads only the records whose object names match keep.
 func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64, keep func(name string) bool) (recordedBlocks, error) {
-	m := recordedBlocks{ended: map[ulid.ULID]bool{}, live: map[ulid.ULID]bool{}}
+	m := recordedBlocks{ended: map[ulid.ULID]bool{}, live: map[ulid.ULID]bool{}, owner: map[ulid.ULID]uint64{}, imported: map[ulid.ULID]bool{}}
 	err := u.walk(ctx, tenant, func(incarnation uint64, name string) error {
 		if !keep(name) {
 			return nil
@@ -138,13 +155,15 @@ func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64
 		if err != nil {
 			return err
 		}
-		into := m.live
+		into, imported := m.live, strings.Contains(path.Base(path.Dir(name)), importInfix)
 		if incarnation <= through {
 			into = m.ended
 			m.uploading = append(m.uploading, r.Uploading...)
 		}
 		for _, id := range r.Blocks {
-			into[id] = true
+			if into[id], m.owner[id] = true, max(m.owner[id], incarnation); imported {
+				m.imported[id] = true
+			}
 		}
 		return nil
 	})

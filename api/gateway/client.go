@@ -9,13 +9,13 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // DefaultTimeout is half of the default query timeout, so that a query can still return a partial
@@ -32,6 +32,8 @@ type Config struct {
 	Timeout time.Duration
 	// AllClusters also reads the blocks that other muster clusters have built in the same bucket.
 	AllClusters bool
+	// Catalogue is nil if this node has no bucket.
+	Catalogue *catalogue.Cache
 	// Busy reports whether queries are queued on this node. Reads then give up early on a gateway
 	// that responds to no read, and so free their places. It may be nil.
 	Busy   func() bool
@@ -44,16 +46,14 @@ type Config struct {
 type Client struct {
 	shards      [][]*endpoint
 	allClusters bool
+	catalogue   *catalogue.Cache
 }
-
-// ReadsAllClusters returns Config.AllClusters.
-func (c *Client) ReadsAllClusters() bool { return c.allClusters }
 
 // New returns a client, which connects on first use. The caller must close it.
 func New(cfg Config) (*Client, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	c, m := &Client{shards: make([][]*endpoint, len(cfg.Shards)), allClusters: cfg.AllClusters}, newMetrics(cfg.Reg)
+	c, m := &Client{shards: make([][]*endpoint, len(cfg.Shards)), allClusters: cfg.AllClusters, catalogue: cfg.Catalogue}, newMetrics(cfg.Reg)
 	for i, addresses := range cfg.Shards {
 		for _, address := range addresses {
 			e, err := newEndpoint(address, cfg, m)
@@ -116,44 +116,7 @@ type abortError struct{ error }
 func (e abortError) Unwrap() error { return e.error }
 
 // read is one request to a gateway. It calls received with the size in bytes of each message.
-type read func(ctx context.Context, e *endpoint, received func(bytes int)) error
-
-// eachShard runs a read on all shards concurrently. If a gateway fails, the read runs again on
-// another gateway of its shard, so it must tolerate receiving data twice.
-func (c *Client) eachShard(ctx context.Context, method string, r read) error {
-	errs := make([]error, len(c.shards))
-	var reads sync.WaitGroup
-	for i, shard := range c.shards {
-		reads.Go(func() { errs[i] = tryEach(ctx, byPreference(shard), method, r) })
-	}
-	reads.Wait()
-	var texts []string
-	for _, err := range errs {
-		if errors.As(err, new(abortError)) {
-			return err
-		}
-		if err != nil {
-			texts = append(texts, err.Error())
-		}
-	}
-	if len(texts) > 0 {
-		return cmp.Or(ctx.Err(), errors.New(strings.Join(texts, "; ")))
-	}
-	return nil
-}
-
-// tryEach runs a read on one gateway after the other, until it succeeds.
-func tryEach(ctx context.Context, shard []*endpoint, method string, r read) error {
-	var texts []string
-	for _, e := range shard {
-		err := e.call(ctx, method, r)
-		if err == nil || ctx.Err() != nil || errors.As(err, new(abortError)) {
-			return err
-		}
-		texts = append(texts, fmt.Sprintf("the Store Gateway %s failed: %v", e.address, err))
-	}
-	return errors.New(strings.Join(texts, "; "))
-}
+type read func(ctx context.Context, received func(bytes int)) error
 
 // byPreference returns the gateways of a shard, in random order, with the suspect gateways last.
 func byPreference(shard []*endpoint) []*endpoint {

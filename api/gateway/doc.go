@@ -1,16 +1,18 @@
-// Package gateway reads one tenant's blocks in the bucket through Thanos Store Gateways.
+// Package gateway reads one tenant's blocks in the bucket through Thanos Store Gateways, and proves that
+// it has read all of them.
 //
-// A shard is a list of Store Gateways that serve the same blocks. A read goes to every shard, and
-// succeeds only if one gateway of each shard sends a complete response (client.go). The responses
-// may overlap and may be in any order.
+// A gateway omits the blocks that it has not loaded without an error. A read therefore has these steps:
 //
-// Every request selects blocks by their external tenant label, so the tenant's matchers cannot
-// reach other blocks (selection.go). Uploads rename a series' own tenant and replica labels, and
-// reads restore them (renamed.go). Only raw samples are read; Client.OnlyDownsampled detects
-// times for which the bucket has none.
+//  1. Select the blocks that the catalogue requires (plan.go). If there are none, stop.
+//  2. Ask the gateways for their blocks and their time range (view.go).
+//  3. Replace each absent block with blocks that have the same compaction sources (cover.go).
+//  4. Read the blocks by their IDs (read.go).
+//  5. Repeat step 2. If a block has disappeared, start again once.
 //
-// The client polls each gateway's Info service, for the cluster status and for the time ranges of
-// the tenants' blocks (inventory.go). It cancels the reads of a gateway that hangs (endpoint.go).
+// A shard is a list of gateways that serve the same blocks, of which a read normally uses one. The
+// responses may overlap and may be in any order. Uploads rename a series' own tenant and replica labels,
+// and reads restore them (renamed.go).
 //
-// Package prom decides which times to read here, and merges the result with the members' series.
+// The client polls each gateway's health for the cluster status, and cancels the reads of a gateway that
+// hangs (endpoint.go). Package prom merges the result with the members' series.
 package gateway

@@ -17,18 +17,19 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	protocodec "google.golang.org/grpc/encoding/proto"
+	health "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/cluster/network"
-	"github.com/muster-metrics/muster/proto/infopb"
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
 const (
 	pollInterval  = 10 * time.Second
 	retryInterval = time.Second // between polls, and between connection attempts, while a gateway fails
+	infoInterval  = 5 * time.Minute
 	pollTimeout   = 10 * time.Second
 	// stallTimeout is how long a gateway may respond to no read at all before it counts as stalled.
 	stallTimeout = 10 * time.Second
@@ -36,13 +37,10 @@ const (
 	stallMemory = 30 * time.Second
 	// watchInterval is how often a running read checks whether to give up.
 	watchInterval = time.Second
-	// maxMessageBytes fits a series with ten years of samples at an interval of 15s.
-	maxMessageBytes = 64 << 20
+	// freeMessageBytes is the size up to which a message needs no reservation. It fits a series with ten
+	// years of samples at an interval of 15s.
+	freeMessageBytes = 64 << 20
 )
-
-// errNotGateway is returned for an address that serves another Thanos component. Other components
-// ignore the block matchers that separate the tenants, or do not read the bucket.
-var errNotGateway = errors.New("not a Store Gateway")
 
 var errPollTimeout = fmt.Errorf("no response for %s", pollTimeout)
 
@@ -53,14 +51,15 @@ type endpoint struct {
 	conn    *grpc.ClientConn
 	store   storepb.StoreClient
 	metrics *metrics
-	polled  chan struct{} // closed after the first poll
+
+	connections atomic.Int64              // number of connection attempts
+	served      atomic.Pointer[timeRange] // nil before the first response
 
 	mu           sync.Mutex
 	pollErr      error
 	failingSince time.Time
-	inventory    *inventory // from the latest successful poll; nil before the first
-	silentSince  time.Time  // start of the first read since the gateway's last response; zero if there is none
-	lastWait     time.Time  // latest time at which a read was waiting for a response
+	silentSince  time.Time // start of the first read since the gateway's last response; zero if there is none
+	lastWait     time.Time // latest time at which a read was waiting for a response
 }
 
 func newEndpoint(address string, cfg Config, m *metrics) (*endpoint, error) {
@@ -68,23 +67,27 @@ func newEndpoint(address string, cfg Config, m *metrics) (*endpoint, error) {
 	if cfg.TLS != nil {
 		security = credentials.NewTLS(cfg.TLS)
 	}
-	retry := cfg.Timing.Interval(retryInterval)
+	e, retry := &endpoint{address: address, cfg: cfg, metrics: m}, cfg.Timing.Interval(retryInterval)
 	conn, err := grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(security), grpc.WithNoProxy(),
-		grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) { return network.Dial(ctx, "tcp", to) }),
+		grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+			e.connections.Add(1)
+			return network.Dial(ctx, "tcp", to)
+		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{BaseDelay: retry / 10, Multiplier: 2, Jitter: 0.2, MaxDelay: retry}, MinConnectTimeout: pollTimeout,
 		}),
 		// gRPC servers refuse more frequent pings. The timeout also applies to unacknowledged TCP
 		// segments, so the polls detect a machine that has vanished.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 6 * time.Minute, Timeout: 2 * pollTimeout}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.ForceCodecV2(codec{encoding.GetCodecV2(protocodec.Name)})),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(freeMessageBytes), grpc.ForceCodecV2(codec{encoding.GetCodecV2(protocodec.Name)})),
 	)
 	if err != nil {
 		return nil, err
 	}
 	m.add(address)
-	return &endpoint{address: address, cfg: cfg, conn: conn, store: storepb.NewStoreClient(conn), metrics: m, polled: make(chan struct{})}, nil
+	e.conn, e.store = conn, storepb.NewStoreClient(conn)
+	return e, nil
 }
 
 // codec wraps the protobuf codec to decode messages with their generated code, which is faster.
@@ -100,16 +103,14 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return m.UnmarshalVT(buf.ReadOnlyData())
 }
 
-// poll calls the gateway's Info service periodically until ctx is canceled.
+// poll checks the gateway's health periodically until ctx is canceled.
 func (e *endpoint) poll(ctx context.Context) {
-	for first := true; ; first = false {
-		info, err := e.fetchInfo(ctx)
+	for {
+		err := e.checkHealth(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		if e.recordPoll(info, err); first {
-			close(e.polled)
-		}
+		e.recordPoll(err)
 		wait := pollInterval
 		if err != nil {
 			wait = retryInterval
@@ -122,24 +123,30 @@ func (e *endpoint) poll(ctx context.Context) {
 	}
 }
 
-func (e *endpoint) fetchInfo(ctx context.Context) (*infopb.InfoResponse, error) {
+// checkHealth calls gRPC's health service. It calls the Info service only to identify a new connection's
+// peer, and every infoInterval for nodes without a catalogue.
+func (e *endpoint) checkHealth(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	info, err := infopb.NewInfoClient(e.conn).Info(ctx, &infopb.InfoRequest{})
-	switch {
-	case status.Code(err) == codes.DeadlineExceeded:
-		return nil, errPollTimeout
-	case err != nil:
-		return nil, errors.New(status.Convert(err).Message())
-	case info.GetComponentType() != "store":
-		return nil, fmt.Errorf("%w: the address serves a component of type %q; give the --grpc-address of `thanos store`", errNotGateway, info.GetComponentType())
-	case info.GetStore() == nil:
-		return nil, errors.New("it has not loaded the bucket yet")
+	resp, err := health.NewHealthClient(e.conn).Check(ctx, &health.HealthCheckRequest{})
+	switch r := e.served.Load(); {
+	case err != nil && status.Code(err) != codes.Unimplemented:
+	case resp.GetStatus() == health.HealthCheckResponse_NOT_SERVING:
+		return errNotLoaded
+	case r == nil || r.connection != e.connections.Load() || e.cfg.Catalogue == nil && time.Since(r.at) >= infoInterval:
+		_, err = e.fetchRange(ctx)
+	default:
+		return nil
 	}
-	return info, nil
+	if s, ok := status.FromError(err); s.Code() == codes.DeadlineExceeded {
+		return errPollTimeout
+	} else if ok && err != nil {
+		return errors.New(s.Message())
+	}
+	return err
 }
 
-func (e *endpoint) recordPoll(info *infopb.InfoResponse, err error) {
+func (e *endpoint) recordPoll(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	switch {
@@ -151,7 +158,7 @@ func (e *endpoint) recordPoll(info *infopb.InfoResponse, err error) {
 	}
 	up := 0.0
 	if e.pollErr = err; err == nil {
-		e.inventory, up = &inventory{info: info}, 1
+		up = 1
 	}
 	e.metrics.up.WithLabelValues(e.address).Set(up)
 }
@@ -195,7 +202,7 @@ func (e *endpoint) call(parent context.Context, method string, r read) error {
 	start := time.Now()
 	err := e.status().Err
 	if !errors.Is(err, errNotGateway) {
-		err = e.watched(parent, r)
+		err = e.watched(parent, method != methodBlocks, r)
 	}
 	result := resultSuccess
 	switch {
@@ -213,8 +220,9 @@ func (e *endpoint) call(parent context.Context, method string, r read) error {
 	return err
 }
 
-// watched runs a read while a goroutine watches for how long the gateway has sent nothing.
-func (e *endpoint) watched(parent context.Context, r read) error {
+// watched runs a read while a goroutine watches for how long the gateway has sent nothing. A gateway
+// whose bucket hangs still lists its blocks, so only a response with data ends a stall.
+func (e *endpoint) watched(parent context.Context, readsData bool, r read) error {
 	limit := e.cfg.Timeout
 	if deadline, ok := parent.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/4*3) // leave time for a partial result
@@ -226,18 +234,22 @@ func (e *endpoint) watched(parent context.Context, r read) error {
 		watching     sync.WaitGroup
 		hung         error
 	)
-	e.noteWaiting()
+	responded := func() {}
+	if readsData {
+		responded = e.noteResponse
+		e.noteWaiting()
+	}
 	watching.Go(func() {
 		defer cancel()
 		hung = e.watch(ctx, limit, func() time.Duration { return time.Since(start) - time.Duration(lastMessage.Load()) })
 	})
-	err := r(ctx, e, func(n int) {
+	err := r(ctx, func(n int) {
 		lastMessage.Store(int64(time.Since(start)))
 		bytes.Add(float64(n))
-		e.noteResponse()
+		responded()
 	})
 	if ctx.Err() == nil {
-		e.noteResponse()
+		responded()
 	}
 	cancel()
 	watching.Wait()

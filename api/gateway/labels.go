@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -41,15 +42,19 @@ func (w *stringSet) add(more ...string) error {
 // The result is sorted. If Labels fails, it also returns the strings that it has received.
 func (c *Client) Labels(ctx context.Context, s Selection, name string) ([]string, error) {
 	w := &stringSet{charge: s.Charge, all: map[string]bool{}}
-	err := c.collect(ctx, s, name, w)
+	method := methodLabelValues
+	if name == "" {
+		method = methodLabelNames
+	}
+	err := c.read(ctx, s, method, func(ctx context.Context, r request) error { return r.collect(ctx, name, w) })
 	return slices.Sorted(maps.Keys(w.all)), err
 }
 
 // collect adds the label names or values to w. Where uploads may have renamed a label, it lists the
 // series, because only their other labels reveal the original name.
-func (c *Client) collect(ctx context.Context, s Selection, name string, w *stringSet) error {
+func (r request) collect(ctx context.Context, name string, w *stringSet) error {
 	fromSeries := func(inBlock ...*labels.Matcher) error {
-		return c.eachSeries(ctx, s, inBlock, true, func(ls labels.Labels, _ []Chunk) error {
+		return r.eachSeries(ctx, inBlock, true, func(ls labels.Labels, _ []Chunk) error {
 			if name != "" {
 				return w.add(ls.Get(name))
 			}
@@ -58,78 +63,57 @@ func (c *Client) collect(ctx context.Context, s Selection, name string, w *strin
 			return w.add(names...)
 		})
 	}
-	if s.Tenant.mayBeRenamed(name) {
-		s.Matchers = slices.Concat(s.Matchers, exported.Having(name))
+	if r.Tenant.mayBeRenamed(name) {
+		r.Matchers = slices.Concat(r.Matchers, exported.Having(name))
 	}
-	if slices.ContainsFunc(s.Matchers, func(m *labels.Matcher) bool { return s.Tenant.mayBeRenamed(m.Name) }) {
+	if slices.ContainsFunc(r.Matchers, func(m *labels.Matcher) bool { return r.Tenant.mayBeRenamed(m.Name) }) {
 		return fromSeries()
 	}
-	err := c.list(ctx, s, name, w)
-	if name != "" {
-		return err
-	}
-	for _, renamed := range s.Tenant.dropRenamed(w) {
-		if err == nil {
-			err = fromSeries(exported.Having(renamed)...)
+	found, err := r.list(ctx, name)
+	if name == "" {
+		for _, one := range found {
+			if err == nil && r.Tenant.mayBeRenamed(one) && !slices.Contains(r.Tenant.added(), one) {
+				err = fromSeries(exported.Having(one)...)
+			}
 		}
+		found = slices.DeleteFunc(found, r.Tenant.mayBeRenamed)
+	}
+	if err := w.add(found...); err != nil {
+		return abortError{err}
 	}
 	return err
 }
 
-// dropRenamed removes the external and the exported_ labels from a set of label names, and returns
-// the exported_ labels.
-func (t Tenant) dropRenamed(w *stringSet) (renamed []string) {
-	for found := range w.all {
-		if t.mayBeRenamed(found) {
-			if delete(w.all, found); !slices.Contains(t.added(), found) {
-				renamed = append(renamed, found)
-			}
-		}
-	}
-	return renamed
-}
-
-// list adds the label names or values that the gateways list for the selection to w.
-func (c *Client) list(ctx context.Context, s Selection, name string, w *stringSet) error {
-	if s.minTime() > s.MaxTime {
-		return nil
-	}
-	ms, method := s.Matchers, methodLabelValues
-	if len(ms) > 0 || s.Tenant.NotBefore != 0 {
+// list returns the label names or values that the gateway lists. A warning is an error.
+func (r request) list(ctx context.Context, name string) (found []string, _ error) {
+	ms, limit := r.Matchers, grpc.MaxCallRecvMsgSize(r.maxBytes)
+	if len(ms) > 0 || r.hides {
 		ms = withName(ms)
 	}
+	var warnings []string
 	if name == "" {
-		method = methodLabelNames
+		resp, err := r.store.LabelNames(ctx, &storepb.LabelNamesRequest{
+			Start: r.period.Begin, End: r.period.End, Matchers: r.Tenant.matchers(ms), Hints: r.hints("LabelNamesRequestHints"),
+			PartialResponseDisabled: true, PartialResponseStrategy: storepb.PartialResponseStrategy_ABORT,
+		}, limit)
+		if err != nil {
+			return nil, err
+		}
+		found, warnings = resp.GetNames(), resp.GetWarnings()
+		r.received(resp.SizeVT())
+	} else {
+		resp, err := r.store.LabelValues(ctx, &storepb.LabelValuesRequest{
+			Start: r.period.Begin, End: r.period.End, Matchers: r.Tenant.matchers(ms), Hints: r.hints("LabelValuesRequestHints"),
+			PartialResponseDisabled: true, PartialResponseStrategy: storepb.PartialResponseStrategy_ABORT, Label: name, Limit: int64(r.Limit),
+		}, limit)
+		if err != nil {
+			return nil, err
+		}
+		found, warnings = resp.GetValues(), resp.GetWarnings()
+		r.received(resp.SizeVT())
 	}
-	return c.eachShard(ctx, method, func(ctx context.Context, e *endpoint, received func(int)) error {
-		var found, warnings []string
-		if name == "" {
-			resp, err := e.store.LabelNames(ctx, &storepb.LabelNamesRequest{
-				Start: s.minTime(), End: s.MaxTime, Matchers: s.Tenant.matchers(ms), Hints: s.Tenant.hints("LabelNamesRequestHints"),
-				PartialResponseDisabled: true, PartialResponseStrategy: storepb.PartialResponseStrategy_ABORT,
-			})
-			if err != nil {
-				return err
-			}
-			found, warnings = resp.GetNames(), resp.GetWarnings()
-			received(resp.SizeVT())
-		} else {
-			resp, err := e.store.LabelValues(ctx, &storepb.LabelValuesRequest{
-				Start: s.minTime(), End: s.MaxTime, Matchers: s.Tenant.matchers(ms), Hints: s.Tenant.hints("LabelValuesRequestHints"),
-				PartialResponseDisabled: true, PartialResponseStrategy: storepb.PartialResponseStrategy_ABORT, Label: name, Limit: int64(s.Limit),
-			})
-			if err != nil {
-				return err
-			}
-			found, warnings = resp.GetValues(), resp.GetWarnings()
-			received(resp.SizeVT())
-		}
-		if err := w.add(found...); err != nil {
-			return abortError{err}
-		}
-		if len(warnings) > 0 {
-			return errors.New(warnings[0])
-		}
-		return nil
-	})
+	if len(warnings) > 0 {
+		return found, errors.New(warnings[0])
+	}
+	return found, nil
 }

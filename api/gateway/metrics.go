@@ -8,6 +8,7 @@ import (
 // Values of the labels method and result.
 const (
 	methodSeries, methodLabelNames, methodLabelValues = "series", "label_names", "label_values"
+	methodBlocks                                      = "blocks"
 	resultSuccess, resultError, resultCanceled        = "success", "error", "canceled"
 )
 
@@ -40,7 +41,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 func (m *metrics) add(address string) {
 	m.up.WithLabelValues(address)
 	m.bytes.WithLabelValues(address)
-	for _, method := range []string{methodSeries, methodLabelNames, methodLabelValues} {
+	for _, method := range []string{methodSeries, methodLabelNames, methodLabelValues, methodBlocks} {
 		m.seconds.WithLabelValues(method)
 		for _, result := range []string{resultSuccess, resultError, resultCanceled} {
 			m.requests.WithLabelValues(address, method, result)

@@ -31,14 +31,14 @@ func (t Tenant) mayBeRenamed(name string) bool {
 // restore reverses the renaming in the labels of a series without external labels. A series that
 // was written with exported_tenant_id is stored like a series that was written with tenant_id, so
 // Selection.WroteAs decides between the two.
-func (s Selection) restore(ls labels.Labels) labels.Labels {
-	names := s.Tenant.added()
+func (r request) restore(ls labels.Labels) labels.Labels {
+	names := r.Tenant.added()
 	for _, original := range slices.Backward(names) {
 		last := ""
 		for name := names.After(original); ls.Has(name); name = names.After(name) {
 			last = name
 		}
-		if value := ls.Get(last); last != "" && !s.WroteAs(original, last, ls) {
+		if value := ls.Get(last); last != "" && !r.WroteAs(original, last, ls) {
 			ls = labels.NewBuilder(ls).Del(last).Set(original, value).Labels()
 		}
 	}

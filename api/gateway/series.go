@@ -6,19 +6,16 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/proto/field"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -54,7 +51,7 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 	sorted := func() []*Series {
 		return slices.SortedFunc(maps.Values(found), func(a, b *Series) int { return labels.Compare(a.Labels, b.Labels) })
 	}
-	err := c.eachSeries(ctx, s, nil, skipChunks, func(ls labels.Labels, more []Chunk) error {
+	take := func(ls labels.Labels, more []Chunk) error {
 		mu.Lock()
 		defer mu.Unlock()
 		one, size, inHeap := found[string(tsdb.LabelBytes(ls))], int64(0), true
@@ -82,23 +79,24 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 			}
 		}
 		return nil
-	})
+	}
+	err := c.read(ctx, s, methodSeries, func(ctx context.Context, r request) error { return r.eachSeries(ctx, nil, skipChunks, take) })
 	return sorted(), err
 }
 
 // eachSeries calls take for each selected series whose labels in the block also match inBlock. The
-// calls are concurrent, and may repeat a series.
-func (c *Client) eachSeries(ctx context.Context, s Selection, inBlock []*labels.Matcher, skipChunks bool, take func(labels.Labels, []Chunk) error) error {
-	parts, later := s.Tenant.split(s.Matchers)
+// calls may repeat a series.
+func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skipChunks bool, take func(labels.Labels, []Chunk) error) error {
+	parts, later := r.Tenant.split(r.Matchers)
 	for _, ms := range parts {
-		req := s.Tenant.seriesRequest(s.minTime(), s.MaxTime, withName(slices.Concat(ms, inBlock)), skipChunks)
-		err := c.stream(ctx, req, func(resp *storepb.SeriesResponse) error {
+		req := r.seriesRequest(withName(slices.Concat(ms, inBlock)), skipChunks)
+		err := r.stream(ctx, req, func(resp *storepb.SeriesResponse) error {
 			batch := resp.GetBatch().GetSeries()
 			if one := resp.GetSeries(); one != nil {
 				batch = []*storepb.Series{one}
 			}
 			for _, one := range batch {
-				ls, all, err := s.decode(one)
+				ls, all, err := r.decode(one)
 				if err != nil {
 					return err
 				}
@@ -118,52 +116,47 @@ func (c *Client) eachSeries(ctx context.Context, s Selection, inBlock []*labels.
 	return nil
 }
 
-func (t Tenant) seriesRequest(mint, maxt int64, ms []*labels.Matcher, skipChunks bool) *storepb.SeriesRequest {
+func (r request) seriesRequest(ms []*labels.Matcher, skipChunks bool) *storepb.SeriesRequest {
 	// A batch covers about 64 days of one series, so that messages stay small for any time range.
 	const batch, day = 64, float64(24 * time.Hour / time.Millisecond)
-	days := 1.0
+	t, mint, maxt, days := r.Tenant, r.period.Begin, r.period.End, 1.0
 	if !skipChunks {
 		days = max((float64(maxt)-float64(mint))/day, 1)
 	}
 	return &storepb.SeriesRequest{
-		MinTime: mint, MaxTime: maxt, Matchers: t.matchers(ms), Hints: t.hints("SeriesRequestHints"), SkipChunks: skipChunks,
+		MinTime: mint, MaxTime: maxt, Matchers: t.matchers(ms), Hints: r.hints("SeriesRequestHints"), SkipChunks: skipChunks,
 		Aggregates: []storepb.Aggr{storepb.Aggr_RAW}, WithoutReplicaLabels: []string{t.ReplicaLabel}, ResponseBatchSize: int64(batch / days),
 		PartialResponseDisabled: true, PartialResponseStrategy: storepb.PartialResponseStrategy_ABORT,
 	}
 }
 
-// stream sends a request to every shard, and calls handle concurrently for their messages. A warning
-// means that a gateway has left out data, so it is an error.
-func (c *Client) stream(ctx context.Context, req *storepb.SeriesRequest, handle func(*storepb.SeriesResponse) error) error {
-	if req.MinTime > req.MaxTime {
-		return nil
-	}
-	return c.eachShard(ctx, methodSeries, func(ctx context.Context, e *endpoint, received func(int)) error {
-		stream, err := e.store.Series(ctx, req)
-		for err == nil {
-			var resp *storepb.SeriesResponse
-			if resp, err = stream.Recv(); errors.Is(err, io.EOF) {
-				return nil
-			} else if err != nil {
-				break
-			}
-			if received(resp.SizeVT()); resp.GetWarning() != "" {
-				return errors.New(resp.GetWarning())
-			}
-			err = handle(resp)
+// stream calls handle for each message of a response. A warning means that the gateway has left out data,
+// so it is an error.
+func (r request) stream(ctx context.Context, req *storepb.SeriesRequest, handle func(*storepb.SeriesResponse) error) error {
+	stream, err := r.store.Series(ctx, req, grpc.MaxCallRecvMsgSize(r.maxBytes))
+	for err == nil {
+		var resp *storepb.SeriesResponse
+		if resp, err = stream.Recv(); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			break
 		}
-		return err
-	})
+		if r.received(resp.SizeVT()); resp.GetWarning() != "" {
+			return errors.New(resp.GetWarning())
+		}
+		err = handle(resp)
+	}
+	return err
 }
 
 // decode validates a series from a gateway, and returns its original labels and its chunks.
-func (s Selection) decode(in *storepb.Series) (labels.Labels, []Chunk, error) {
-	if valueOf(in.GetLabels(), s.Tenant.Label) != s.Tenant.ID {
-		return labels.EmptyLabels(), nil, fmt.Errorf("it sent a series without the label %s=%q", s.Tenant.Label, s.Tenant.ID)
+func (r request) decode(in *storepb.Series) (labels.Labels, []Chunk, error) {
+	if !slices.ContainsFunc(in.GetLabels(), func(l *storepb.Label) bool { return l.GetName() == r.Tenant.Label && l.GetValue() == r.Tenant.ID }) {
+		return labels.EmptyLabels(), nil, fmt.Errorf("it sent a series without the label %s=%q", r.Tenant.Label, r.Tenant.ID)
 	}
 	b := labels.NewScratchBuilder(len(in.GetLabels()))
 	for _, l := range in.GetLabels() {
-		if l.GetName() != s.Tenant.Label && l.GetName() != s.Tenant.ReplicaLabel && l.GetValue() != "" {
+		if l.GetName() != r.Tenant.Label && l.GetName() != r.Tenant.ReplicaLabel && l.GetValue() != "" {
 			if len(l.GetName())+len(l.GetValue()) >= maxLabelBytes {
 				return labels.EmptyLabels(), nil, errors.New("it sent a label that is too long")
 			}
@@ -171,13 +164,13 @@ func (s Selection) decode(in *storepb.Series) (labels.Labels, []Chunk, error) {
 		}
 	}
 	b.Sort()
-	ls, out := s.restore(b.Labels()), make([]Chunk, 0, len(in.GetChunks()))
+	ls, out := r.restore(b.Labels()), make([]Chunk, 0, len(in.GetChunks()))
 	for _, c := range in.GetChunks() {
 		one, err := chunkOf(c)
 		switch {
 		case err != nil:
-		case s.Tenant.NotBefore != 0 && one.MinTime < s.Tenant.NotBefore:
-			out, err = appendSince(out, one, s.Tenant.NotBefore)
+		case r.hides && one.MinTime < r.Tenant.NotBefore:
+			out, err = appendSince(out, one, r.Tenant.NotBefore)
 		default:
 			out = append(out, one)
 		}
@@ -241,50 +234,4 @@ func (it sinceIterator) Next() chunkenc.ValueType {
 			return kind
 		}
 	}
-}
-
-// minDownsampledAge is the length that a block must have before the Compactor downsamples it.
-const minDownsampledAge = 40 * time.Hour
-
-// OnlyDownsampled reports whether the bucket has only downsampled blocks for the oldest selected
-// time that it has any block for, and returns that time. The Compactor deletes the oldest raw blocks
-// first, so otherwise no raw block is missing. The now argument is in Unix milliseconds.
-func (c *Client) OnlyDownsampled(ctx context.Context, s Selection, now int64) (at int64, only bool, err error) {
-	b := c.Blocks(ctx, s.Tenant)
-	first, next := max(s.minTime(), b.All.Begin), int64(math.MaxInt64)
-	for _, start := range b.starts {
-		if start > first {
-			next = min(next, start)
-		}
-	}
-	for _, at := range []int64{first, next} { // the selection may start between two runs of blocks
-		if at > min(s.MaxTime, now-minDownsampledAge.Milliseconds()) {
-			break
-		}
-		for _, resolution := range []time.Duration{0, time.Hour} {
-			if found, err := c.hasBlock(ctx, s.Tenant, at, resolution); found || err != nil {
-				return at, found && resolution > 0, err
-			}
-		}
-	}
-	return 0, false, nil
-}
-
-// noSeries matches no series, so that a gateway responds without reading the bucket.
-var noSeries = labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "muster:no_such_series")
-
-// hasBlock reports whether a gateway has a block of at most the given resolution for a time.
-func (c *Client) hasBlock(ctx context.Context, t Tenant, at int64, resolution time.Duration) (bool, error) {
-	req := t.seriesRequest(at, at, []*labels.Matcher{noSeries}, true)
-	req.MaxResolutionWindow = resolution.Milliseconds()
-	var found atomic.Bool
-	err := c.stream(ctx, req, func(resp *storepb.SeriesResponse) error {
-		return field.Each(resp.GetHints().GetValue(), func(n field.Number, _ uint64, _ []byte) error {
-			if n == hintQueriedBlocks {
-				found.Store(true)
-			}
-			return nil
-		})
-	})
-	return found.Load(), err
 }

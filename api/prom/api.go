@@ -36,8 +36,6 @@ type Config struct {
 	Dial read.Dial
 	// Gateway reads the times that the members lack from the bucket. It may be nil.
 	Gateway *gateway.Client
-	// BlockDuration is the time range of a local block. Default 2h.
-	BlockDuration time.Duration
 	// ReadPoint returns a control state revision that includes every change committed before the
 	// call, and blocks until this node has applied it. If it fails, no query result counts as
 	// complete. If ReadPoint is nil, State is assumed to be current.

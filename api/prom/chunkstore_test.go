@@ -69,7 +69,7 @@ func TestChunksFromEverySourceLeaveTheHeap(t *testing.T) {
 					Labels: labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), Chunk: chunks.Meta{MinTime: all[0].t, MaxTime: all[len(all)-1].t, Chunk: c},
 				})
 			}
-			b := gatewayCluster(t, 3, apitest.NewGateway(t, block).Address)
+			b := gatewayCluster(t, 3, apitest.NewGateway(t, block))
 			b.AddTenant("a")
 			return b
 		},

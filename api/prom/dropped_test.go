@@ -69,8 +69,9 @@ func TestADropCountsOnlyWithinTheRetention(t *testing.T) {
 
 func TestDroppedTimesAreReadFromTheBucket(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		g := apitest.NewGateway(t, blockOf("a", "n1", seriesAt("", 5*oneDay)))
-		b := gatewayCluster(t, 3, g.Address)
+		g := apitest.NewGateway(t, blockOf("a", ownCluster, seriesAt("", 5*oneDay)))
+		b := gatewayCluster(t, 3, g)
+		b.bucket.record(b.AddTenant("a"), g.Blocks()...)
 		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m"), sample{ms(10 * oneDay), 1}, sample{ms(time.Minute), 1})
 		m, count := b.members[0], "sum(count_over_time(m[7d]))"
 
@@ -91,7 +92,7 @@ func TestDroppedTimesAreReadFromTheBucket(t *testing.T) {
 
 func TestALateSampleInDroppedTimesStillNeedsItsReplicas(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := gatewayCluster(t, 3, apitest.NewGateway(t).Address)
+		b := gatewayCluster(t, 3, apitest.NewGateway(t))
 		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m"), sample{ms(5 * oneDay), 1})
 		b.dropBlocks("a", &clusterpb.Drops{BeforeMs: ms(4 * oneDay)})
 		requireValue(t, b.members[0], "a", "sum(m offset 5d)", 1)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -21,42 +22,6 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
-
-const oneDay = 24 * time.Hour
-
-// seriesAt returns a series m with the given labels, and with one sample for each age.
-func seriesAt(pairs string, ages ...time.Duration) apitest.BlockSeries {
-	c := chunkenc.NewXORChunk()
-	app, _ := c.Appender()
-	for _, age := range ages {
-		app.Append(0, ms(age), 1)
-	}
-	return apitest.BlockSeries{
-		Labels: labels.FromStrings(append([]string{"__name__", "m"}, strings.Fields(pairs)...)...),
-		Chunk:  chunks.Meta{MinTime: ms(ages[0]), MaxTime: ms(ages[len(ages)-1]), Chunk: c},
-	}
-}
-
-func blockOf(tenant, replica string, series ...apitest.BlockSeries) apitest.Block {
-	external := labels.NewBuilder(labels.EmptyLabels()).Set("tenant_id", tenant).Set("receive_replica", replica)
-	return apitest.Block{Created: ms(0), External: external.Labels(), Series: series}
-}
-
-// gatewayCluster returns a cluster that was created 100 days ago and reads from the given addresses.
-func gatewayCluster(t *testing.T, nodes int, addresses string, change ...func(*Config)) *testCluster {
-	shards, err := gateway.ParseAddresses([]string{addresses})
-	require.NoError(t, err)
-	client, err := gateway.New(gateway.Config{Shards: shards})
-	require.NoError(t, err)
-	done := make(chan error)
-	go func() { done <- client.Run(t.Context()) }()
-	t.Cleanup(func() { require.NoError(t, errors.Join(<-done, client.Close())) })
-	b := newTestClusterAt(t, base.Add(-100*oneDay), nodes, 3, append(change, func(c *Config) { c.Gateway = client })...)
-	if b.State().Version() < state.NewestVersion {
-		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
-	}
-	return b
-}
 
 func requireValue(t *testing.T, m *member, tenant, expr string, want int) {
 	t.Helper()
@@ -86,7 +51,7 @@ func TestTheBucketAndTheMembersGiveEachSampleOnce(t *testing.T) {
 				blockOf("a", "n1", seriesAt("job x", 20*oneDay, 16*oneDay, 14*oneDay), seriesAt("gone y", 20*oneDay), histogram),
 				blockOf("a", "n2", seriesAt("job x", 20*oneDay, 18*oneDay, 14*oneDay)),
 				blockOf("a", "imported", seriesAt("job x", 150*oneDay)))
-			b := gatewayCluster(t, nodes, g.Address)
+			b := gatewayCluster(t, nodes, g)
 			// The sample of 17 days ago is late, and not in the bucket yet.
 			b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m", "job", "x"), sample{ms(17 * oneDay), 1}, sample{ms(14 * oneDay), 1}, sample{ms(time.Minute), 1})
 			for _, m := range b.members {
@@ -114,7 +79,7 @@ func TestNoMatcherReachesAnotherTenant(t *testing.T) {
 			blockOf("a", "n1", seriesAt("job x", old), seriesAt("exported_tenant_id b", old), seriesAt("exported_tenant_id own", old), seriesAt("exported_exported_tenant_id c exported_tenant_id d", old)),
 			blockOf("b", "n1", seriesAt("secret 1", old)),
 			blockOf("", "n1", seriesAt("secret 2 tenant_id a", old)))
-		b := gatewayCluster(t, 3, g.Address)
+		b := gatewayCluster(t, 3, g)
 		key := b.AddTenant("a")
 		b.write(key, labels.FromStrings("__name__", "m", "exported_tenant_id", "own"), sample{ms(time.Minute), 1})
 		b.write(key, labels.FromStrings("__name__", "m", "tenant_id", "b"), sample{ms(time.Minute), 1})
@@ -139,9 +104,9 @@ func TestANewTenantDoesNotReadADeletedTenantOfItsName(t *testing.T) {
 	for _, tombstoneExpires := range []bool{false, true} {
 		testkit.Bubble(t, func(t *testing.T) {
 			ahead := blockOf("a", "n1", seriesAt("secret future", 39*oneDay))
-			ahead.Created = ms(40*oneDay) - 1
+			ahead.ID = idOfAge(40*oneDay + time.Millisecond)
 			g := apitest.NewGateway(t, ahead, blockOf("a", "", seriesAt("secret merged", 90*oneDay), seriesAt("job x", 90*oneDay, 30*oneDay)))
-			b := gatewayCluster(t, 3, g.Address)
+			b := gatewayCluster(t, 3, g)
 			first := b.PutTenant("a")
 			end := &clusterpb.ReportPurge{Tenant: "a", Through: first, Done: true, Over: true, Others: []*clusterpb.OtherBlocks{{Blocks: 1}}}
 			if !tombstoneExpires {
@@ -154,9 +119,17 @@ func TestANewTenantDoesNotReadADeletedTenantOfItsName(t *testing.T) {
 			}
 			b.ApplyAt(ms(40*oneDay), &clusterpb.PutTenant{Id: "a"})
 			b.AddTenant("a")
-			requireValue(t, b.members[0], "a", countAll, 1)
-			require.JSONEq(t, `["__name__","job"]`, listed(t, b.members[0], "a", "labels", ""))
-			require.JSONEq(t, `[]`, listed(t, b.members[0], "a", "label/secret/values", ""))
+			m, hidden := b.members[0], "a deleted tenant was also named a"
+			m.query("a", countAll).requireValueAndWarning(t, 1, hidden)
+			for path, want := range map[string]string{"labels": `["__name__","job"]`, "label/secret/values": `[]`} {
+				got := ask(t, m.api.Tenant("a"), path, "")
+				got.requireWarning(t, hidden)
+				require.JSONEq(t, want, string(got.Data))
+			}
+			requireValue(t, m, "a", "sum(count_over_time(m[35d]))", 1)
+			b.bucket.mark(g.Blocks()...)
+			b.bucket.list()
+			requireValue(t, m, "a", countAll, 0)
 		})
 	}
 }
@@ -164,7 +137,7 @@ func TestANewTenantDoesNotReadADeletedTenantOfItsName(t *testing.T) {
 func TestSamplesThatExpiredBeforeTheRetentionWasRaisedAreRead(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		g := apitest.NewGateway(t, blockOf("own", "n1", seriesAt("", 20*oneDay)), blockOf("default", "n1", seriesAt("", 20*oneDay)), blockOf("unrecorded", "n1", seriesAt("", 10*oneDay)))
-		b := gatewayCluster(t, 3, g.Address)
+		b := gatewayCluster(t, 3, g)
 		m := labels.FromStrings("__name__", "m")
 		b.write(b.AddTenant("own"), m, sample{ms(25 * oneDay), 1}) // older than the expired sample
 		b.write(b.AddTenant("default"), m, sample{ms(25 * oneDay), 1})
@@ -172,7 +145,8 @@ func TestSamplesThatExpiredBeforeTheRetentionWasRaisedAreRead(t *testing.T) {
 		raised, settings := &clusterpb.TenantSpec{RetentionMs: new(60 * state.Day)}, state.DefaultSettings()
 		settings.TenantDefaults = raised
 		b.ApplyAt(ms(time.Hour), &clusterpb.PutTenant{Id: "own", Spec: raised}, &clusterpb.PutSettings{Settings: settings})
-		for _, tenant := range []string{"own", "default", "unrecorded"} {
+		for i, tenant := range []string{"own", "default", "unrecorded"} {
+			b.bucket.record(b.AddTenant(tenant), g.Blocks()[i])
 			requireValue(t, b.members[0], tenant, countAll, 2)
 		}
 	})
@@ -186,7 +160,7 @@ func TestOnlyOldQueriesNeedTheGateway(t *testing.T) {
 	} {
 		testkit.Bubble(t, func(t *testing.T) {
 			g := apitest.NewGateway(t, blockOf("a", "n1", seriesAt("", 20*oneDay)), blockOf("imported", "old", seriesAt("", 3*time.Minute)))
-			b := gatewayCluster(t, 3, g.Address)
+			b := gatewayCluster(t, 3, g)
 			b.ApplyAt(ms(2*time.Minute), &clusterpb.PutTenant{Id: "new"}, &clusterpb.PutTenant{Id: "imported"})
 			for _, tenant := range []string{"a", "new", "imported"} {
 				b.write(b.AddTenant(tenant), labels.FromStrings("__name__", "m"), sample{ms(time.Minute), 1})
@@ -211,7 +185,7 @@ func TestOneGatewayOfEachShardMustRespond(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		block := blockOf("a", "n1", seriesAt("", 20*oneDay))
 		first, twin, second := apitest.NewGateway(t, block), apitest.NewGateway(t, block), apitest.NewGateway(t, blockOf("a", "n1", seriesAt("", 30*oneDay)))
-		b := gatewayCluster(t, 3, first.Address+"|"+twin.Address+","+second.Address)
+		b := newTestBucket(t, append(second.Blocks(), block)...).list().cluster(3, first.Address+"|"+twin.Address+","+second.Address)
 		b.AddTenant("a")
 		first.SetFault(func(context.Context) (string, error) { return "block skipped", nil })
 		for range 8 {
@@ -225,8 +199,8 @@ func TestOneGatewayOfEachShardMustRespond(t *testing.T) {
 func TestTimesWithOnlyDownsampledBlocksGetAWarning(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		raw, both, only := blockOf("a", "", seriesAt("", 20*oneDay)), blockOf("a", "", seriesAt("", 20*oneDay)), blockOf("a", "", seriesAt("", 50*oneDay))
-		both.Downsampled, only.Downsampled = true, true
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, raw, both, only).Address)
+		both.Downsampled, both.Sources, only.Downsampled = true, []ulid.ULID{raw.ID}, true
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, raw, both, only))
 		b.AddTenant("a")
 		requireValue(t, b.members[0], "a", "sum(count_over_time(m[30d]))", 1)
 		got := b.members[0].query("a", countAll)
@@ -241,7 +215,7 @@ func TestReadsFromTheBucketAreCharged(t *testing.T) {
 		for i := range 300 {
 			block.Series = append(block.Series, seriesAt(fmt.Sprintf("i %01000d", i), 20*oneDay))
 		}
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, block).Address, func(c *Config) { c.Memory = fixedMemory(1 << 20) })
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, block), func(c *Config) { c.Memory = fixedMemory(1 << 20) })
 		b.AddTenant("a")
 		require.Contains(t, b.members[0].query("a", countAll).Error, "one query may use")
 		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "").Error, "one query may use")
@@ -249,17 +223,18 @@ func TestReadsFromTheBucketAreCharged(t *testing.T) {
 	})
 }
 
-func TestQueriesBeforeTheFirstSuccessfulPoll(t *testing.T) {
+func TestQueriesBeforeTheFirstListing(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		g := apitest.NewGateway(t, blockOf("a", "imported", seriesAt("", oneDay, 10*time.Minute)))
-		g.NoInfo.Store(true)
-		b := gatewayCluster(t, 3, g.Address)
+		b := newTestBucket(t).cluster(3, g.Address)
 		b.ApplyAt(ms(2*time.Minute), &clusterpb.PutTenant{Id: "a"})
 		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m"), sample{ms(time.Minute), 1})
-		requireValue(t, b.members[0], "a", countAll, 3)
-		recent := b.members[0].query("a", "count_over_time(m[1h])")
-		require.False(t, recent.complete)
-		require.Contains(t, recent.Warnings[0], "imported samples may be missing")
+		m := b.members[0]
+		m.query("a", countAll).requireValueAndWarning(t, 3, "no catalogue of the bucket yet")
+		m.query("a", "count_over_time(m[1h])").requireValueAndWarning(t, 2, "no catalogue of the bucket yet")
+		g.Stop()
+		requireValue(t, m, "a", "sum(m)", 1)
+		m.query("a", countAll).requireIncomplete(t)
 	})
 }
 
@@ -272,13 +247,13 @@ func TestBlocksOfAnotherClusterAreReadOnlyOnRequest(t *testing.T) {
 			blocks = append(blocks, blockOf("a", other, seriesAt("from "+other, 20*oneDay)))
 		}
 		g := apitest.NewGateway(t, blocks...)
-		b := gatewayCluster(t, 3, g.Address)
+		b := gatewayCluster(t, 3, g)
 		b.AddTenant("a")
 		requireValue(t, b.members[0], "a", countAll, 2)
 		require.JSONEq(t, `["node","own"]`, listed(t, b.members[0], "a", "label/from/values", ""))
 		require.Contains(t, b.members[0].query("a", countAll).Infos[1], "--store-gateway.all-clusters")
 
-		all, err := gateway.New(gateway.Config{Shards: [][]string{{g.Address}}, AllClusters: true})
+		all, err := gateway.New(gateway.Config{Shards: [][]string{{g.Address}}, AllClusters: true, Catalogue: b.bucket.Cache})
 		require.NoError(t, err)
 		defer all.Close()
 		b = newTestClusterAt(t, base.Add(-100*oneDay), 3, 3, func(c *Config) { c.Gateway = all })
@@ -291,7 +266,7 @@ func TestRecentBlocksImportedWithTheClustersIDAreRead(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		own := newTestClusterAt(t, base, 1, 1).State().Cluster().GetId()
 		g := apitest.NewGateway(t, blockOf("imported", own, seriesAt("", 4*time.Hour, 150*time.Minute)), blockOf("uploaded", own, seriesAt("", 121*time.Minute)))
-		b := gatewayCluster(t, 3, g.Address)
+		b := gatewayCluster(t, 3, g)
 		b.ApplyAt(ms(2*time.Hour), &clusterpb.PutTenant{Id: "imported"}, &clusterpb.PutTenant{Id: "uploaded"})
 		for _, tenant := range []string{"imported", "uploaded"} {
 			b.write(b.AddTenant(tenant), labels.FromStrings("__name__", "m"), sample{ms(121 * time.Minute), 1})
@@ -299,6 +274,7 @@ func TestRecentBlocksImportedWithTheClustersIDAreRead(t *testing.T) {
 		m := b.members[0]
 		requireValue(t, m, "imported", countAll, 3)
 		requireValue(t, m, "imported", "sum(count_over_time(m[170m]))", 2)
+		b.bucket.record(b.AddTenant("uploaded"), g.Blocks()[1])
 		g.Stop()
 		requireValue(t, m, "uploaded", "sum(count_over_time(m[170m]))", 1)
 	})
@@ -309,7 +285,7 @@ func TestImportedSamplesJustBeforeTheFirstWriteAreRead(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		window := base.Sub(base.Add(-oneDay).Truncate(2 * time.Hour)) // age of a window's start
 		g := apitest.NewGateway(t, blockOf("a", "imported", seriesAt("", window+time.Hour, window-30*time.Minute)))
-		b := gatewayCluster(t, 3, g.Address)
+		b := gatewayCluster(t, 3, g)
 		key := b.AddTenant("a")
 		for _, age := range []time.Duration{window - 70*time.Minute, window - 65*time.Minute} {
 			b.write(key, labels.FromStrings("__name__", "m"), sample{ms(age), 1})
@@ -327,7 +303,7 @@ func TestImportedSamplesJustBeforeTheFirstWriteAreRead(t *testing.T) {
 func TestALabelValueThatIsWrittenUnderBothNamesIsNotCountedTwiceSilently(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		old := 16 * oneDay // past the retention, but still on the members
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("exported_tenant_id x", old))).Address)
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("exported_tenant_id x", old))))
 		key := b.AddTenant("a")
 		b.write(key, labels.FromStrings("__name__", "m", "tenant_id", "x"), sample{ms(old), 1})
 		requireValue(t, b.members[0], "a", countAll, 1)
@@ -353,7 +329,7 @@ func TestAnExpiredLabelValueGetsTheNameThatTheTenantWrites(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(c.writes), func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
-				b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("exported_tenant_id gone", 20*oneDay))).Address)
+				b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("exported_tenant_id gone", 20*oneDay))))
 				key := b.AddTenant("a")
 				for _, name := range c.writes {
 					b.write(key, labels.FromStrings("__name__", "m", name, "current"), sample{ms(time.Minute), 1})

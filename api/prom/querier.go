@@ -110,7 +110,7 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 	for _, n := range others {
 		set.active = append(set.active, cursor{from: q.startStream(ctx, n, tracked, req)})
 	}
-	if s, ok := q.bucketSelection(ctx, t, req.MinTime, req.MaxTime); ok {
+	if s, ok := q.bucketSelection(ctx, t, tracked); ok {
 		set.active = append(set.active, cursor{from: q.startBucket(ctx, tracked, s, req)})
 	}
 	return set

@@ -172,24 +172,25 @@ func (q *query) tenants(ms []*labels.Matcher) []*clusterpb.Tenant {
 
 // completeness is the result of checking whether a query result is complete.
 type completeness struct {
-	missing      []missingPart
-	powerCuts    map[powerCut]bool   // power failures that lost samples on every replica
-	damaged      map[ring.Store]bool // stores that responded but have lost samples in the queried range
-	accepted     acceptedLoss
-	dropped      droppedSamples
-	lost         bool     // whether some samples would be unreadable even if every member responded
-	silent       []string // nodes that did not respond
-	memberBusy   bool     // whether other reads kept a member from responding, so that a later retry may help
-	outdated     bool     // whether the cluster changed during the query, so that a retry may help
-	disputed     bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
-	undecided    bool     // whether the result may contain a value whose write was refused
-	tiedSeries   []string // some of the series that have such a value
-	lostVotes    int      // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
-	lostTenant   bool     // whether the tenant does not exist, and a cluster recovery may have lost it
-	bucketFailed bool     // whether a read from the Store Gateways failed
-	bucketNotes  []string // warnings about samples that may be missing from the bucket's part of the result
-	state        *state.State
-	stateChanged bool // whether the control state changed after the query sent its requests to the members
+	missing       []missingPart
+	powerCuts     map[powerCut]bool   // power failures that lost samples on every replica
+	damaged       map[ring.Store]bool // stores that responded but have lost samples in the queried range
+	accepted      acceptedLoss
+	dropped       droppedSamples
+	lost          bool     // whether some samples would be unreadable even if every member responded
+	silent        []string // nodes that did not respond
+	memberBusy    bool     // whether other reads kept a member from responding, so that a later retry may help
+	outdated      bool     // whether the cluster changed during the query, so that a retry may help
+	disputed      bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
+	undecided     bool     // whether the result may contain a value whose write was refused
+	tiedSeries    []string // some of the series that have such a value
+	lostVotes     int      // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
+	lostTenant    bool     // whether the tenant does not exist, and a cluster recovery may have lost it
+	bucketFailed  bool     // whether a read from the Store Gateways failed
+	uploadsUnread bool     // whether neither the members nor the gateways are known to have some recent uploads
+	bucketNotes   []string // warnings about samples that may be missing from the bucket's part of the result
+	state         *state.State
+	stateChanged  bool // whether the control state changed after the query sent its requests to the members
 }
 
 // checkComplete waits until this node has applied the highest revision that any member reported, and

@@ -25,7 +25,7 @@ type tenantRead struct {
 	used     bool // whether the read contributed to the query result
 	noBlocks bool // whether the result cannot come from blocks, as for exemplars
 	answers  map[ring.Store][]storeAnswer
-	bucket   *bucketRead // nil if the read did not go to the bucket
+	bucket   *bucketRead // nil if the query does not read the bucket
 }
 
 // storeAnswer is the status that a node reported for one store, either its own or a departed
@@ -144,13 +144,11 @@ func (i *tenantRead) checkDrops(v *completeness, t *clusterpb.Tenant, now int64)
 	case retains(drops.GetDiscardedBeforeMs()):
 		v.dropped.add(discarded, i.tenant, drops.GetDiscardedBeforeMs())
 	case b == nil && !retains(drops.GetBeforeMs()):
-	case b == nil || b.until < min(i.period.End, drops.GetBeforeMs()-1):
+	case b == nil || b.border <= min(i.period.End, drops.GetBeforeMs()-1):
 		v.dropped.add(notRead, i.tenant, drops.GetBeforeMs())
 		v.outdated = v.outdated || drops.GetBeforeMs() != i.droppedBefore // a rerun may read the dropped times from the bucket
 	case now < drops.GetEarlyMs()+gatewaySyncMs:
 		v.dropped.add(notLoaded, i.tenant, drops.GetBeforeMs())
-	case v.state.IsNameReused(t) && retains(t.GetCreatedMs()): // the bucket is not read before the tenant's creation
-		v.dropped.add(notRead, i.tenant, min(drops.GetBeforeMs(), t.GetCreatedMs()))
 	}
 }
 

@@ -41,6 +41,7 @@ type testCluster struct {
 	*apitest.Cluster
 	t       testing.TB
 	members []*member
+	bucket  *testBucket // nil without Store Gateways
 }
 
 type member struct {

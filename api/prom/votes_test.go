@@ -167,7 +167,7 @@ func TestATieInTheBucketGetsAWarningAfterTheReplicasHaveExpired(t *testing.T) {
 		other.Chunk.Chunk = chunkenc.NewXORChunk()
 		app, _ := other.Chunk.Chunk.Appender()
 		app.Append(0, ms(20*oneDay), 9)
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("", 20*oneDay)), blockOf("a", "n2", other)).Address)
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("", 20*oneDay)), blockOf("a", "n2", other)))
 		b.AddTenant("a")
 		got := b.members[0].query("a", "m[30d]")
 		require.False(t, got.complete)

@@ -100,6 +100,9 @@ func (v completeness) warnings() (texts []string) {
 	if v.undecided {
 		texts = append(texts, undecidedText(v.tiedSeries...))
 	}
+	if v.uploadsUnread {
+		texts = append(texts, "samples may be missing: a node has left or lost samples, and the Store Gateway may not have loaded its last blocks yet")
+	}
 	if v.lostTenant {
 		texts = append(texts, "the tenant does not exist, but may have been lost when the cluster was recovered: too few of its former nodes have rejoined")
 	}

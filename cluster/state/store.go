@@ -72,6 +72,15 @@ func (s *State) eventLocation(n ring.Store) string {
 	}
 }
 
+// LastDeparture returns the latest revision at which the members may have lost uploaded blocks, because a
+// store was emptied for its removal or lost, or the cluster was recovered.
+func (s *State) LastDeparture() (revision uint64) {
+	for _, st := range s.Stores() {
+		revision = max(revision, st.GetEmptied(), st.GetLost(), st.GetAwaited())
+	}
+	return revision
+}
+
 // StoreUse describes how the rings still depend on a store.
 type StoreUse struct {
 	// Slots is the number of slots that the store holds. Open is the number of the store's epochs that

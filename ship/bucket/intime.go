@@ -156,3 +156,8 @@ func (b cancelableBucket) Iter(ctx context.Context, dir string, f func(string) e
 		}
 	}
 }
+
+// SupportedIterOptions omits modification times, because only Iter can be canceled.
+func (cancelableBucket) SupportedIterOptions() []objstore.IterOptionType {
+	return []objstore.IterOptionType{objstore.Recursive}
+}

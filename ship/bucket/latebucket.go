@@ -103,6 +103,9 @@ func (b *lateBucket) Close() error {
 
 // SupportedIterOptions returns the options that all providers support.
 func (b *lateBucket) SupportedIterOptions() []objstore.IterOptionType {
+	if open := b.now(); open != nil {
+		return open.SupportedIterOptions()
+	}
 	return []objstore.IterOptionType{objstore.Recursive}
 }
 

@@ -124,6 +124,13 @@ func (b *Timed) Iter(ctx context.Context, dir string, f func(string) error, opts
 	})
 }
 
+// IterWithAttributes implements objstore.Bucket, with the timeout of Iter.
+func (b *Timed) IterWithAttributes(ctx context.Context, dir string, f func(objstore.IterObjectAttributes) error, opts ...objstore.IterOption) error {
+	return b.withLimit(ctx, b.Limit, func(ctx context.Context, progress func()) error {
+		return b.Bucket.IterWithAttributes(ctx, dir, func(o objstore.IterObjectAttributes) error { progress(); return f(o) }, opts...)
+	})
+}
+
 // Get implements objstore.Bucket. It reads the entire object within the timeout.
 func (b *Timed) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	var data []byte

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // Schedule controls how often the blocks in the bucket are counted and the blocks of deleted
@@ -66,14 +68,16 @@ type Config struct {
 	DeletionTime func() time.Time
 	// Marker writes the deletion marks. It is nil if this node has no bucket.
 	Marker *ship.Purger
-	Timing timing.Timing
-	Log    *slog.Logger
-	Reg    prometheus.Registerer
+	// Catalogue receives the result of each listing. It is required with Marker.
+	Catalogue *catalogue.Cache
+	Timing    timing.Timing
+	Log       *slog.Logger
+	Reg       prometheus.Registerer
 }
 
 // Cleaner marks the bucket blocks of deleted tenants for deletion, one tenant at a time. The control
 // state lists the pending purges and every step is idempotent, so another node can continue after a
-// crash or an election. Between purges it counts all blocks in the bucket.
+// crash or an election. Between purges it lists the bucket for the catalogue.
 type Cleaner struct {
 	cfg Config
 
@@ -84,6 +88,11 @@ type Cleaner struct {
 	// count is complete.
 	listedAt time.Time
 	counted  bool
+	// revision is the control state's revision at that listing.
+	revision uint64
+	// requests carries the calls of Relist.
+	requests chan listRequest
+	listErr  atomic.Pointer[error] // see ListError
 
 	retention retentionPass
 	metrics   retentionMetrics
@@ -92,19 +101,23 @@ type Cleaner struct {
 // New returns a Cleaner, which does nothing until Run is called.
 func New(cfg Config) *Cleaner {
 	cfg.Schedule = cfg.withDefaults()
-	return &Cleaner{cfg: cfg, checkedAt: map[string]time.Time{}, metrics: newRetentionMetrics(cfg.Reg)}
+	return &Cleaner{cfg: cfg, checkedAt: map[string]time.Time{}, requests: make(chan listRequest), metrics: newRetentionMetrics(cfg.Reg)}
 }
 
 // Run checks for pending purges until ctx is canceled.
 func (p *Cleaner) Run(ctx context.Context) error {
-	tick := time.NewTicker(p.cfg.Timing.Interval(p.cfg.Interval))
-	defer tick.Stop()
 	logged := ""
-	for {
+	for wait := time.Duration(0); ; {
+		// Start early, because old queries warn until the bucket is listed.
+		if wait = min(max(2*wait, firstWait), p.cfg.Interval); p.cfg.Marker != nil && !p.cfg.Confirmed() {
+			wait = firstWait
+		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case r := <-p.requests:
+			r.result <- p.relist(ctx, r.tenant)
+		case <-time.After(p.cfg.Timing.Interval(wait)):
 		}
 		err := p.runDue(ctx, time.Now())
 		if ctx.Err() != nil {
@@ -137,12 +150,15 @@ func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 	case p.cfg.Marker == nil:
 		return nil
 	case worker != p.cfg.Node:
-		p.cfg.Marker.Inventory.Clear() // another member counts the bucket's blocks, so drop this node's counts
-		p.listedAt, p.counted = time.Time{}, false
-		p.resetRetention()
+		if p.resetRetention(); p.Lists() {
+			p.count(ctx, now)
+		} else {
+			p.cfg.Marker.Inventory.Clear() // another member counts the bucket's blocks, so drop this node's counts
+			p.listedAt, p.counted = time.Time{}, false
+			p.listErr.Store(nil)
+		}
 		return nil
 	}
-	p.cfg.Marker.Inventory.TenantLabel, p.cfg.Marker.ReplicaLabel = st.Settings().GetTenantLabel(), st.Settings().GetReplicaLabel()
 	err := p.purgeAll(ctx, due, now)
 	p.count(ctx, now)
 	p.applyRetention(ctx, now)
@@ -155,7 +171,7 @@ func (p *Cleaner) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time
 	}
 	// List the bucket now, after these tenants were deleted, so that the listing includes all their
 	// blocks.
-	if err := p.cfg.Marker.Inventory.List(ctx); err != nil {
+	if err := p.list(ctx, now, ""); err != nil {
 		return errors.Join(err, p.reportProblem(ctx, due[0], err.Error()))
 	}
 	for _, job := range due {
@@ -164,28 +180,6 @@ func (p *Cleaner) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time
 		}
 	}
 	return nil
-}
-
-// countTimeout is how long counting the bucket's blocks may run before it pauses to check for
-// deleted tenants.
-const countTimeout = time.Minute
-
-// count counts the blocks of all tenants if a count is due. After a timeout or an error, the next
-// call resumes the count. Errors are dropped because the cluster status already reports bucket
-// failures.
-func (p *Cleaner) count(ctx context.Context, now time.Time) {
-	if now.Sub(p.listedAt) >= p.cfg.CountInterval {
-		if p.cfg.Marker.Inventory.List(ctx) != nil {
-			return
-		}
-		p.listedAt, p.counted = now, false
-	}
-	if p.counted {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, countTimeout)
-	defer cancel()
-	p.counted = p.cfg.Marker.Inventory.Count(ctx) == nil
 }
 
 // due returns the purges of deleted tenants to run now. Tenants whose blocks are not marked for
@@ -226,6 +220,9 @@ func (p *Cleaner) purge(ctx context.Context, job *clusterpb.Purge, now time.Time
 	})
 	if err != nil {
 		return err
+	}
+	if got.New > 0 {
+		p.listedAt = time.Time{} // the catalogue must show the marks
 	}
 	r := reportOf(job, got)
 	r.Done = true

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"path"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,6 +23,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // fakeCluster is a control state with a configurable leader and health reports.
@@ -97,7 +99,8 @@ func (f *fixture) uploads(cluster string) *ship.Uploads {
 func (f *fixture) newPurger(node string) *Cleaner {
 	return New(Config{
 		Node: node, Cluster: f.fakeCluster, Confirmed: func() bool { return true }, DeletionTime: f.clock, Log: slog.New(slog.DiscardHandler),
-		Marker: &ship.Purger{Bucket: f.bucket, Uploads: f.uploads(f.State().Cluster().GetId()), Inventory: &ship.Inventory{Bucket: f.bucket}, Now: f.clock},
+		Catalogue: &catalogue.Cache{Bucket: f.bucket, Path: filepath.Join(f.t.TempDir(), "catalogue"), Cluster: f.State().Cluster().GetId, Now: f.clock, Log: slog.New(slog.DiscardHandler)},
+		Marker:    &ship.Purger{Bucket: f.bucket, Uploads: f.uploads(f.State().Cluster().GetId()), Inventory: &ship.Inventory{Bucket: f.bucket}, Now: f.clock},
 	})
 }
 
@@ -259,7 +262,8 @@ func TestOnlyTheBucketWorkerMarksAndCountsBlocks(t *testing.T) {
 	f.leader = "n2"
 	f.run(p)
 	f.requireMarked(block)
-	require.Positive(t, *inventory.Bytes("a"))
+	require.Zero(t, *inventory.Bytes("a"), "marked blocks do not count")
+	require.True(t, p.cfg.Catalogue.Latest().Find("a", block).Marked)
 
 	f.leader = "n1"
 	f.run(p)

@@ -21,6 +21,7 @@ type retentionPass struct {
 	doneFor   time.Time // the listing for which the last pass was completed
 	after     string    // the last tenant that the running pass has visited
 	leftAlone int
+	marked    bool // whether the pass has marked a block
 	prunedAt  time.Time
 }
 
@@ -70,6 +71,9 @@ func (p *Cleaner) applyRetention(ctx context.Context, now time.Time) {
 	}
 	p.metrics.leftAlone.Set(float64(pass.leftAlone))
 	pass.doneFor, pass.after, pass.leftAlone = p.listedAt, "", 0
+	if pass.marked {
+		p.listedAt, pass.marked = time.Time{}, false // the catalogue must show the marks
+	}
 	if now.Sub(pass.prunedAt) < pruneInterval {
 		return
 	}
@@ -87,6 +91,7 @@ func (p *Cleaner) expire(ctx context.Context, t *clusterpb.Tenant) error {
 	})
 	p.retention.leftAlone += got.LeftAlone
 	if got.New > 0 {
+		p.retention.marked = true
 		p.metrics.marked.Add(float64(got.New))
 		p.cfg.Log.Info("marked expired blocks for deletion", "tenant", t.GetId(), "blocks", got.New, "left_alone", got.LeftAlone)
 	}

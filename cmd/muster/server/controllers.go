@@ -23,10 +23,10 @@ func (n *Node) newControllers() {
 	})
 	purge := cleaner.Config{
 		Schedule: n.cfg.Purge, Node: n.cfg.Name, Cluster: n.Cluster, Confirmed: n.StateConfirmed.Load,
-		DeletionTime: n.deletionTime, Timing: n.cfg.Timing, Log: n.component("ship"), Reg: n.Reg,
+		Catalogue: n.Catalogue, DeletionTime: n.deletionTime, Timing: n.cfg.Timing, Log: n.component("ship"), Reg: n.Reg,
 	}
 	if n.bucket != nil {
 		purge.Marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}
 	}
-	n.purger = cleaner.New(purge)
+	n.Cleaner = cleaner.New(purge)
 }

@@ -14,6 +14,7 @@ func (n *Node) newGateway() (err error) {
 	if len(cfg.Shards) == 0 {
 		return nil
 	}
+	cfg.Catalogue = n.Catalogue
 	cfg.Busy = func() bool { return n.prom.HasQueue() }
 	cfg.Timing, cfg.Log, cfg.Reg = n.cfg.Timing, n.component("gateway"), n.Reg
 	n.gateway, err = gateway.New(cfg)

@@ -30,13 +30,14 @@ type localReport struct {
 	tokens  *rate.Pool
 	gateway *gateway.Client // nil if no Store Gateway is configured
 
-	dir     *datadir.Dir
-	limits  *oslimit.Limits
-	shards  *quota.Shards
-	db      *tsdb.DB
-	adopted *adopted.Stores
-	bucket  *ship.MonitoredBucket // the bucket and shipper fields are nil if no bucket is configured
-	shipper *ship.Shipper
+	dir       *datadir.Dir
+	limits    *oslimit.Limits
+	shards    *quota.Shards
+	db        *tsdb.DB
+	adopted   *adopted.Stores
+	bucket    *ship.MonitoredBucket // the bucket and shipper fields are nil if no bucket is configured
+	shipper   *ship.Shipper
+	catalogue func() *clusterpb.CatalogueStatus
 
 	custodian  *decommission.Custodian
 	evacuator  *decommission.Evacuator
@@ -53,7 +54,7 @@ func (n *Node) connectReport() {
 	*n.report = localReport{
 		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{}, gateway: n.gateway,
 		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
-		custodian: n.Custodian, evacuator: n.Evacuator,
+		catalogue: n.catalogueStatus, custodian: n.Custodian, evacuator: n.Evacuator,
 		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
 		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB),
 	}
@@ -72,7 +73,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	}
 	if r.shipper != nil {
 		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, r.bucket.ID(), int64(r.shipper.Pending())
-		out.UnshippedExpiryMs = r.db.UnshippedExpiry()
+		out.UnshippedExpiryMs, out.Catalogue = r.db.UnshippedExpiry(), r.catalogue()
 		if since, err := r.bucket.Failing(); err != nil {
 			out.BucketError, out.BucketFailingMs = reports.Excerpt(err), max(time.Since(since).Milliseconds(), 1)
 		}

@@ -25,7 +25,7 @@ func (n *Node) mustShip(id adopted.StoreID, key tsdb.Key) bool {
 		st.TenantWithData(key.Tenant).GetIncarnation() == key.Incarnation
 }
 
-// shippedTo implements prom.ShippedTo. It returns the ID of the bucket if all of this node's samples
+// shippedTo implements read.ShippedTo. It returns the ID of the bucket if all of this node's samples
 // of the tenant in [mint, maxt] have been uploaded to it, and "" otherwise.
 func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 	if n.bucket == nil {

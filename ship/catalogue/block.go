@@ -1,0 +1,138 @@
+package catalogue
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/common/model"
+	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/ship/bucket"
+)
+
+// Block describes a block in the bucket, regardless of who uploaded it. Times are Unix milliseconds.
+type Block struct {
+	ID ulid.ULID `json:"id"`
+	// Tenant and Replica are the values of these external labels, and Stream is a hash of all of them.
+	Tenant  string `json:"tenant,omitzero"`
+	Replica string `json:"replica,omitzero"`
+	Stream  uint64 `json:"stream,string"`
+	MinTime int64  `json:"min_time"`
+	MaxTime int64  `json:"max_time"` // exclusive
+	// Resolution is 0 unless the block is downsampled.
+	Resolution int64 `json:"resolution,omitzero"`
+	Bytes      int64 `json:"bytes"`
+	UploadedMs int64 `json:"uploaded_ms"`
+	// ModifiedMs is the modification time of meta.json, or 0 if listings do not include it.
+	ModifiedMs int64 `json:"modified_ms,omitzero"`
+	// Sources is the number of blocks from which this block was compacted, or 1. FirstMs and LastMs are
+	// the creation times of the oldest and the newest.
+	Sources int   `json:"sources"`
+	FirstMs int64 `json:"first_ms"`
+	LastMs  int64 `json:"last_ms"`
+	// Owner is the tenant's incarnation whose upload records list all sources, or 0.
+	Owner uint64 `json:"owner,omitzero"`
+	// CoveredBy is an unmarked raw block that has all sources of this block, if any.
+	CoveredBy ulid.ULID `json:"covered_by,omitzero"`
+	// Imported is true if the owner has imported a source, so that its nodes never had all samples.
+	Imported bool `json:"imported,omitzero"`
+	// Compacted is false if the block is its own only source.
+	Compacted bool `json:"compacted,omitzero"`
+	// Marked is true if the block has a deletion mark.
+	Marked bool `json:"marked,omitzero"`
+	// External is true if neither a receiver nor the Compactor uploaded the block.
+	External bool `json:"external,omitzero"`
+	// ExactNames is true if the IDs of all sources come from WithExactNames.
+	ExactNames bool `json:"exact_names,omitzero"`
+}
+
+// Period returns the block's inclusive time range.
+func (b *Block) Period() ring.Period { return ring.Period{Begin: b.MinTime, End: b.MaxTime - 1} }
+
+// IsLive reports whether the block is neither marked nor superseded by a compaction.
+func (b *Block) IsLive() bool { return !b.Marked && (b.CoveredBy.IsZero() || b.Resolution > 0) }
+
+// WithExactNames returns the ID for a block that records the names with which its labels were written.
+// The last four bytes become a checksum of the others. Unlike any field of meta.json, the IDs of a
+// block's sources survive compaction.
+func WithExactNames(id ulid.ULID) ulid.ULID {
+	binary.BigEndian.PutUint32(id[12:], crc32.ChecksumIEEE(id[:12]))
+	return id
+}
+
+// Labels holds the names of the external labels that uploads add.
+type Labels struct {
+	Tenant  string `json:"tenant"`
+	Replica string `json:"replica"`
+}
+
+// Meta is a block with its sorted sources, which are too many to keep in the catalogue.
+type Meta struct {
+	Block
+	SourceIDs []ulid.ULID
+}
+
+// Has reports whether the block was compacted from the given source.
+func (m Meta) Has(source ulid.ULID) bool {
+	_, found := slices.BinarySearchFunc(m.SourceIDs, source, ulid.ULID.Compare)
+	return found
+}
+
+// Errors of ReadMeta. A block has no meta.json while it is uploaded or deleted.
+var (
+	ErrNoMeta  = errors.New("meta.json does not exist")
+	ErrBadMeta = errors.New("meta.json is corrupt")
+)
+
+// ReadMeta reads a block's meta.json.
+func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Labels) (Meta, error) {
+	var m struct {
+		ULID             ulid.ULID
+		MinTime, MaxTime int64
+		Compaction       struct{ Sources []ulid.ULID }
+		Thanos           struct {
+			Labels     map[string]string
+			Downsample struct{ Resolution int64 }
+			Source     string
+			UploadTime time.Time `json:"upload_time"`
+			Files      []struct {
+				Size int64 `json:"size_bytes"`
+			}
+		}
+	}
+	text, err := bucket.Read(ctx, from, id.String()+"/meta.json")
+	switch {
+	case err != nil && from.IsObjNotFoundErr(err):
+		err = ErrNoMeta
+	case err == nil && (json.Unmarshal(text, &m) != nil || m.ULID != id):
+		err = ErrBadMeta
+	}
+	if err != nil {
+		return Meta{}, fmt.Errorf("read block %s: %w", id, err)
+	}
+	sources, t := m.Compaction.Sources, m.Thanos
+	if slices.SortFunc(sources, ulid.ULID.Compare); len(sources) == 0 {
+		sources = []ulid.ULID{id}
+	}
+	b := Block{
+		ID: id, Tenant: t.Labels[names.Tenant], Replica: t.Labels[names.Replica], Stream: model.LabelsToSignature(t.Labels),
+		MinTime: m.MinTime, MaxTime: m.MaxTime, Resolution: t.Downsample.Resolution, Bytes: int64(len(text)),
+		UploadedMs: cmp.Or(max(t.UploadTime.UnixMilli(), 0), int64(id.Time())),
+		Sources:    len(sources), FirstMs: int64(sources[0].Time()), LastMs: int64(sources[len(sources)-1].Time()),
+		Compacted: len(sources) > 1 || sources[0] != id, External: t.Source != "receive" && t.Source != "compactor",
+		ExactNames: !slices.ContainsFunc(sources, func(s ulid.ULID) bool { return s != WithExactNames(s) }),
+	}
+	for _, f := range t.Files {
+		b.Bytes += f.Size
+	}
+	return Meta{b, sources}, nil
+}

@@ -1,0 +1,192 @@
+package catalogue
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/tsdb/durable"
+)
+
+const (
+	// MaxAge is the hour for which nodes keep an uploaded block, less a margin for a query's duration.
+	MaxAge = 55 * time.Minute
+	// maxAhead is how far in the future a listing may be. Beyond that, a clock was wrong.
+	maxAhead = time.Minute
+	// pollInterval is the time between two checks for a new catalogue. While there is none, the checks
+	// start at minPollInterval and back off.
+	minPollInterval, pollInterval = 200 * time.Millisecond, time.Minute
+	// maxCachedSources limits the cache of meta.json files to about 8 MiB.
+	maxCachedSources = 1 << 19
+)
+
+// Cache holds a node's copy of the catalogue. It is safe for concurrent use. Its exported fields must be
+// set before the first call, and only Doubt and Timing are optional.
+type Cache struct {
+	Bucket objstore.Bucket
+	// Path is the file that keeps the catalogue across restarts.
+	Path string
+	// Cluster returns the cluster's ID, or "" while it is unknown.
+	Cluster func() string
+	// Now returns the cluster time.
+	Now func() time.Time
+	// Doubt returns an error if other members know that a catalogue may lack blocks of a tenant.
+	Doubt  func(c *Catalogue, tenant string) error
+	Timing timing.Timing
+	Log    *slog.Logger
+
+	latest atomic.Pointer[Catalogue]
+	saving sync.Mutex // orders changes of latest and of the file
+
+	mu      sync.Mutex
+	metas   map[ulid.ULID]Meta
+	sources int // size of metas, in block IDs
+}
+
+func (c *Cache) object() string { return "muster/catalogue/" + c.Cluster() + ".json.gz" }
+
+// Latest returns the newest catalogue regardless of its age, or nil. The cache may be nil.
+func (c *Cache) Latest() *Catalogue {
+	if c == nil {
+		return nil
+	}
+	if cat := c.latest.Load(); cat != nil && cat.Cluster == c.Cluster() {
+		return cat
+	}
+	return nil
+}
+
+// Age returns the time since a catalogue's listing started.
+func (c *Cache) Age(cat *Catalogue) time.Duration { return c.Now().Sub(time.UnixMilli(cat.ListedMs)) }
+
+// ErrStale indicates that a catalogue may lack uploaded blocks that the nodes have since deleted.
+var ErrStale = errors.New("the catalogue of the bucket is out of date")
+
+// Current is like Latest, but also returns an error if the catalogue is missing, stale or in doubt. The
+// tenant may be "".
+func (c *Cache) Current(tenant string) (*Catalogue, error) {
+	cat := c.Latest()
+	switch {
+	case c == nil:
+		return nil, errors.New("this node has no catalogue of the bucket, because it has no --objstore.config")
+	case cat == nil:
+		return nil, errors.New("this node has no catalogue of the bucket yet")
+	case c.Doubt != nil:
+		if err := c.Doubt(cat, tenant); err != nil {
+			return cat, err
+		}
+	}
+	if age := c.Age(cat); age > MaxAge || age < -maxAhead {
+		return cat, fmt.Errorf("%w (listed at %s)", ErrStale, time.UnixMilli(cat.ListedMs).UTC().Format(time.RFC3339))
+	}
+	return cat, nil
+}
+
+// Open reads the copy on disk, if there is one.
+func (c *Cache) Open() {
+	if data, err := os.ReadFile(c.Path); err == nil {
+		cat, err := decode(data)
+		if c.latest.Store(cat); err != nil {
+			c.Log.Warn("ignoring damaged copy of the catalogue", "file", c.Path, "err", err)
+		}
+	}
+}
+
+// Run polls the bucket for new catalogues until ctx is canceled.
+func (c *Cache) Run(ctx context.Context) error {
+	var loaded objstore.ObjectAttributes
+	for wait := minPollInterval; ; {
+		if c.Cluster() != "" {
+			attrs, err := c.Bucket.Attributes(ctx, c.object()) // the status reports errors of the bucket
+			changed := attrs.Size != loaded.Size || !attrs.LastModified.Equal(loaded.LastModified) || attrs.LastModified.IsZero()
+			if err == nil && changed {
+				if err = c.Load(ctx); err == nil {
+					loaded, wait = attrs, pollInterval
+				} else if ctx.Err() == nil {
+					c.Log.Warn("failed to load the catalogue", "err", err)
+				}
+			}
+			wait = min(wait*3/2, pollInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(c.Timing.Interval(wait)):
+		}
+	}
+}
+
+// Load reads the catalogue in the bucket, and keeps it unless the cache has a newer one.
+func (c *Cache) Load(ctx context.Context) error {
+	data, err := bucket.Read(ctx, c.Bucket, c.object())
+	if err != nil {
+		return fmt.Errorf("read %s: %w", c.object(), err)
+	}
+	cat, err := decode(data)
+	if err != nil {
+		return fmt.Errorf("decode %s: %w; the next listing replaces it", c.object(), err)
+	}
+	c.keep(cat, data)
+	return nil
+}
+
+// Publish keeps a catalogue and writes it to the bucket, unless the cache has a newer one. The object is
+// replaced atomically, so a crash leaves the former catalogue.
+func (c *Cache) Publish(ctx context.Context, cat *Catalogue) error {
+	data, err := cat.encode()
+	if err != nil || !c.keep(cat, data) {
+		return err
+	}
+	return c.Bucket.Upload(ctx, c.object(), bytes.NewReader(data))
+}
+
+// keep reports whether a catalogue is the newest, and stores it if so.
+func (c *Cache) keep(cat *Catalogue, data []byte) bool {
+	c.saving.Lock()
+	defer c.saving.Unlock()
+	if old := c.Latest(); old != nil && old.ListedMs > cat.ListedMs && c.Age(old) >= -maxAhead {
+		return false
+	}
+	c.latest.Store(cat)
+	c.mu.Lock()
+	c.metas = nil
+	c.mu.Unlock()
+	if err := durable.Replace(c.Path, func(w io.Writer) error { _, err := w.Write(data); return err }); err != nil {
+		c.Log.Warn("failed to save the catalogue", "err", err)
+	}
+	return true
+}
+
+// Meta is like ReadMeta, but caches the result until the next catalogue arrives.
+func (c *Cache) Meta(ctx context.Context, id ulid.ULID, names Labels) (Meta, error) {
+	c.mu.Lock()
+	m, cached := c.metas[id]
+	c.mu.Unlock()
+	if cached {
+		return m, nil
+	}
+	m, err := ReadMeta(ctx, c.Bucket, id, names)
+	if err != nil {
+		return m, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.metas == nil || c.sources > maxCachedSources {
+		c.metas, c.sources = map[ulid.ULID]Meta{}, 0
+	}
+	const entrySize = 16 // in block IDs
+	c.metas[id], c.sources = m, c.sources+m.Sources+entrySize
+	return m, nil
+}

@@ -1,0 +1,140 @@
+package catalogue
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unique"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// Header describes the listing from which a catalogue was made. Times are cluster time in Unix
+// milliseconds.
+type Header struct {
+	Version int    `json:"version"`
+	Cluster string `json:"cluster"`
+	Labels  Labels `json:"labels"`
+	// ListedMs and Revision are the time and the control state's revision when the listing started.
+	ListedMs int64  `json:"listed_ms"`
+	Revision uint64 `json:"revision"`
+	// Imports holds, for the last few tenants with an import, the first listing that had its blocks.
+	Imports map[string]int64 `json:"imports,omitempty"`
+	// Damaged lists the unmarked blocks whose tenant is unknown, because their meta.json is corrupt.
+	Damaged []ulid.ULID `json:"damaged,omitempty"`
+}
+
+// Catalogue is the immutable result of one listing.
+type Catalogue struct {
+	Header
+	// Blocks is sorted by tenant and ID.
+	Blocks   []Block
+	byTenant map[string][]Block
+}
+
+const formatVersion = 1
+
+// New returns a catalogue, which owns the blocks from then on.
+func New(h Header, blocks []Block) *Catalogue {
+	h.Version = formatVersion
+	slices.SortFunc(blocks, func(a, b Block) int { return cmp.Or(strings.Compare(a.Tenant, b.Tenant), a.ID.Compare(b.ID)) })
+	c := &Catalogue{h, blocks, map[string][]Block{}}
+	for first, i := 0, 1; i <= len(blocks); i++ {
+		if i == len(blocks) || blocks[i].Tenant != blocks[first].Tenant {
+			c.byTenant[blocks[first].Tenant], first = blocks[first:i:i], i
+		}
+	}
+	return c
+}
+
+// Of returns the blocks with a tenant's label, sorted by ID. A nil catalogue has none.
+func (c *Catalogue) Of(tenant string) []Block {
+	if c == nil {
+		return nil
+	}
+	return c.byTenant[tenant]
+}
+
+// Find returns a tenant's block, or nil.
+func (c *Catalogue) Find(tenant string, id ulid.ULID) *Block {
+	all := c.Of(tenant)
+	if i, found := slices.BinarySearchFunc(all, id, func(b Block, id ulid.ULID) int { return b.ID.Compare(id) }); found {
+		return &all[i]
+	}
+	return nil
+}
+
+// Size returns the number and the bytes of a tenant's live blocks that end at or before a time.
+func (c *Catalogue) Size(tenant string, until int64) (blocks, size int64) {
+	for _, b := range c.Of(tenant) {
+		if b.IsLive() && b.MaxTime <= until {
+			blocks, size = blocks+1, size+b.Bytes
+		}
+	}
+	return blocks, size
+}
+
+// ErrMissedImport indicates that a catalogue may lack blocks of any time.
+var ErrMissedImport = errors.New("this node's catalogue of the bucket is older than the last import")
+
+// Doubt returns an error if the members' heartbeats show that the catalogue, which describes the bucket
+// with the given ID, may lack blocks of a tenant.
+func (c *Catalogue) Doubt(tenant, bucketID string, members []*clusterpb.Health) error {
+	for _, h := range members {
+		switch r := h.GetReport(); {
+		case r.GetCatalogue().GetImports()[tenant] > c.ListedMs:
+			return ErrMissedImport
+		case bucketID != "" && r.GetBucketId() != "" && r.GetBucketId() != bucketID:
+			return fmt.Errorf("this node's catalogue describes a different bucket than %s uploads to", r.GetNode())
+		}
+	}
+	return nil
+}
+
+// encode returns the header and each block as a line of JSON, compressed with gzip.
+func (c *Catalogue) encode() ([]byte, error) {
+	var out bytes.Buffer
+	zipped := gzip.NewWriter(&out)
+	lines := json.NewEncoder(zipped)
+	err := lines.Encode(c.Header)
+	for i := 0; i < len(c.Blocks) && err == nil; i++ {
+		err = lines.Encode(&c.Blocks[i])
+	}
+	err = errors.Join(err, zipped.Close())
+	return out.Bytes(), err
+}
+
+// decode reverses encode. The checksum of gzip detects a truncated or damaged object.
+func decode(data []byte) (*Catalogue, error) {
+	zipped, err := gzip.NewReader(bytes.NewReader(data))
+	if err != nil {
+		return nil, err
+	}
+	var h Header
+	lines := json.NewDecoder(zipped)
+	if err := lines.Decode(&h); err != nil {
+		return nil, err
+	}
+	if h.Version != formatVersion {
+		return nil, fmt.Errorf("unknown format version %d", h.Version)
+	}
+	var blocks []Block
+	for {
+		var b Block
+		if err := lines.Decode(&b); errors.Is(err, io.EOF) {
+			return New(h, blocks), nil
+		} else if err != nil {
+			return nil, err
+		}
+		b.Tenant, b.Replica = unique.Make(b.Tenant).Value(), unique.Make(b.Replica).Value()
+		blocks = append(blocks, b)
+	}
+}

@@ -1,0 +1,141 @@
+package cleaner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+const (
+	// countTimeout is how long counting the bucket's blocks may run before it pauses to check for deleted
+	// tenants.
+	countTimeout = time.Minute
+	// firstWait is the time before a Cleaner's first round. The waits then double up to Schedule.Interval.
+	firstWait = 250 * time.Millisecond
+)
+
+// Lists reports whether this node writes the catalogue. That is the BucketWorker, unless it runs an older
+// release or cannot reach the bucket.
+func (p *Cleaner) Lists() bool {
+	leader, _ := p.cfg.Cluster.Leader()
+	lister, _ := BucketWorker(slices.DeleteFunc(slices.Clone(p.cfg.Cluster.Health()), func(h *clusterpb.Health) bool {
+		return h.GetReport().GetCatalogue() == nil || h.GetReport().GetBucketError() != ""
+	}), leader)
+	return lister == p.cfg.Node
+}
+
+// ListError returns why this node's last attempt to write the catalogue failed, or nil.
+func (p *Cleaner) ListError() error { return *cmp.Or(p.listErr.Load(), new(error)) }
+
+// list lists the bucket. The last argument is the tenant whose import requests the listing, or "".
+func (p *Cleaner) list(ctx context.Context, now time.Time, imported string) error {
+	inventory, cache := p.cfg.Marker.Inventory, p.cfg.Catalogue
+	if cache.Latest() == nil {
+		_ = cache.Load(ctx) // without a catalogue, all meta.json files are read
+	}
+	st, latest := p.cfg.Cluster.State(), cache.Latest()
+	h := catalogue.Header{
+		Cluster: st.Cluster().GetId(), ListedMs: cache.Now().UnixMilli(), Revision: st.Revision(),
+		Labels: catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
+	}
+	h.Imports = p.recentImports(latest, imported, h.ListedMs)
+	inventory.Resume(latest)
+	inventory.Header = h
+	if err := inventory.List(ctx); err != nil {
+		return err
+	}
+	p.listedAt, p.revision, p.counted = now, h.Revision, false
+	return nil
+}
+
+// Limits on catalogue.Header.Imports, which is part of each heartbeat.
+const maxImports, maxImportAgeMs = 8, 7 * state.Day
+
+// recentImports returns the imports that this node or any member knows, including a new one.
+func (p *Cleaner) recentImports(latest *catalogue.Catalogue, imported string, now int64) map[string]int64 {
+	all := map[string]int64{}
+	add := func(more map[string]int64) {
+		for tenant, at := range more {
+			if tenant != "" && now-at < maxImportAgeMs {
+				all[tenant] = min(max(all[tenant], at), now)
+			}
+		}
+	}
+	if add(map[string]int64{imported: now}); latest != nil {
+		add(latest.Imports)
+	}
+	for _, h := range p.cfg.Cluster.Health() {
+		add(h.GetReport().GetCatalogue().GetImports())
+	}
+	if times := slices.Sorted(maps.Values(all)); len(times) > maxImports {
+		maps.DeleteFunc(all, func(_ string, at int64) bool { return at < times[len(times)-maxImports] })
+	}
+	return all
+}
+
+// publish builds and publishes the catalogue of the last listing. A bucket that refuses the object does
+// not stop retention.
+func (p *Cleaner) publish(ctx, counting context.Context) error {
+	if !p.counted {
+		if err := p.cfg.Marker.Inventory.Count(counting); err != nil {
+			return err
+		}
+	}
+	p.counted = true
+	return p.cfg.Catalogue.Publish(ctx, p.cfg.Marker.Inventory.Catalogue())
+}
+
+// count writes a new catalogue if one is due, or if a store has left since the last listing. After a
+// timeout or an error, the next call resumes.
+func (p *Cleaner) count(ctx context.Context, now time.Time) {
+	var err error
+	if now.Sub(p.listedAt) >= p.cfg.CountInterval || p.revision < p.cfg.Cluster.State().LastDeparture() {
+		err = p.list(ctx, now, "")
+	}
+	counting, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	if err == nil && (!p.counted || p.ListError() != nil) {
+		err = p.publish(ctx, counting)
+	}
+	switch {
+	case errors.Is(err, ship.ErrRelist):
+		p.listedAt = time.Time{}
+	case p.counted || counting.Err() == nil:
+		p.listErr.Store(&err)
+	}
+}
+
+type listRequest struct {
+	tenant string
+	result chan<- error
+}
+
+// Relist lists the bucket and publishes the catalogue, on any node with a bucket. Members with an older
+// catalogue stop trusting it for the tenant.
+func (p *Cleaner) Relist(ctx context.Context, tenant string) error {
+	result := make(chan error, 1)
+	for requests := p.requests; ; requests = nil {
+		select {
+		case requests <- listRequest{tenant, result}:
+		case err := <-result:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (p *Cleaner) relist(ctx context.Context, tenant string) error {
+	if err := p.list(ctx, time.Now(), tenant); err != nil {
+		return err
+	}
+	return p.publish(ctx, ctx)
+}

@@ -1,0 +1,101 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// A block's sources show who uploaded its samples, and which other blocks have the same samples.
+
+// sourcesOf returns a block with its sources. A block that was never compacted needs no request.
+func (n *Inventory) sourcesOf(ctx context.Context, b *catalogue.Block) (catalogue.Meta, error) {
+	if !b.Compacted {
+		return catalogue.Meta{Block: *b, SourceIDs: []ulid.ULID{b.ID}}, nil
+	}
+	return n.read(ctx, b.ID)
+}
+
+// attribute sets the owners of one tenant's blocks from the upload records. A block without an owner is
+// read from the bucket at any age, so a missing record hides nothing.
+func (n *Inventory) attribute(ctx context.Context, blocks []catalogue.Block) error {
+	var open []*catalogue.Block
+	span := catalogue.Block{FirstMs: math.MaxInt64}
+	n.mu.Lock()
+	for i, b := range blocks {
+		if b.Owner == 0 && !n.examined[b.ID] {
+			open, span.FirstMs, span.LastMs = append(open, &blocks[i]), min(span.FirstMs, b.FirstMs), max(span.LastMs, b.LastMs)
+		}
+	}
+	n.mu.Unlock()
+	if len(open) == 0 || n.Uploads == nil || !isPlainName(blocks[0].Tenant) {
+		return nil
+	}
+	known, err := n.Uploads.readRecords(ctx, blocks[0].Tenant, 0, func(name string) bool { return mayList(name, []catalogue.Block{span}) })
+	if err != nil && !errors.Is(err, errBadRecord) {
+		return err
+	}
+	for _, b := range open {
+		if len(known.owner) > 0 {
+			m, err := n.sourcesOf(ctx, b)
+			if err != nil {
+				return err
+			}
+			b.Owner, b.Imported = known.ownerOf(m.SourceIDs)
+		}
+		n.mu.Lock()
+		n.examined[b.ID] = true
+		n.mu.Unlock()
+	}
+	return nil
+}
+
+// isPlainName reports whether a label value can be the name of a directory of upload records.
+func isPlainName(tenant string) bool {
+	return len(tenant) < 256 && tenant != "." && tenant != ".." && !strings.ContainsFunc(tenant, func(r rune) bool { return r == '/' || r <= ' ' || r > '~' })
+}
+
+// findCovers sets CoveredBy in one tenant's blocks. Only a raw block that spans another block's time range
+// and sources can cover it, so few meta.json files are read.
+func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) error {
+	var order, spanning []*catalogue.Block
+	for i := range blocks {
+		if !blocks[i].Marked {
+			order = append(order, &blocks[i])
+		}
+	}
+	slices.SortStableFunc(order, func(a, b *catalogue.Block) int { // of equal blocks, Thanos keeps the lowest ID
+		return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), cmp.Compare(b.Sources, a.Sources), cmp.Compare(a.Resolution, b.Resolution))
+	})
+	for _, b := range order {
+		spanning = slices.DeleteFunc(spanning, func(o *catalogue.Block) bool { return o.MaxTime <= b.MinTime })
+		if !slices.ContainsFunc(spanning, func(o *catalogue.Block) bool { return o.ID == b.CoveredBy }) {
+			b.CoveredBy = ulid.ULID{}
+		}
+		for _, o := range spanning {
+			related := o.Stream == b.Stream || o.Replica == "" && b.Replica != "" // a Compactor can remove the replica label
+			if !b.CoveredBy.IsZero() || !related || o.Sources < b.Sources || o.FirstMs > b.FirstMs || o.LastMs < b.LastMs || o.MaxTime < b.MaxTime {
+				continue
+			}
+			inner, innerErr := n.sourcesOf(ctx, b)
+			outer, outerErr := n.sourcesOf(ctx, o)
+			if err := cmp.Or(innerErr, outerErr); err != nil {
+				return err
+			}
+			if inner.Sources > 0 && !slices.ContainsFunc(inner.SourceIDs, func(s ulid.ULID) bool { return !outer.Has(s) }) {
+				b.CoveredBy = o.ID
+			}
+		}
+		if b.CoveredBy.IsZero() && b.Resolution == 0 {
+			spanning = append(spanning, b)
+		}
+	}
+	return nil
+}
