@@ -101,8 +101,10 @@ func (s clusterView) checkBucket() check {
 // gatewayFault is a finding about the Store Gateways, and the first node that it concerns.
 type gatewayFault struct {
 	node, text string
-	// lasting is true if queries of old times have been failing for bucketGracePeriod.
+	// lasting is true if queries of old times fail, and have done so for some time.
 	lasting bool
+	// minor is true if the finding does not fail `cluster verify`.
+	minor bool
 }
 
 // gatewayFaults returns the Store Gateways that live members cannot use, and the members that have
@@ -156,9 +158,9 @@ func failingGateway(address string, reports []*clusterpb.Report) gatewayFault {
 }
 
 // addGateways adds an alarm for each finding about the Store Gateways.
-func (o *Status) addGateways(healths []*clusterpb.Health) {
+func (o *Status) addGateways(healths []*clusterpb.Health, now int64) {
 	faults, _ := gatewayFaults(healths)
-	for _, f := range faults {
+	for _, f := range append(faults, catalogueFaults(healths, now)...) {
 		report := o.warn
 		if f.lasting {
 			report = o.problem
@@ -175,8 +177,10 @@ func (s clusterView) checkGateways() check {
 		return check{}
 	}
 	var found []string
-	for _, f := range faults {
-		found = append(found, f.text)
+	for _, f := range append(faults, catalogueFaults(s.healths, s.now.UnixMilli())...) {
+		if !f.minor {
+			found = append(found, f.text)
+		}
 	}
 	return result("gateways", "reachable from all responding nodes: "+addresses, found, "check that `thanos store` is running, and the --store-gateway flags of these nodes")
 }

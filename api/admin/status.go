@@ -44,6 +44,8 @@ type Status struct {
 	// Alarms repeats the problems and warnings, with suggested commands.
 	Alarms []Alarm `json:"alarms,omitempty"`
 	SenderGroups
+	// Bucket is omitted until a member has listed the bucket.
+	Bucket *BucketStatus `json:"bucket,omitempty"`
 
 	Raft raftStatus `json:"raft"`
 	// ClusterVersion is the cluster version in effect, which all members support. SpokenVersion is
@@ -191,7 +193,8 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addLosses(healths)
 	o.addUnpromoted(st, healths)
 	o.addSenderGroups(st)
-	o.addGateways(healths)
+	o.addGateways(healths, now)
+	o.Bucket = bucketStatusOf(healths, now)
 	o.addUnusedBucketRetention(st, healths)
 	for _, name := range nodesWithoutBucket(healths) {
 		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, unlike other nodes: its blocks stay on its disk", name)

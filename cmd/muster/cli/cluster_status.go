@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,6 +60,9 @@ func (s stdio) status(st admin.Status) {
 	}
 	s.table([]string{"NODE", "ADDRESS", "ZONE", "STATE", "ROLE", "LAST CONTACT", "APPLIED", "LAG", "SLOTS", "SERIES", "DISK FREE", "VERSION"}, rows)
 	s.printf("%s\n", summaryOf(st))
+	if st.Bucket != nil {
+		s.printf("%s\n", bucketLine(st.Bucket))
+	}
 	for _, p := range st.Problems {
 		s.printf("! %s\n", p)
 	}
@@ -177,4 +183,23 @@ func contact(n admin.NodeStatus) string {
 		return fmt.Sprintf("%d ms", d.Milliseconds())
 	}
 	return d.Round(time.Second).String()
+}
+
+// bucketLine summarizes the catalogue of the bucket.
+func bucketLine(b *admin.BucketStatus) string {
+	line := fmt.Sprintf("bucket: listed %s ago, %s", time.Duration(b.CatalogueAgeSeconds)*time.Second, display.Plural(int(b.Blocks), "block"))
+	var tenants []string
+	rest := b.Bytes
+	for _, id := range slices.SortedFunc(maps.Keys(b.TenantBytes), func(x, y string) int {
+		return cmp.Or(cmp.Compare(b.TenantBytes[y], b.TenantBytes[x]), cmp.Compare(x, y))
+	}) {
+		tenants, rest = append(tenants, id+" "+size(b.TenantBytes[id])), rest-b.TenantBytes[id]
+	}
+	if rest > 0 {
+		tenants = append(tenants, size(rest)+" more in `muster tenant usage`")
+	}
+	if len(tenants) > 0 {
+		line += " (" + strings.Join(tenants, ", ") + ")"
+	}
+	return line
 }

@@ -191,6 +191,7 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 	for _, n := range b.nodes {
 		nodes = append(nodes, n.cfg.GRPC)
 	}
+	b.relist()
 	check := func(when string) {
 		_, stop := b.startGateway(gateway)
 		defer stop()
@@ -231,6 +232,7 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 	b.cutAndShip("team-a")
 	shipped, recent = append(shipped, late...), counter(time.Now().Truncate(time.Second).Add(-5*time.Minute), 20)
 	b.write(0, "team-a", recent...)
+	b.relist() // the catalogue will not know the compaction
 	_, stop := b.startGateway(gateway)
 	b.exact("over a late block", b.nodes[0].cfg.Write, "c_total", slices.Concat(older, shipped, recent))
 	stop()
@@ -241,6 +243,7 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, string(out), "marking compacted block for deletion")
 	check(" after the Compactor")
+	b.relist()
 
 	b.exact("without the gateway", b.nodes[0].cfg.Write, "c_total", recent)
 	_, err = b.get(b.nodes[0].cfg.Write, "team-a", "query", url.Values{"query": {"count_over_time(c_total[5d])"}})
@@ -250,11 +253,12 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 	b.cli(0, "tenant", "delete", "team-a", "--now")
 	b.cli(0, "tenant", "create", "team-a")
 	testkit.Eventually(t, "a tenant with the same name reads nothing", func() error {
-		text, err := b.get(b.nodes[0].cfg.Write, "team-a", "labels", nil)
-		if err == nil {
-			require.Contains(t, text, `"data":[]`)
+		_, err := b.get(b.nodes[0].cfg.Write, "team-a", "labels", nil)
+		if !strings.Contains(fmt.Sprint(err), "a deleted tenant was also named") { // the older release's blocks are not marked
+			return fmt.Errorf("no warning: %w", err)
 		}
-		return err
+		require.ErrorContains(t, err, `"data":[]`)
+		return nil
 	})
 }
 
@@ -267,7 +271,7 @@ func TestGatewayQueryCPU(t *testing.T) {
 	needThanos(t)
 	conf, gateway := newS3Bucket(t), freeAddress(t, "127.0.0.1")
 	local := thanosBed{bed: slottedBed(t, 1, 1, fewSlots)}
-	remote := thanosBed{bed: slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.StoreGateway.Shards = [][]string{{gateway}} })}
+	remote := thanosBed{bed: slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{gateway}} })}
 	remote.save("bucket.yaml", conf)
 	remote.cli(0, "tenant", "create", "a")
 	local.cli(0, "tenant", "create", "a", "--retention", "30d")
@@ -289,6 +293,7 @@ func TestGatewayQueryCPU(t *testing.T) {
 	}
 	local.start(0)
 	local.settle()
+	remote.relist()
 	process, _ := remote.startGateway(gateway)
 	used := func() time.Duration {
 		var u syscall.Rusage

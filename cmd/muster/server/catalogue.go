@@ -3,7 +3,6 @@ package server
 import (
 	"time"
 
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
@@ -17,13 +16,4 @@ func (n *Node) newCatalogue() {
 		},
 	}
 	n.Catalogue.Open()
-}
-
-// catalogueStatus describes this node's catalogue for a heartbeat.
-func (n *Node) catalogueStatus() *clusterpb.CatalogueStatus {
-	out := &clusterpb.CatalogueStatus{}
-	if c := n.Catalogue.Latest(); c != nil {
-		out.ListedMs, out.Imports = c.ListedMs, c.Imports
-	}
-	return out
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"github.com/muster-metrics/muster/cmd/muster/bucketwatch"
 	"github.com/muster-metrics/muster/cmd/muster/doubledseries"
 	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
 	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
@@ -29,4 +30,8 @@ func (n *Node) newControllers() {
 		purge.Marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}
 	}
 	n.Cleaner = cleaner.New(purge)
+	if n.bucket != nil {
+		n.bucketWatch = &bucketwatch.Watcher{Catalogue: n.Catalogue, Cleaner: n.Cleaner, Gateway: n.gateway, State: n.Cluster.State, Timing: n.cfg.Timing}
+		n.Reg.MustRegister(n.bucketWatch)
+	}
 }

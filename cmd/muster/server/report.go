@@ -8,6 +8,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/bucketwatch"
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
 	"github.com/muster-metrics/muster/cmd/muster/quota"
 	"github.com/muster-metrics/muster/ingest"
@@ -37,7 +38,7 @@ type localReport struct {
 	adopted   *adopted.Stores
 	bucket    *ship.MonitoredBucket // the bucket and shipper fields are nil if no bucket is configured
 	shipper   *ship.Shipper
-	catalogue func() *clusterpb.CatalogueStatus
+	catalogue *bucketwatch.Watcher
 
 	custodian  *decommission.Custodian
 	evacuator  *decommission.Evacuator
@@ -54,7 +55,7 @@ func (n *Node) connectReport() {
 	*n.report = localReport{
 		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{}, gateway: n.gateway,
 		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
-		catalogue: n.catalogueStatus, custodian: n.Custodian, evacuator: n.Evacuator,
+		catalogue: n.bucketWatch, custodian: n.Custodian, evacuator: n.Evacuator,
 		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
 		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB),
 	}
@@ -73,7 +74,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	}
 	if r.shipper != nil {
 		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, r.bucket.ID(), int64(r.shipper.Pending())
-		out.UnshippedExpiryMs, out.Catalogue = r.db.UnshippedExpiry(), r.catalogue()
+		out.UnshippedExpiryMs, out.Catalogue = r.db.UnshippedExpiry(), r.catalogue.Status()
 		if since, err := r.bucket.Failing(); err != nil {
 			out.BucketError, out.BucketFailingMs = reports.Excerpt(err), max(time.Since(since).Milliseconds(), 1)
 		}

@@ -58,7 +58,11 @@ func (c Upgrade) Run(ctx context.Context, r *testbed.Run) error {
 	if err != nil {
 		return err
 	}
+	uploaded := u.blocksInBucket()
 	if err := u.replaceAll(ctx); err != nil {
+		return err
+	}
+	if err := u.checkCatalogue(ctx, uploaded); err != nil {
 		return err
 	}
 	if err := u.compare(ctx, answers, u.version); err != nil {

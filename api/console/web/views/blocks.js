@@ -1,14 +1,15 @@
 // Blocks view: local blocks and their upload status on each node.
 
 import { html } from '../lib/ui.js'
-import { useLive } from '../live.js'
+import { useLive, useStatus } from '../live.js'
+import { to } from '../route.js'
 import { ago, bytes, exact, plural } from '../format.js'
 import { Bar, Card, Command, Figure, Head, Loaded, Missing, None, Notice, Tag } from '../parts.js'
 
 const rows = 200
 
 export function Blocks() {
-  const blocks = useLive('/blocks', 10000)
+  const blocks = useLive('/blocks', 10000), listed = useStatus().data?.bucket
   return html`
     <${Head} title="Blocks" about="Every few hours a node writes its samples to blocks. If a bucket is configured, it uploads them and keeps a local copy for the retention period." />
     <${Loaded} of=${blocks}>${({ nodes, missing }) => {
@@ -25,12 +26,21 @@ export function Blocks() {
             <${Figure} name="uploaded" value=${exact(sum('uploaded_blocks'))} note=${bytes(sum('uploaded_bytes'))} />
             <${Figure} name="awaiting upload" value=${exact(sum('not_uploaded'))} note=${oldest ? 'oldest: ' + ago(oldest).replace(' ago', '') : 'none'} />`}
         </section>
+        ${listed && html`<${Catalogue} of=${listed} />`}
         <section class="card">${nodes.length === 0 ? html`<${None} title="No node responded" />` : html`<div class="scroll"><table class="folds">
           <thead><tr><th>Node</th><th class="num">On disk</th><th class="num">Uploaded</th><th class="num">Pending</th><th class="num">Last upload</th></tr></thead>
           <tbody>${[...nodes].sort((a, b) => b.not_uploaded - a.not_uploaded).slice(0, rows).map((b) => html`<${Row} key=${b.node} b=${b} most=${Math.max(1, ...nodes.map((n) => n.local_bytes))} />`)}</tbody>
         </table></div>`}</section>`
     }}<//>`
 }
+
+const Catalogue = ({ of }) => html`
+  <section class="kpis">
+    <${Figure} name="in the bucket" value=${exact(of.blocks)} note=${bytes(of.bytes) + '; see each tenant'} href=${to('tenants', { sort: 'bucket' })} />
+    <${Figure} name="age of the catalogue" value=${exact(Math.floor(of.catalogue_age_seconds / 60))} unit="min" note="listed every 15 minutes" />
+    <${Figure} name="blocks that no gateway serves" value=${of.unserved_blocks == null ? '–' : exact(of.unserved_blocks)}
+      note=${of.unserved_blocks == null ? 'no Store Gateway was checked' : of.unserved_blocks ? 'queries of their times are incomplete' : 'of those that queries need'} />
+  </section>`
 
 const Row = ({ b, most }) => html`
   <tr class="to">

@@ -47,7 +47,7 @@ export function Tenants({ route }) {
 }
 
 /** Returns the note for the bucket size, which explains a missing value. */
-export const inBucket = (of) => of.bucket_bytes == null ? 'not measured yet, or no bucket' : 'all blocks, including old ones'
+export const inBucket = (of) => of.bucket_bytes == null ? 'not measured yet, or no bucket' : 'without blocks that await deletion'
 
 /** Returns the limit that the tenant is closest to reaching. */
 export const nearest = (t) => t.limits.filter((l) => l.of > 0).sort((a, b) => b.used / b.of - a.used / a.of)[0]

@@ -1,0 +1,83 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// BucketStatus summarizes the catalogue of the bucket. Marked and superseded blocks do not count.
+type BucketStatus struct {
+	CatalogueAgeSeconds int64 `json:"catalogue_age_seconds"`
+	Blocks              int64 `json:"blocks"`
+	Bytes               int64 `json:"bytes"`
+	// TenantBytes holds the largest tenants. The usage report has all of them.
+	TenantBytes map[string]int64 `json:"tenant_bytes,omitempty"`
+	// UnservedBlocks is the number of blocks that queries need and no Store Gateway serves. It is omitted
+	// if no gateway could be checked.
+	UnservedBlocks *int64 `json:"unserved_blocks,omitempty"`
+}
+
+// listerOf returns the report of the live member that has last summarized the bucket, or nil.
+func listerOf(healths []*clusterpb.Health) (lister *clusterpb.Report) {
+	for _, h := range healths {
+		if c := h.GetReport().GetCatalogue(); alive(h) && c.GetSummary() != nil && c.GetListedMs() > lister.GetCatalogue().GetListedMs() {
+			lister = h.GetReport()
+		}
+	}
+	return lister
+}
+
+func bucketStatusOf(healths []*clusterpb.Health, now int64) *BucketStatus {
+	r := listerOf(healths)
+	if r == nil {
+		return nil
+	}
+	s := r.GetCatalogue().GetSummary()
+	out := &BucketStatus{CatalogueAgeSeconds: max(now-r.GetCatalogue().GetListedMs(), 0) / 1000, Blocks: s.GetBlocks(), Bytes: s.GetBytes(), TenantBytes: s.GetTenantBytes()}
+	if s.GetAudited() {
+		out.UnservedBlocks = new(s.GetUnserved().GetCount() + s.GetUnloaded().GetCount())
+	}
+	return out
+}
+
+// catalogueFaults returns the reasons why reads through responding Store Gateways are not complete.
+func catalogueFaults(healths []*clusterpb.Health, now int64) (faults []gatewayFault) {
+	lister, cause := listerOf(healths), ""
+	add := func(f gatewayFault, blocks *clusterpb.SomeBlocks, format string) {
+		if which := "block " + blocks.GetExample(); blocks != nil {
+			if blocks.GetCount() > 1 {
+				which += fmt.Sprintf(" and %d more", blocks.GetCount()-1)
+			}
+			f.node, f.text = lister.GetNode(), fmt.Sprintf(format, which)
+			faults = append(faults, f)
+		}
+	}
+	s := lister.GetCatalogue().GetSummary()
+	add(gatewayFault{lasting: true}, s.GetUnserved(), "no Store Gateway serves %s, so queries of those times get 503: "+gateway.UnservedAdvice)
+	add(gatewayFault{minor: true}, s.GetUnloaded(), "no Store Gateway serves the new %s yet, so queries of those times get a warning")
+	add(gatewayFault{}, s.GetDamaged(), "meta.json is corrupt in the bucket's %s: restore the file, or delete the block")
+	for _, h := range healths {
+		if text := h.GetReport().GetCatalogue().GetError(); text != "" && alive(h) {
+			cause = "; " + h.GetReport().GetNode() + " cannot write it: " + text
+		}
+	}
+	var stale []string
+	for _, h := range healths {
+		r := h.GetReport()
+		switch listed := r.GetCatalogue().GetListedMs(); {
+		case !alive(h) || len(r.GetStoreGateways()) == 0:
+		case !r.GetHasBucket():
+			stale, cause = append(stale, r.GetNode()), "; a catalogue needs --objstore.config"
+		case listed == 0 && cause != "", listed != 0 && now-listed > catalogue.MaxAge.Milliseconds():
+			stale = append(stale, r.GetNode())
+		}
+	}
+	if len(stale) > 0 {
+		faults = append(faults, gatewayFault{node: stale[0], minor: true, text: "the catalogue of the bucket is missing or out of date on " + strings.Join(stale, ", ") + ", so queries of the bucket get a warning" + cause})
+	}
+	return faults
+}

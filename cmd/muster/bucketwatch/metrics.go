@@ -1,0 +1,44 @@
+package bucketwatch
+
+import (
+	"math"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var (
+	ageDesc = prometheus.NewDesc("muster_bucket_catalogue_age_seconds",
+		"Time since the listing in this node's catalogue of the bucket; +Inf if it has none.", nil, nil)
+	bytesDesc = prometheus.NewDesc("muster_bucket_tenant_bytes",
+		"Size of a tenant's blocks in the bucket, without marked and superseded blocks. Only the node that lists the bucket exports it.", []string{"tenant"}, nil)
+	unservedDesc = prometheus.NewDesc("muster_bucket_unserved_blocks",
+		"Blocks that queries need and no Store Gateway serves, by age: young (queries warn) or old (queries fail). Only the node that lists the bucket exports it.", []string{"age"}, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (w *Watcher) Describe(out chan<- *prometheus.Desc) {
+	out <- ageDesc
+	out <- bytesDesc
+	out <- unservedDesc
+}
+
+// Collect implements prometheus.Collector.
+func (w *Watcher) Collect(out chan<- prometheus.Metric) {
+	age := math.Inf(1)
+	if c := w.Catalogue.Latest(); c != nil {
+		age = w.Catalogue.Age(c).Seconds()
+	}
+	out <- prometheus.MustNewConstMetric(ageDesc, prometheus.GaugeValue, age)
+	s := w.last.Load()
+	if s == nil {
+		return
+	}
+	for tenant, bytes := range s.bytes {
+		out <- prometheus.MustNewConstMetric(bytesDesc, prometheus.GaugeValue, float64(bytes), tenant)
+	}
+	if !s.GetAudited() {
+		return
+	}
+	out <- prometheus.MustNewConstMetric(unservedDesc, prometheus.GaugeValue, float64(s.GetUnserved().GetCount()), "old")
+	out <- prometheus.MustNewConstMetric(unservedDesc, prometheus.GaugeValue, float64(s.GetUnloaded().GetCount()), "young")
+}

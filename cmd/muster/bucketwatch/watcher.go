@@ -1,0 +1,137 @@
+// Package bucketwatch reports on the catalogue of the bucket, in heartbeats and metrics. The node that
+// writes the catalogue also checks that the Store Gateways serve its blocks.
+package bucketwatch
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/reports"
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/cleaner"
+)
+
+const (
+	// interval is the time between two looks for a change. They send no request.
+	interval = 2 * time.Second
+	// recheckInterval is the longest time between two checks of the gateways while they lack blocks.
+	recheckInterval = time.Minute
+	// largestTenants is the number of tenants in a heartbeat.
+	largestTenants = 10
+)
+
+// Watcher summarizes the catalogue. All exported fields but Gateway and Timing are required.
+type Watcher struct {
+	Catalogue *catalogue.Cache
+	Cleaner   *cleaner.Cleaner
+	Gateway   *gateway.Client
+	State     func() *state.State
+	Timing    timing.Timing
+
+	last atomic.Pointer[summary] // nil unless this node writes the catalogue
+}
+
+type summary struct {
+	*clusterpb.BucketSummary
+	bytes map[string]int64 // of each tenant that has blocks
+}
+
+// inputs holds the values whose change makes a summary outdated.
+type inputs struct {
+	catalogue   *catalogue.Catalogue
+	connections int64
+}
+
+// Run keeps the summary current until ctx is canceled.
+func (w *Watcher) Run(ctx context.Context) error {
+	var seen inputs
+	var changedAt, checkedAt time.Time
+	var settled bool
+	var tenants int
+	timing.Every(ctx, w.Timing.Interval(interval), func() {
+		st, now := w.State(), inputs{catalogue: w.Catalogue.Latest()}
+		if now.catalogue == nil || !w.Cleaner.Lists() {
+			w.last.Store(nil)
+			seen = inputs{}
+			return
+		}
+		if w.Gateway != nil {
+			now.connections = seen.connections
+			if !slices.ContainsFunc(w.Gateway.Statuses(), func(s gateway.Status) bool { return s.Err != nil }) { // failed attempts count too
+				now.connections = w.Gateway.Connections()
+			}
+		}
+		if now != seen {
+			seen, changedAt = now, time.Now()
+		} else if settled && tenants == st.TenantCount() || time.Since(checkedAt) < min(checkedAt.Sub(changedAt), recheckInterval) {
+			return
+		}
+		settled, tenants, checkedAt = w.update(ctx, st, now.catalogue), st.TenantCount(), time.Now()
+	})
+	return nil
+}
+
+// update computes the summary, and reports whether the gateways serve all blocks.
+func (w *Watcher) update(ctx context.Context, st *state.State, c *catalogue.Catalogue) bool {
+	s := &summary{&clusterpb.BucketSummary{TenantBytes: map[string]int64{}}, map[string]int64{}}
+	defer w.last.Store(s)
+	var plans []*gateway.Plan
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if blocks, bytes := c.Size(t.GetId(), math.MaxInt64); blocks > 0 {
+			if s.Blocks, s.Bytes, s.bytes[t.GetId()] = s.Blocks+blocks, s.Bytes+bytes, bytes; w.Gateway != nil {
+				plans = append(plans, w.Gateway.Plan(st, t, coverage.Always, w.Catalogue.Now().UnixMilli(), func() int64 { return -coverage.FarTime }))
+			}
+		}
+		return true
+	})
+	largest := slices.SortedFunc(maps.Keys(s.bytes), func(a, b string) int { return cmp.Or(cmp.Compare(s.bytes[b], s.bytes[a]), cmp.Compare(a, b)) })
+	for _, id := range largest[:min(len(largest), largestTenants)] {
+		s.TenantBytes[id] = s.bytes[id]
+	}
+	for _, id := range c.Damaged {
+		count(&s.Damaged, id.String())
+	}
+	if w.Gateway == nil {
+		return true
+	}
+	unserved, err := w.Gateway.Audit(ctx, plans...) // the status reports failing gateways and stale catalogues
+	for _, b := range unserved {
+		into := &s.Unserved
+		if b.Young {
+			into = &s.Unloaded
+		}
+		count(into, b.ID.String()+" of tenant "+b.Tenant)
+	}
+	s.Audited = err == nil
+	return s.Audited && len(unserved) == 0
+}
+
+func count(blocks **clusterpb.SomeBlocks, example string) {
+	*blocks = cmp.Or(*blocks, &clusterpb.SomeBlocks{Example: example})
+	(*blocks).Count++
+}
+
+// Status describes this node's catalogue for a heartbeat.
+func (w *Watcher) Status() *clusterpb.CatalogueStatus {
+	out := &clusterpb.CatalogueStatus{}
+	if c := w.Catalogue.Latest(); c != nil {
+		out.ListedMs, out.Imports = c.ListedMs, c.Imports
+	}
+	if err := w.Cleaner.ListError(); err != nil {
+		out.Error = reports.Excerpt(err)
+	}
+	if s := w.last.Load(); s != nil {
+		out.Summary = s.BucketSummary
+	}
+	return out
+}
