@@ -162,7 +162,7 @@ func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID) (st
 		return nil, nil, err
 	}
 	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
-	return exported.NamesOf(src.Labels).SelectAll(ctx, b.querier, hints), b, nil
+	return exported.NamesOf(src.Labels).SelectAll(ctx, b.querier, hints, false), b, nil
 }
 
 // openBlock is a verified local block that is open for reading.

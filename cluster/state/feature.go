@@ -93,6 +93,9 @@ const (
 	// DroppedBlocks lets nodes delete blocks for disk space before their retention ends. An older node
 	// would mark query results without these blocks as complete.
 	DroppedBlocks Feature = 6
+	// ExactNames lets blocks in the bucket record the written names of renamed labels, in a reserved
+	// label. An older node would return that label to tenants.
+	ExactNames Feature = 6
 )
 
 // Supports reports whether the cluster version enables the feature.

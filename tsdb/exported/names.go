@@ -28,16 +28,22 @@ func NamesOf(added labels.Labels) Names {
 // Rename renames each label in b whose name is in n to the first unused exported_ name.
 func (n Names) Rename(b *labels.Builder) {
 	for _, name := range n {
-		value := b.Get(name)
-		if value == "" {
-			continue
-		}
-		to := n.After(name)
-		for b.Get(to) != "" {
-			to = n.After(to)
-		}
-		b.Del(name).Set(to, value)
+		n.rename(b, name)
 	}
+}
+
+// rename renames one label, and returns the number of names that it has tried: 0 if b lacks the label.
+func (n Names) rename(b *labels.Builder, name string) int {
+	value := b.Get(name)
+	if value == "" {
+		return 0
+	}
+	to, depth := n.After(name), 1
+	for ; b.Get(to) != ""; depth++ {
+		to = n.After(to)
+	}
+	b.Del(name).Set(to, value)
+	return depth
 }
 
 // After returns the next name to try when a renamed label's name is taken, by adding

@@ -53,18 +53,22 @@ func Sorted(ctx context.Context, set storage.ChunkSeriesSet, from string, show f
 
 // SelectAll returns all series of q, renamed and sorted by their new labels. Series whose new labels
 // are equal may be returned separately, one after the other. Only renamed series are buffered,
-// usually one metric at a time.
-func (n Names) SelectAll(ctx context.Context, q storage.ChunkQuerier, hints *storage.SelectHints) storage.ChunkSeriesSet {
-	sets := []storage.ChunkSeriesSet{q.Select(ctx, true, hints, Lacking(n...)...)}
+// usually one metric at a time. If exact is true, it uses RenameExactly.
+func (n Names) SelectAll(ctx context.Context, q storage.ChunkQuerier, hints *storage.SelectHints, exact bool) storage.ChunkSeriesSet {
+	affected, apply := n.Affected(exact), n.Rename
+	if exact {
+		apply = n.RenameExactly
+	}
+	sets := []storage.ChunkSeriesSet{q.Select(ctx, true, hints, Lacking(affected...)...)}
 	b := labels.NewBuilder(labels.EmptyLabels())
 	rename := func(ls labels.Labels) labels.Labels {
 		b.Reset(ls)
-		n.Rename(b)
+		apply(b)
 		return b.Labels()
 	}
-	for i, name := range n {
-		renamed := q.Select(ctx, true, hints, slices.Concat(Having(name), Lacking(n[:i]...))...)
-		sets = append(sets, Sorted(ctx, renamed, n.Least(), rename, nil))
+	for i, name := range affected {
+		renamed := q.Select(ctx, true, hints, slices.Concat(Having(name), Lacking(affected[:i]...))...)
+		sets = append(sets, Sorted(ctx, renamed, n.Least(affected...), rename, nil))
 	}
 	return storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
 }
