@@ -227,13 +227,13 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	for i, in := range inputs {
 		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Fetched: in.Fetched, VoteOnly: in.voteOnly, Samples: in.Samples}
 		if in.node != s.cfg.Node {
-			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID)
+			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID, j.exactNames())
 			if sets[i].Series = series; err != nil {
 				return built{}, &merge.InputError{Index: i, Err: err}
 			}
 			continue
 		}
-		series, block, err := s.OpenBlock(ctx, j.key(), in.ID)
+		series, block, err := s.OpenBlock(ctx, j.key(), in.ID, j.exactNames())
 		if sets[i].Series = series; err != nil {
 			return built{}, &merge.InputError{Index: i, Err: err}
 		}
@@ -282,14 +282,14 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 }
 
 // wholeBlock returns a local block for upload as it is, which needs no disk space. A block with labels
-// that must be renamed is copied instead, using the disk's reserve if necessary.
+// that must be renamed or marked is copied instead, using the disk's reserve if necessary.
 func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job, in input) (built, error) {
 	b, err := s.open(ctx, src, in.ID)
 	if err != nil {
 		return built{}, err
 	}
 	names, _, err := b.querier.LabelNames(ctx, nil)
-	collides := slices.ContainsFunc(exported.NamesOf(src.Labels), func(name string) bool { return slices.Contains(names, name) })
+	collides := slices.ContainsFunc(exported.NamesOf(src.Labels).Affected(j.exactNames()), func(name string) bool { return slices.Contains(names, name) })
 	if err = errors.Join(err, b.Close()); err != nil || collides {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
 	}

@@ -192,12 +192,12 @@ func (p peers) MarkShipped(_ context.Context, node string, notice Notice) error 
 	return n.MarkShipped(notice)
 }
 
-func (p peers) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error) {
+func (p peers) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, error) {
 	n, err := p.reach("open", node)
 	if err != nil {
 		return nil, err
 	}
-	set, block, err := n.OpenBlock(ctx, key, id)
+	set, block, err := n.OpenBlock(ctx, key, id, exactNames)
 	if err != nil {
 		return storage.ErrChunkSeriesSet(err), nil
 	}

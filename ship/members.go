@@ -31,7 +31,7 @@ type Members interface {
 	// that the other members may only have a value that was refused. It sends no request.
 	CanOutvote(w Window, absent []string) bool
 	// OpenBlock returns a stream that ends when ctx is canceled.
-	OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error)
+	OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, error)
 	MarkShipped(ctx context.Context, node string, n Notice) error
 }
 
@@ -138,6 +138,12 @@ func (s *Shipper) Holding(w Window) Holding {
 	return out
 }
 
+// HasShipped reports whether any shipped block of a tenant overlaps [mint, maxt].
+func (s *Shipper) HasShipped(key tsdb.Key, mint, maxt int64) bool {
+	w := Window{key.Tenant, key.Incarnation, mint, min(maxt, math.MaxInt64-1) + 1}
+	return slices.ContainsFunc(s.Holding(w).Blocks, func(b HeldBlock) bool { return b.Shipped })
+}
+
 // chunkBytes returns the size of a block's readable chunk files.
 func chunkBytes(b blockdir.Block) (n int64) {
 	entries, _ := os.ReadDir(filepath.Join(b.Dir, chunksName))
@@ -151,8 +157,9 @@ func chunkBytes(b blockdir.Block) (n int64) {
 
 // OpenBlock verifies a local block and returns its series. A label that collides with an external
 // label is renamed, because in the bucket the external label would override it (see package
-// exported). The series are valid until the closer is called.
-func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, io.Closer, error) {
+// exported). The builder chooses exactNames for all inputs, because members learn of a new cluster
+// version at different times. The series are valid until the closer is called.
+func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, io.Closer, error) {
 	src, found := s.source(key)
 	if !found {
 		return nil, nil, fmt.Errorf("this node has no blocks of tenant %s", key.Tenant)
@@ -162,7 +169,7 @@ func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID) (st
 		return nil, nil, err
 	}
 	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
-	return exported.NamesOf(src.Labels).SelectAll(ctx, b.querier, hints, false), b, nil
+	return exported.NamesOf(src.Labels).SelectAll(ctx, b.querier, hints, exactNames), b, nil
 }
 
 // openBlock is a verified local block that is open for reading.

@@ -46,6 +46,8 @@ type Config struct {
 	Check func(context.Context, Source, ulid.ULID) error
 	// AwaitsCut reports whether a tenant has samples up to maxt that are not in a block yet. It may be nil.
 	AwaitsCut func(key tsdb.Key, maxt int64) bool
+	// ExactNames reports whether new blocks may have the label exported.Mark. Nil means false.
+	ExactNames func() bool
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of
 	// deleted tenants cannot be distinguished from other clusters' blocks.
 	Uploads *Uploads

@@ -2,6 +2,7 @@ package ship
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 const (
@@ -75,8 +77,16 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 func (s *Shipper) assignID(j job) {
 	if now := s.cfg.Now(); now.Sub(j.id.Timestamp()).Abs() >= maxIDAge {
 		j.id, j.content = ulid.MustNewDefault(now), ""
+		if s.cfg.ExactNames != nil && s.cfg.ExactNames() {
+			// With the default entropy, IDs of one millisecond may differ only in the bytes that are replaced.
+			j.id = catalogue.WithExactNames(ulid.MustNew(ulid.Timestamp(now), rand.Reader))
+		}
 	}
 }
+
+// exactNames reports whether the job's block records written label names. It depends only on the block
+// ID, so the two agree even if the cluster version rises between attempts.
+func (j job) exactNames() bool { return j.id == catalogue.WithExactNames(j.id) }
 
 // idsOf returns the block IDs of the jobs that have one.
 func idsOf(jobs []job) (ids []ulid.ULID) {

@@ -15,11 +15,16 @@ import (
 // name. Matchers on these names are applied here, after that, and never reach a gateway, which
 // would apply them to the blocks' external labels.
 
-// added returns the names of the labels that uploads add.
-func (t Tenant) added() exported.Names { return exported.Names{t.Label, t.ReplicaLabel} }
+// added returns the sorted names of the labels that uploads add.
+func (t Tenant) added() exported.Names {
+	return exported.Names{min(t.Label, t.ReplicaLabel), max(t.Label, t.ReplicaLabel)}
+}
 
 // mayBeRenamed reports whether an upload may have removed or added a label with this name.
 func (t Tenant) mayBeRenamed(name string) bool {
+	if name == exported.Mark {
+		return true
+	}
 	for found := true; found; name, found = strings.CutPrefix(name, model.ExportedLabelPrefix) {
 		if name == t.Label || name == t.ReplicaLabel {
 			return true
@@ -28,21 +33,14 @@ func (t Tenant) mayBeRenamed(name string) bool {
 	return false
 }
 
-// restore reverses the renaming in the labels of a series without external labels. A series that
-// was written with exported_tenant_id is stored like a series that was written with tenant_id, so
+// restore reverses the renaming in the labels of a series without external labels. Older blocks store
+// a series that was written with exported_tenant_id like a series that was written with tenant_id, so
 // Selection.WroteAs decides between the two.
 func (r request) restore(ls labels.Labels) labels.Labels {
-	names := r.Tenant.added()
-	for _, original := range slices.Backward(names) {
-		last := ""
-		for name := names.After(original); ls.Has(name); name = names.After(name) {
-			last = name
-		}
-		if value := ls.Get(last); last != "" && !r.WroteAs(original, last, ls) {
-			ls = labels.NewBuilder(ls).Del(last).Set(original, value).Labels()
-		}
+	if r.exactNames {
+		return r.Tenant.added().Restore(ls, nil)
 	}
-	return ls
+	return r.Tenant.added().Restore(ls, r.WroteAs)
 }
 
 // split returns disjoint lists of matchers for the gateways, which together select at least the
@@ -50,6 +48,9 @@ func (r request) restore(ls labels.Labels) labels.Labels {
 func (t Tenant) split(ms []*labels.Matcher) (parts [][]*labels.Matcher, later []*labels.Matcher) {
 	var plain []*labels.Matcher
 	for _, m := range ms {
+		if m.Name == exported.Mark && !m.Matches("") {
+			plain = append(plain, exported.Having(m.Name)...)
+		}
 		if t.mayBeRenamed(m.Name) {
 			later = append(later, m)
 		} else {

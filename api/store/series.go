@@ -129,7 +129,7 @@ func (all queriers) Close() error {
 }
 
 // openTenants selects the series of every matching tenant. A tenant that cannot be read yet
-// produces a warning.
+// produces a warning, as do series that the Querier may count twice.
 func (s *Server) openTenants(ctx context.Context, open *queriers, views []tenantView, req *seriesQuery) (sets []storage.ChunkSeriesSet, warnings []string, err error) {
 	for _, v := range views {
 		inner, ok := splitExternal(req.matchers, v.external)
@@ -157,6 +157,11 @@ func (s *Server) openTenants(ctx context.Context, open *queriers, views []tenant
 			return nil, nil, budget.StatusError(ctx, "select from tenant "+v.key.Tenant, err)
 		}
 		sets = append(sets, all...)
+		if twice, err := s.mayCountTwice(ctx, v, q, req, inner); err != nil {
+			return nil, nil, budget.StatusError(ctx, "select from tenant "+v.key.Tenant, err)
+		} else if twice {
+			warnings = append(warnings, "tenant "+v.key.Tenant+": "+countsTwiceWarning)
+		}
 	}
 	return sets, warnings, nil
 }

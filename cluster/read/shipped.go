@@ -56,7 +56,7 @@ func SharedBucket(sets []*RemoteSeries) (id string) {
 
 // OpenBlock returns the series of one local block, sorted by the labels that they have in the bucket.
 // The series are valid until the closer is called.
-type OpenBlock func(ctx context.Context, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, io.Closer, error)
+type OpenBlock func(ctx context.Context, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, io.Closer, error)
 
 // ServeBlocks lets members read single blocks, in order to merge and upload them. Call it before the
 // first read.
@@ -72,7 +72,7 @@ func (r *Reader) sendBlock(ctx context.Context, req *peerpb.SelectRequest, send 
 	if r.openBlock == nil {
 		return status.Error(codes.FailedPrecondition, "this node has no bucket")
 	}
-	set, block, err := r.openBlock(ctx, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}, id)
+	set, block, err := r.openBlock(ctx, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}, id, req.ExactNames)
 	if err != nil {
 		return err
 	}

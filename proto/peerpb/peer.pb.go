@@ -710,12 +710,15 @@ type SelectRequest struct {
 	// Older releases send everything.
 	Known []byte `protobuf:"bytes,9,opt,name=known,proto3" json:"known,omitempty"`
 	// The ULID of a block, 16 bytes. If it is set, the response has all series of that block, with the
-	// labels that they have in the bucket, and only tenant and incarnation apply. Older releases ignore
-	// the field, but they also list no blocks to read.
+	// labels that they have in the bucket, and only tenant, incarnation and exact_names apply. Older
+	// releases ignore the field, but they also list no blocks to read.
 	Block []byte `protobuf:"bytes,10,opt,name=block,proto3" json:"block,omitempty"`
 	// Requests a mark on each chunk that the store fetched from another node (see tsdb/vote). Older
 	// releases ignore the field.
-	MarkCopies    bool `protobuf:"varint,11,opt,name=mark_copies,json=markCopies,proto3" json:"mark_copies,omitempty"`
+	MarkCopies bool `protobuf:"varint,11,opt,name=mark_copies,json=markCopies,proto3" json:"mark_copies,omitempty"`
+	// With block, requests the label that records written label names (see tsdb/exported). Requires
+	// cluster version 6.
+	ExactNames    bool `protobuf:"varint,12,opt,name=exact_names,json=exactNames,proto3" json:"exact_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -823,6 +826,13 @@ func (x *SelectRequest) GetBlock() []byte {
 func (x *SelectRequest) GetMarkCopies() bool {
 	if x != nil {
 		return x.MarkCopies
+	}
+	return false
+}
+
+func (x *SelectRequest) GetExactNames() bool {
+	if x != nil {
+		return x.ExactNames
 	}
 	return false
 }
@@ -2041,7 +2051,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x02EQ\x10\x00\x12\a\n" +
 	"\x03NEQ\x10\x01\x12\x06\n" +
 	"\x02RE\x10\x02\x12\a\n" +
-	"\x03NRE\x10\x03\"\xe5\x02\n" +
+	"\x03NRE\x10\x03\"\x86\x03\n" +
 	"\rSelectRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -2056,7 +2066,9 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x05block\x18\n" +
 	" \x01(\fR\x05block\x12\x1f\n" +
 	"\vmark_copies\x18\v \x01(\bR\n" +
-	"markCopies\"/\n" +
+	"markCopies\x12\x1f\n" +
+	"\vexact_names\x18\f \x01(\bR\n" +
+	"exactNames\"/\n" +
 	"\x05Slots\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\rR\x05total\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\fR\x03set\"\x9b\x01\n" +

@@ -100,12 +100,12 @@ func askOthers[Q, A any](ctx context.Context, self string, q fanout.Call[Q, A], 
 }
 
 // OpenBlock implements ship.Members.
-func (m *Members) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID) (storage.ChunkSeriesSet, error) {
+func (m *Members) OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, error) {
 	conn, err := m.dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}
-	return read.SelectRemote(ctx, repair.WithRecvTimeout(conn), &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:]})
+	return read.SelectRemote(ctx, repair.WithRecvTimeout(conn), &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:], ExactNames: exactNames})
 }
 
 // MarkShipped implements ship.Members.

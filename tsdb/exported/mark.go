@@ -48,9 +48,15 @@ func (n Names) Affected(exact bool) []string {
 	if !exact {
 		return n
 	}
-	all := append(slices.Clone(n), Mark)
+	return slices.Concat(n, n.Marking())
+}
+
+// Marking returns label names of which a series has at least one if RenameExactly marks it.
+func (n Names) Marking() []string {
+	all := []string{Mark}
 	for _, name := range n {
-		all = append(all, n.After(name))
+		// The second form is ambiguous once the renamed label has taken the first.
+		all = append(all, n.After(name), n.After(n.After(name)))
 	}
 	return all
 }
