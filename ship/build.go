@@ -209,7 +209,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	defer cancel()
 	var size int64
 	for _, in := range inputs {
-		if !in.Shipped && !in.voteOnly {
+		if !in.voteOnly { // shipped blocks count, because changed series are repeated
 			size += in.Bytes
 		}
 	}
@@ -220,6 +220,10 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		return p.checkSpace(needed)
 	}}
 	o.Absent, o.AwaitVotes = len(j.absent), len(s.awaitedVoters(j)) > 0
+	o.Repeat = merge.Repeat{MinTime: j.MinTime, MaxTime: j.MaxTime, Quorum: 1}
+	if s.cfg.Members != nil && slices.ContainsFunc(inputs, func(in input) bool { return in.Shipped }) {
+		o.Repeat.Quorum = s.cfg.Members.Quorum(j.Window)
+	}
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(s.scratchDir(), 0o700), o.Progress(o.SegmentBytes)); err != nil && !p.dryRun {
 		return built{}, err
 	}

@@ -184,6 +184,8 @@ func (p peers) Holdings(_ context.Context, w Window) map[string]Holding {
 // CanOutvote follows replicate, in which any two nodes share a series.
 func (peers) CanOutvote(_ Window, absent []string) bool { return len(absent) > 1 }
 
+func (p peers) Quorum(Window) int { return min(2, len(p.self.cluster.nodes)) }
+
 func (p peers) MarkShipped(_ context.Context, node string, notice Notice) error {
 	n, err := p.reach("notice", node)
 	if err != nil {

@@ -30,6 +30,8 @@ type Members interface {
 	// CanOutvote reports whether the given members alone can have acknowledged a sample of the window, so
 	// that the other members may only have a value that was refused. It sends no request.
 	CanOutvote(w Window, absent []string) bool
+	// Quorum returns the highest write quorum of the window's samples. It sends no request.
+	Quorum(w Window) int
 	// OpenBlock returns a stream that ends when ctx is canceled.
 	OpenBlock(ctx context.Context, node string, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, error)
 	MarkShipped(ctx context.Context, node string, n Notice) error

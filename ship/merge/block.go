@@ -61,10 +61,20 @@ type Options struct {
 	// Progress is called at the start and after every progressEvery series, with the disk space that
 	// the block may still need before the next call. An error from it ends the merge.
 	Progress func(neededBytes int64) error
-	// Absent is the number of nodes whose votes the VoteOnly inputs lack. A value that is tied, or that
+	// Absent is the number of nodes whose votes are missing. With VoteOnly inputs, a value that is tied, or that
 	// depends on these votes, causes ErrTie if AwaitVotes is true, and is kept otherwise.
 	Absent     int
 	AwaitVotes bool
+	Repeat     Repeat
+}
+
+// Repeat selects the shipped samples that the output repeats for each changed series.
+type Repeat struct {
+	// MinTime and MaxTime limit the samples to [MinTime, MaxTime), because shipped blocks may be longer.
+	MinTime, MaxTime int64
+	// Quorum is the write quorum. A value on fewer nodes may have been outvoted, and so never uploaded, by
+	// blocks that are not among the inputs.
+	Quorum int
 }
 
 const progressEvery = 1024
@@ -101,7 +111,7 @@ func Write(ctx context.Context, dir string, id ulid.ULID, inputs []Input, o Opti
 
 func writeSeries(ctx context.Context, w *blockdir.Writer, inputs []Input, o Options, written *checksum) error {
 	return eachSeries(ctx, inputs, o, func() int64 { return o.SegmentBytes + w.EntryBytes() }, func(s *series) error {
-		out, err := s.unshipped()
+		out, err := s.output(o)
 		if err != nil {
 			return err
 		}

@@ -2,9 +2,10 @@
 // block for the bucket.
 //
 // An input block is either waiting for upload or shipped, meaning that the bucket has its samples.
-// The output has the samples of the waiting blocks, once each, without the samples of the shipped
-// blocks. A chunk that is identical on all nodes and overlaps no other chunk is copied without
-// decoding.
+// The output has each series to which the waiting blocks add a sample. It repeats the shipped samples of
+// such a series (repeat.go), because a Thanos Querier takes overlapping chunks for replicas, and skips
+// the samples of one while it follows another. A chunk that is identical on all nodes and overlaps no
+// other chunk is copied without decoding.
 //
 // The output becomes the only long-term copy of its samples, so Write verifies it in three steps:
 //

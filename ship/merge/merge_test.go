@@ -94,13 +94,18 @@ func input(node string, shipped bool, points ...point) Input {
 }
 
 func options() Options {
-	return Options{Merge: dedup.MergeChunks, SegmentBytes: 64 << 10, Progress: func(int64) error { return nil }}
+	return Options{Merge: dedup.MergeChunks, SegmentBytes: 64 << 10, Progress: func(int64) error { return nil }, Repeat: Repeat{math.MinInt64, math.MaxInt64, 1}}
 }
 
 // merged merges blocks with one series, and returns the output's values by timestamp.
 func merged(t *testing.T, inputs ...Input) map[int64]string {
 	t.Helper()
-	result, err := Write(t.Context(), filepath.Join(t.TempDir(), "block"), ulid.Make(), inputs, options())
+	return mergedWith(t, options(), inputs...)
+}
+
+func mergedWith(t *testing.T, o Options, inputs ...Input) map[int64]string {
+	t.Helper()
+	result, err := Write(t.Context(), filepath.Join(t.TempDir(), "block"), ulid.Make(), inputs, o)
 	require.NoError(t, err)
 	out := map[int64]string{}
 	if result.Stats.NumSamples == 0 {
@@ -127,7 +132,7 @@ func merged(t *testing.T, inputs ...Input) map[int64]string {
 
 // Each replica has a random subset of a series whose type changes, with counter resets, buckets that
 // come and go, and stale markers.
-func TestTheOutputIsWaitingMinusShipped(t *testing.T) {
+func TestTheOutputIsTheWholeSeriesUnlessAllOfItIsShipped(t *testing.T) {
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		all, kind := make([]point, 400), 0
@@ -163,14 +168,15 @@ func TestTheOutputIsWaitingMinusShipped(t *testing.T) {
 				if (k < from || k >= to) && (k+1)%every > 0 {
 					if points = append(points, p); shipped {
 						inBucket[p.t] = true
-					} else {
-						want[p.t] = p.String()
 					}
+					want[p.t] = p.String()
 				}
 			}
 			inputs = append(inputs, input(fmt.Sprint(i), shipped, points...))
 		}
-		maps.DeleteFunc(want, func(t int64, _ string) bool { return inBucket[t] })
+		if len(want) == len(inBucket) {
+			clear(want)
+		}
 		require.Equal(t, want, merged(t, inputs...), "seed %d", seed)
 	}
 }

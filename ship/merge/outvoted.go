@@ -3,6 +3,7 @@ package merge
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -46,10 +47,17 @@ func (s *series) dropOutvoted(o Options) error {
 
 // polls returns the counted polls of overlapping chunks, for the timestamps that have several values.
 func (s *series) polls(group []chunk) (map[int64]*vote.Poll, error) {
-	polls := map[int64]*vote.Poll{}
 	if len(group) == 1 {
-		return polls, nil
+		return map[int64]*vote.Poll{}, nil
 	}
+	polls, err := s.allPolls(group)
+	maps.DeleteFunc(polls, func(_ int64, p *vote.Poll) bool { return len(p.Values) == 1 })
+	return polls, err
+}
+
+// allPolls returns a counted poll for each timestamp of the chunks.
+func (s *series) allPolls(group []chunk) (map[int64]*vote.Poll, error) {
+	polls := map[int64]*vote.Poll{}
 	var samples []sample
 	for _, c := range group {
 		held, err := c.appendHeld(nil, c.waiting|c.shipped)
@@ -68,10 +76,8 @@ func (s *series) polls(group []chunk) (map[int64]*vote.Poll, error) {
 			}
 		}
 	}
-	for t, p := range polls {
-		if p.Count(); len(p.Values) == 1 {
-			delete(polls, t)
-		}
+	for _, p := range polls {
+		p.Count()
 	}
 	return polls, nil
 }

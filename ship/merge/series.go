@@ -67,9 +67,9 @@ func (s *series) add(m chunks.Meta, from *Input) {
 }
 
 // unshipped returns the samples that the bucket lacks, as sorted chunks that do not overlap. The
-// result is valid until the next reset.
+// input chunks must be sorted and distinct.
 func (s *series) unshipped() ([]chunks.Meta, error) {
-	for rest := distinct(s.in); len(rest) > 0; {
+	for rest := s.in; len(rest) > 0; {
 		n := overlapping(rest)
 		group := rest[:n]
 		rest = rest[n:]

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -68,6 +69,26 @@ func (m *Members) CanOutvote(w ship.Window, absent []string) bool {
 	st := m.state()
 	t := st.TenantWithData(w.Tenant)
 	return t != nil && st.Supports(state.Rulings) && coverage.CanOutvote(st, t, coverage.PeriodOf(w.MinTime, w.MaxTime-1), time.Now().UnixMilli(), absent)
+}
+
+// Quorum implements ship.Members.
+func (m *Members) Quorum(w ship.Window) int {
+	st, now, quorum := m.state(), time.Now().UnixMilli(), 1
+	t := st.TenantWithData(w.Tenant)
+	if t == nil {
+		return quorum
+	}
+	v := coverage.View{State: st, Now: now, Tenant: w.Tenant, Copies: func(ring.Store) []coverage.Copy { return nil }}
+	for _, s := range coverage.UnexpiredSources(st, t, coverage.PeriodOf(w.MinTime, w.MaxTime-1), now, min(now, w.MinTime)) {
+		for _, part := range v.Judge(s) {
+			if part.Span != nil {
+				quorum = max(quorum, part.Span.Quorum)
+			} else if s.Ring != nil { // the epoch is no longer known
+				quorum = max(quorum, s.Ring.Quorum())
+			}
+		}
+	}
+	return quorum
 }
 
 // Offers implements ship.Members.

@@ -62,6 +62,33 @@ func TestATenantsOwnTenantLabel(t *testing.T) {
 	})
 }
 
+func TestALateBlockRepeatsAMarkedSeriesOfThreeReplicas(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		b := slottedBed(t, 3, 3, fewSlots, func(c *server.Config) {
+			c.BlockDuration = 10 * time.Second
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+		})
+		awaitSamples := func(want int) {
+			testkit.Eventually(t, "the block is uploaded", func() error {
+				if got := uploadedSamples(t, bucket); got != want {
+					return fmt.Errorf("the bucket has %d samples, want %d", got, want)
+				}
+				return nil
+			})
+		}
+		start, ls := time.Now().Truncate(10*time.Second).UnixMilli(), labels.FromStrings("__name__", "m", "exported_tenant_id", "x")
+		b.write(0, "shop", sample{ls, start + 2, 1}, sample{labels.FromStrings("__name__", "unchanged"), start, 1})
+		awaitSamples(2)
+		b.write(0, "shop", sample{ls, start + 1, 1})
+		awaitSamples(2 + 2)
+		got, err := inBucket(bucket)
+		require.NoError(t, err)
+		require.Len(t, got, 2)
+		require.Contains(t, fmt.Sprint(got), `__written_names__="0,0", exported_tenant_id="x"`)
+	})
+}
+
 // storeDoor queries node i as a Thanos Querier does, and returns the last value of each series.
 func (b *bed) storeDoor(i int, metric string) map[string]float64 {
 	b.t.Helper()
