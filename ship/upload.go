@@ -68,6 +68,12 @@ func verify(ctx context.Context, bucket objstore.Bucket, m Meta) error {
 	if !same {
 		return errDiffers
 	}
+	return verifyFiles(ctx, bucket, m)
+}
+
+// verifyFiles checks the sizes of a block's chunk files and index in the bucket.
+func verifyFiles(ctx context.Context, bucket objstore.Bucket, m Meta) error {
+	id := m.ULID.String()
 	for _, f := range m.Thanos.Files {
 		if f.RelPath == metaName {
 			continue

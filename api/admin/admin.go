@@ -139,7 +139,11 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		a.fail(w, r, err)
 		return
 	}
-	r.Body = http.MaxBytesReader(w, r.Body, bodyLimit(pattern, r))
+	if pattern == ImportBlockRoute {
+		r.Body = streamedBody{r.Body, http.NewResponseController(w)}
+	} else {
+		r.Body = http.MaxBytesReader(w, r.Body, bodyLimit(pattern, r))
+	}
 	a.mux.ServeHTTP(w, r)
 }
 

@@ -266,6 +266,7 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 		"POST /api/v1/cluster/recover":              admin,
 		"DELETE /api/v1/cluster/founder":            admin,
 		"GET /api/v1/tokens":                        admin, "POST /api/v1/tokens": admin, "DELETE /api/v1/tokens/{id}": admin,
+		"GET /api/v1/imports/{id}": admin, "POST /api/v1/imports/{id}": admin, ImportBlockRoute: admin,
 	}
 	routes := (&api{}).routes()
 	for pattern := range routes {

@@ -20,6 +20,9 @@ var reportRoutes = []string{
 	"POST /api/v1/tenants/{id}/relabel",
 	"GET /api/v1/blocks",
 	"GET /api/v1/differences",
+	"GET /api/v1/imports/{id}",
+	"POST /api/v1/imports/{id}",
+	ImportBlockRoute,
 }
 
 // BadInput returns a 400 error for an invalid parameter or field.

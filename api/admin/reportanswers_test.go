@@ -35,6 +35,9 @@ func TestReportsFitOpenAPI(t *testing.T) {
 			Refusals: []admin.Refusal{{Time: now, Node: "n1", Reason: "too old", Samples: 1, Series: "up", Detail: "older than 2h", From: "10.0.0.9"}}, Missing: missing,
 		},
 		"POST /api/v1/tenants/{id}/relabel": admin.RelabelResults{Results: []admin.RelabelResult{{Series: "up", Result: "up"}}},
+		"GET /api/v1/imports/{id}":          admin.ImportProgress{Warnings: missing},
+		"POST /api/v1/imports/{id}":         admin.ImportListing{Present: map[string][2]int64{"0123456789ab": {1, 2}}},
+		admin.ImportBlockRoute:              admin.ImportedBlock{},
 		"GET /api/v1/usage":                 usage.List{Tenants: []usage.Tenant{one}, Missing: missing},
 		"GET /api/v1/tenants/{id}/usage": usage.OneTenant{
 			Tenant: one, Missing: []string{}, History: usage.History{SamplesPerSecond: minutes, Series: minutes, Refused: minutes},

@@ -97,6 +97,7 @@ func newApp(std stdio) *cli.App {
 			secretCommand(std),
 			settingsCommand(std),
 			snapshotCommand(std),
+			bucketCommand(std),
 			queryCommand(std),
 			consoleCommand(std),
 			topCommand(std),

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -138,7 +139,8 @@ type request struct {
 	method, path string
 	query        url.Values
 	body         any
-	stream       io.Reader // snapshot to upload instead of a JSON body
+	stream       io.Reader // data to upload instead of a JSON body
+	streamType   string    // media type of stream, unless it is a snapshot
 	ifVersion    *int64    // object version for the If-Match header
 	dryRun       bool
 	tenant       string // value of the tenant header; the node refuses the request if the token is another tenant's
@@ -293,7 +295,7 @@ func (cl *client) build(ctx context.Context, r request) (*http.Request, error) {
 	}
 	switch {
 	case r.stream != nil:
-		req.Header.Set("Content-Type", "application/vnd.muster.snapshot")
+		req.Header.Set("Content-Type", cmp.Or(r.streamType, "application/vnd.muster.snapshot"))
 	case r.body != nil:
 		req.Header.Set("Content-Type", "application/json")
 	}

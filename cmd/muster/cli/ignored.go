@@ -118,6 +118,8 @@ func ignoredFlags(c *cli.Context) (lines []string) {
 		ignore(c.Bool("cancel"), "with --cancel", "reason")
 	case "ring rebalance":
 		ignore(c.Bool("no-wait") || c.Bool("cancel"), "with --no-wait or --cancel, which do not wait", "timeout")
+	case "bucket import":
+		ignore(c.Bool("no-wait"), "with --no-wait", "timeout")
 	case "top":
 		ignore(wantsJSON(c) || !isTerminal(display.Raw(c.App.Writer)), "unless the output is a table on a terminal", "interval")
 	}

@@ -61,16 +61,25 @@ func TestLongTermStorageAsTheManualSetsItUp(t *testing.T) {
 	// The imported block is compacted, and overlaps the cluster's block.
 	block := uploadBlock(t, objstore.NewInMemBucket(), nil, []sample{{series, now.Add(-20 * 24 * time.Hour).UnixMilli(), 1}, both})
 	p.shell(fmt.Sprintf(`mkdir old; cp -r %s old/; jq 'del(.thanos) | .compaction.level = 3' %[1]s/meta.json > old/%s/meta.json`, block, filepath.Base(block)))
+	_, msg, _ := p.try(0, "bucket", "import", "-t", "team-a", "--timeout=2s", p.dir+"/old")
+	require.Contains(t, msg, "cannot be queried yet")
+	p.startService("thanos-store", "--sync-block-duration=2s")
 	p.follow(longTermPage, "Import a Prometheus' blocks")
-	p.sees(`sum_over_time(old[30d])`, `"3"`)
+	require.Contains(t, p.cli(2, "query", "-t", "team-a", "-o", "json", "sum_over_time(old[30d])"), `"3"`)
+	p.cli(1, "bucket", "import", "-t", "team-a", "--label", "site=ams", uploadBlock(t, objstore.NewInMemBucket(), nil, batch("recent", 1, now.UnixMilli())))
+	require.Contains(t, p.cli(2, "query", "-t", "team-a", "last_over_time(recent[1h])"), "ams")
+
+	// Earlier releases documented an upload with Thanos' tool.
 	block = uploadBlock(t, objstore.NewInMemBucket(), nil, batch("labeled", 1, now.Add(-16*24*time.Hour).UnixMilli()))
-	upload := matchIn(t, p.replacer.Replace(readDoc(t, longTermPage)), `(?s)(set -a;.*?)\n +systemctl`)
-	p.shell("rm -r old/*; cp -r " + block + " old/; " + upload + ` --label='site="fra"'`)
-	p.startService("thanos-compact", "--consistency-delay=0s") // the blocks are younger than the default delay of 30 minutes
+	p.shell(fmt.Sprintf(`mkdir other; cp -r %s other/; set -a; . etc/thanos/thanos.env
+		thanos tools bucket upload-blocks --path=other --objstore.config-file=objstore.yml --label='tenant_id="team-a"' --label='receive_replica="%s"' --label='site="fra"'`,
+		block, p.nodes[0].node.Cluster.State().Cluster().GetId()))
+	p.startService("thanos-compact", "--consistency-delay=0s", "--delete-delay=0s") // the blocks are younger than the default delay of 30 minutes
 	testkit.Eventually(t, "the Compactor has merged the overlapping blocks", func() error {
 		return p.responds("", "http://"+p.ports["10907"]+"/metrics", nil, `(?ms)^thanos_compact_group_vertical_compactions_total\S* [1-9].*^thanos_compact_halted 0.*^thanos_compact_iterations_total [1-9]`)
 	})
 	p.startService("thanos-store")
+	require.Contains(t, p.cli(2, "bucket", "import", "-t", "team-a", p.dir+"/old"), "0 new, 1 already imported")
 	p.sees(`sum_over_time(old[30d])`, `"3"`)
 	p.sees(`last_over_time(labeled{site="fra"}[30d])`, `"site":"fra"`)
 	p.answersGrafana(now)
@@ -100,7 +109,7 @@ func newPageFollower(t *testing.T) *pageFollower {
 	}))
 	thanos, _ := exec.LookPath("thanos")
 	pairs := []string{
-		"/usr/local/bin/thanos", thanos, "/etc/", p.dir + "/etc/", "/var/lib/", p.dir + "/var/lib/", " -g thanos", "", " -g prometheus", "",
+		"/usr/local/bin/thanos", thanos, " old/", " " + p.dir + "/old/", "/etc/", p.dir + "/etc/", "/var/lib/", p.dir + "/var/lib/", " -g thanos", "", " -g prometheus", "",
 		"S3_ACCESS_KEY=…", "S3_ACCESS_KEY=test", "S3_SECRET_KEY=…", "S3_SECRET_KEY=test-secret", "10.0.0.5:9093", alertmanager.Listener.Addr().String(),
 		"interval: 1m", "interval: 1s", "for: 5m", "for: 1s", "offset=30s", "offset=1s",
 	}

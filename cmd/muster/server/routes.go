@@ -124,6 +124,7 @@ func (n *Node) newReports() map[string]admin.Report {
 	differences := reports.NewDifferences(reports.DifferencesConfig{
 		Store: n.DataDir.StoreID, State: current, Members: n.members, Compare: n.healer.Compare, Missed: n.missed,
 	})
+	imported := newImports(n)
 	return map[string]admin.Report{
 		"GET /api/v1/history":               reports.History(current, n.history),
 		"GET /api/v1/usage":                 n.usage.List,
@@ -135,6 +136,9 @@ func (n *Node) newReports() map[string]admin.Report {
 		"POST /api/v1/tenants/{id}/relabel": reports.NewRelabel(current, n.newRelabelTrial).Try,
 		"GET /api/v1/blocks":                reports.Blocks(current, blocks.New(n.members, n.localBlocks)),
 		"GET /api/v1/differences":           differences.List,
+		"GET /api/v1/imports/{id}":          imported.progress,
+		"POST /api/v1/imports/{id}":         imported.list,
+		admin.ImportBlockRoute:              imported.receive,
 	}
 }
 

@@ -1,0 +1,58 @@
+package admin
+
+import (
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/muster-metrics/muster/ship"
+)
+
+// ImportBlockRoute receives a block of any size.
+const ImportBlockRoute = "POST /api/v1/imports/{id}/blocks"
+
+// ImportListing describes a tenant after a new listing of the bucket. Times are Unix milliseconds.
+type ImportListing struct {
+	Target   ship.ImportTarget `json:"target"`
+	ListedMs int64             `json:"listed_ms"`
+	// ExpiredMs is the time by which a block must end to be past the bucket retention, or 0.
+	ExpiredMs int64 `json:"expired_ms"`
+	// Present is the result of ship.Importer.Present.
+	Present map[string][2]int64 `json:"present"`
+}
+
+// ImportedBlock is the response to the upload of a block.
+type ImportedBlock struct {
+	ID string `json:"id"`
+}
+
+// ImportProgress reports whether the members can query a tenant's imported blocks.
+type ImportProgress struct {
+	// Waiting is the reason why a member cannot query them yet, or "".
+	Waiting string `json:"waiting"`
+	// Warnings describe obstacles that waiting does not remove.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Conflict returns a 409 error with a next step.
+func Conflict(message, next string) error {
+	return &problem{code: http.StatusConflict, Message: message, Next: next}
+}
+
+// IsDryRun parses the `dry_run` parameter.
+func IsDryRun(r *http.Request) (bool, error) { return isDryRun(r) }
+
+// streamedBody replaces the timeout of a request's body with a timeout for each read.
+type streamedBody struct {
+	io.ReadCloser
+	conn *http.ResponseController
+}
+
+func (b streamedBody) Read(p []byte) (int, error) {
+	_ = b.conn.SetReadDeadline(time.Now().Add(time.Minute)) // fails without a real connection, as in tests
+	n, err := b.ReadCloser.Read(p)
+	if err == nil || err == io.EOF {
+		_ = b.conn.SetReadDeadline(time.Time{})
+	}
+	return n, err
+}

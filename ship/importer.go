@@ -1,0 +1,191 @@
+package ship
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// ImportTarget is the tenant for which a client rewrites blocks.
+type ImportTarget struct {
+	Cluster     string           `json:"cluster"`
+	Tenant      string           `json:"tenant"`
+	Incarnation uint64           `json:"incarnation"`
+	Labels      catalogue.Labels `json:"labels"`
+	// ExactNames is true if all members read blocks that record written label names.
+	ExactNames bool `json:"exact_names"`
+}
+
+// Source returns the tenant with its external labels.
+func (t ImportTarget) Source() Source {
+	return Source{Tenant: t.Tenant, Incarnation: t.Incarnation, Labels: labels.FromStrings(t.Labels.Tenant, t.Tenant, t.Labels.Replica, t.Cluster)}
+}
+
+// importHeader is the JSON object that precedes a block's chunk files and index.
+type importHeader struct {
+	Target     ImportTarget `json:"target"`
+	Key        string       `json:"key"`
+	ExactNames bool         `json:"exact_names"`
+	Meta       Meta         `json:"meta"`
+}
+
+// An import key follows the time in a ULID, and leaves room for catalogue.WithExactNames.
+const importKeyOffset, importKeyBytes = 6, 6
+
+// maxImportHeaderBytes fits the names of 10,000 chunk files, or 5 TiB.
+const maxImportHeaderBytes = 1 << 20
+
+// ErrBadImport indicates that a stream does not come from ImportBlock.Send.
+var ErrBadImport = errors.New("invalid block stream")
+
+// Importer uploads the blocks of other systems, which a client has rewritten (ImportBlock).
+//
+// An imported block's ID consists of the upload time and a key that identifies the original block and the
+// target. Records and purges therefore treat the ID like any new ID, and no attempt overwrites another's
+// files. A crash before meta.json leaves a partial block, which readers ignore and the Compactor deletes.
+// After meta.json, Present finds the key, also among the sources of a compacted block.
+type Importer struct {
+	uploads Uploads
+	confirm func(context.Context, ImportTarget) error
+	now     func() time.Time
+	turn    semaphore // one upload at a time, because it replaces the record's list of running uploads
+}
+
+// NewImporter returns an Importer. The callback checks with the leader that a target still exists.
+func NewImporter(uploads Uploads, confirm func(context.Context, ImportTarget) error, now func() time.Time) *Importer {
+	uploads.Store += importInfix
+	return &Importer{uploads, confirm, now, newSemaphore()}
+}
+
+// Present maps the keys of a tenant's imported blocks to the time range of the block that now has their
+// samples. It may return ErrRelist.
+func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant string) (map[string][2]int64, error) {
+	var mu sync.Mutex
+	found := map[string][2]int64{}
+	known, err := im.uploads.of(ctx, tenant, 0)
+	if err != nil || len(known.imported) == 0 {
+		return found, err
+	}
+	return found, each(ctx, c.Of(tenant), func(ctx context.Context, b catalogue.Block) (err error) {
+		if b.Marked || b.Resolution > 0 || b.Owner != 0 && !b.Imported {
+			return nil
+		}
+		m := catalogue.Meta{SourceIDs: []ulid.ULID{b.ID}}
+		if b.Compacted {
+			if m, err = catalogue.ReadMeta(ctx, im.uploads.Bucket, b.ID, c.Labels); errors.Is(err, catalogue.ErrNoMeta) {
+				return fmt.Errorf("%w: %w", ErrRelist, err)
+			}
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, id := range m.SourceIDs {
+			if known.imported[id] {
+				found[hex.EncodeToString(id[importKeyOffset:][:importKeyBytes])] = [2]int64{b.MinTime, b.MaxTime}
+			}
+		}
+		return err
+	})
+}
+
+// Receive uploads the block in a stream from ImportBlock.Send, and returns its ID.
+func (im *Importer) Receive(ctx context.Context, tenant string, stream io.Reader) (id ulid.ULID, _ error) {
+	var h importHeader
+	header := json.NewDecoder(io.LimitReader(stream, maxImportHeaderBytes))
+	if err := header.Decode(&h); err != nil {
+		return id, fmt.Errorf("%w: %w", ErrBadImport, err)
+	}
+	if err := im.turn.acquire(ctx); err != nil {
+		return id, err
+	}
+	defer im.turn.release()
+	m, err := h.metaFor(tenant, im.now())
+	if err != nil {
+		return id, err
+	}
+	ids, src := []ulid.ULID{m.ULID}, h.Target.Source()
+	confirm := func() error { return im.confirm(ctx, h.Target) }
+	for _, step := range []func() error{
+		confirm, // write no record for an unknown tenant
+		func() error { return im.uploads.Note(ctx, src, nil, ids) },
+		confirm, // from here on, a purge finds the record
+		func() error { return im.uploadFiles(ctx, m, io.MultiReader(header.Buffered(), stream)) },
+		confirm, // a slow upload can outlast the purge
+		func() error { return im.commit(ctx, m) },
+		func() error { return im.uploads.Note(ctx, src, ids, nil) },
+	} {
+		if err := step(); err != nil {
+			return id, err
+		}
+	}
+	return m.ULID, nil
+}
+
+// metaFor returns the block's meta.json. Only its times, statistics and file sizes come from the client.
+func (h importHeader) metaFor(tenant string, now time.Time) (Meta, error) {
+	key, err := hex.DecodeString(h.Key)
+	if err != nil || len(key) != importKeyBytes || h.Target.Tenant != tenant || h.Meta.MinTime >= h.Meta.MaxTime {
+		return Meta{}, fmt.Errorf("%w: wrong key, tenant or time range", ErrBadImport)
+	}
+	id := ulid.MustNew(ulid.Timestamp(now), nil)
+	if copy(id[importKeyOffset:], key); h.ExactNames {
+		id = catalogue.WithExactNames(id)
+	}
+	m := Meta{h.Meta.BlockMeta, Thanos{Labels: h.Target.Source().Labels.Map(), Source: "receive", Files: h.Meta.Thanos.Files}}
+	m.ULID, m.Version, m.Compaction = id, 1, promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}
+	var names []string
+	for i := range max(len(m.Thanos.Files)-2, 1) {
+		segment := fmt.Sprintf("%06d", i+1)
+		m.Thanos.SegmentFiles, names = append(m.Thanos.SegmentFiles, segment), append(names, path.Join(chunksName, segment))
+	}
+	if !slices.EqualFunc(m.Thanos.Files, append(names, indexName, metaName), func(f File, name string) bool {
+		return f.RelPath == name && (f.SizeBytes > 0) == (name != metaName)
+	}) {
+		return Meta{}, fmt.Errorf("%w: want chunk files, an index and meta.json", ErrBadImport)
+	}
+	return m, nil
+}
+
+// streamedFile is one file of a stream. Without its size, providers allocate their largest buffers.
+type streamedFile struct {
+	io.LimitedReader
+	size int64
+}
+
+// ObjectSize implements objstore.ObjectSizer.
+func (f *streamedFile) ObjectSize() (int64, error) { return f.size, nil }
+
+func (im *Importer) uploadFiles(ctx context.Context, m Meta, stream io.Reader) error {
+	for _, f := range m.Thanos.Files[:len(m.Thanos.Files)-1] {
+		file := &streamedFile{io.LimitedReader{R: stream, N: f.SizeBytes}, f.SizeBytes}
+		if err := im.uploads.Bucket.Upload(ctx, path.Join(m.ULID.String(), f.RelPath), file); err != nil {
+			return fmt.Errorf("upload %s: %w", f.RelPath, err)
+		}
+	}
+	return verifyFiles(ctx, im.uploads.Bucket, m) // also detects a truncated stream
+}
+
+func (im *Importer) commit(ctx context.Context, m Meta) error {
+	m.Thanos.UploadTime = im.now().UTC() // the gateways' time to load the block starts now
+	text, err := m.encode()
+	if err != nil {
+		return err
+	}
+	if err := im.uploads.Bucket.Upload(ctx, path.Join(m.ULID.String(), metaName), bytes.NewReader(text)); err != nil {
+		return fmt.Errorf("upload %s: %w", metaName, err)
+	}
+	return verify(ctx, im.uploads.Bucket, m)
+}
