@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/ship"
@@ -93,5 +95,27 @@ func TestBucketImportSelectsVerifiesAndWaits(t *testing.T) {
 		run(1, "", exitUsage, 2, `several tenants: ["x" "y"]`)
 		run(1, "--no-wait --source-tenant y", 0, 3)
 		run(1, "--no-wait --source-tenant y --label site=ams", 0, 4)
+
+		for node := range 2 { // only one of them marks the deleted tenant's blocks
+			b.cli(0, "tenant", "delete", "a", "--now")
+			b.cli(0, "tenant", "create", "a")
+			run(node, "--no-wait --source-tenant y", 0, 5+node)
+			marks, _ := filepath.Glob(filepath.Join(bucket, "*", "deletion-mark.json"))
+			require.Len(t, marks, 4+node)
+		}
+
+		// A slow upload is read to its end, and a stalled upload is not.
+		for pause, want := range map[time.Duration]string{35 * time.Second: "wrong key", 62 * time.Second: "timeout"} {
+			conn, err := network.Dial(t.Context(), "unix", filepath.Join(b.nodes[0].cfg.DataDir, server.SocketName))
+			require.NoError(t, err)
+			fmt.Fprint(conn, "POST /api/v1/imports/a/blocks HTTP/1.0\r\nAccept-Encoding: gzip\r\nContent-Length: 2\r\n\r\n")
+			for _, part := range []string{"{", "}"} {
+				time.Sleep(pause)
+				fmt.Fprint(conn, part)
+			}
+			response, _ := io.ReadAll(conn)
+			require.Contains(t, string(response), want)
+			require.NoError(t, conn.Close())
+		}
 	})
 }

@@ -27,6 +27,8 @@ const (
 	importCheckTimeout = 20 * time.Second
 	// maxRelists limits the listings of one request while the Compactor deletes blocks.
 	maxRelists = 5
+	// maxPurgeWait is how long an upload waits for the marking of a deleted tenant of the same name.
+	maxPurgeWait = time.Minute
 )
 
 // imports serves the routes of `muster bucket import`. It keeps no state between requests.
@@ -72,6 +74,11 @@ func (im *imports) target(ctx context.Context, id string) (none ship.ImportTarge
 }
 
 func (im *imports) confirm(ctx context.Context, want ship.ImportTarget) error {
+	for began := time.Now(); time.Since(began) < maxPurgeWait && ctx.Err() == nil; time.Sleep(time.Second) {
+		if p := im.Cluster.State().Purge(want.Tenant); p == nil || p.GetMarkedMs() != 0 {
+			break
+		}
+	}
 	if now, err := im.target(ctx, want.Tenant); err != nil {
 		return err
 	} else if now != want {
