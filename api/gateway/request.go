@@ -83,9 +83,9 @@ var ErrLimit = errors.New("the query exceeds a limit of the Store Gateway")
 
 // limitFlags maps parts of Thanos' errors to the flags that cause them. The gRPC codes vary.
 var limitFlags = map[string]string{
-	"exceeded series limit": "--store.limits.request-series", "failed to send series": "--store.limits.request-series",
-	"exceeded chunks limit": "--store.limits.request-samples", "failed to send samples": "--store.limits.request-samples",
-	"exceeded bytes limit": "--store.grpc.downloaded-bytes-limit",
+	"exceeded series limit": "--store.limits.request-series",
+	"exceeded chunks limit": "--store.limits.request-samples",
+	"exceeded bytes limit":  "--store.grpc.downloaded-bytes-limit",
 }
 
 // gRPC reports the size of a refused message only in this text.

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -204,7 +205,26 @@ func chunkOf(c *storepb.AggrChunk) (Chunk, error) {
 	if !known || len(raw.GetData()) < e.headerBytes {
 		return Chunk{}, fmt.Errorf("malformed chunk: encoding %d, %d bytes", raw.GetType(), len(raw.GetData()))
 	}
-	return Chunk{c.GetMinTime(), c.GetMaxTime(), e.Encoding, raw.GetData()}, nil
+	out := Chunk{c.GetMinTime(), c.GetMaxTime(), e.Encoding, raw.GetData()}
+	if first, ok := out.firstTime(); !ok || first < out.MinTime || first > out.MaxTime { // for a truncated file, Thanos sends a buffer's former content
+		return Chunk{}, fmt.Errorf("the chunk of %s has other samples: a block in the bucket is damaged", timeText(out.MinTime))
+	}
+	return out, nil
+}
+
+// firstTime returns the timestamp of the chunk's first sample, and whether it has one.
+func (c Chunk) firstTime() (int64, bool) {
+	if c.Encoding == chunkenc.EncXOR { // avoid allocating an iterator
+		t, n := binary.Varint(c.Data[2:])
+		return t, n > 0
+	}
+	data, err := chunkenc.FromData(c.Encoding, c.Data)
+	if err != nil {
+		return 0, false
+	}
+	it := data.Iterator(nil)
+	ok := it.Next() != chunkenc.ValNone
+	return it.AtT(), ok
 }
 
 // appendSince appends chunks with the samples of c at or after the given time.

@@ -341,3 +341,13 @@ func TestAnExpiredLabelValueGetsTheNameThatTheTenantWrites(t *testing.T) {
 		})
 	}
 }
+
+func TestAChunkWithTheSamplesOfAnotherTimeIsAnError(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		truncated := seriesAt("", 20*oneDay)
+		truncated.Chunk.Chunk = seriesAt("", 30*oneDay).Chunk.Chunk
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", truncated)))
+		b.AddTenant("a")
+		require.Contains(t, b.members[0].query("a", countAll).requireIncomplete(t), "a block in the bucket is damaged")
+	})
+}
