@@ -90,10 +90,12 @@ type probe struct {
 func (p probe) look(ctx context.Context, e *endpoint) (view, error) {
 	v := view{endpoint: e, blocks: map[ulid.ULID]bool{}}
 	add := func(n field.Number, _ uint64, text []byte) error {
-		if id, err := ulid.ParseStrict(string(text)); n == hintBlockID && err == nil {
-			v.blocks[id] = true
+		if n != hintBlockID {
+			return nil
 		}
-		return nil
+		id, err := ulid.ParseStrict(string(text))
+		v.blocks[id] = true
+		return err
 	}
 	err := e.call(ctx, methodBlocks, func(ctx context.Context, received func(int)) (err error) {
 		for _, ms := range p.selectors {

@@ -53,7 +53,7 @@ func TestAPartOfACatalogueIsNeverUsed(t *testing.T) {
 	data, err := listedIn(0).encode()
 	require.NoError(t, err)
 	objects, dir := objstore.NewInMemBucket(), t.TempDir()
-	for size := range len(data) {
+	for size := range data {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "catalogue"), data[:size], 0o600))
 		c := openCache(objects, dir, "c")
 		require.NoError(t, objects.Upload(t.Context(), c.object(), bytes.NewReader(data[:size])))

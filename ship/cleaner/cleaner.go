@@ -121,7 +121,7 @@ func (p *Cleaner) Run(ctx context.Context) error {
 		}
 		err := p.runDue(ctx, time.Now())
 		if ctx.Err() != nil {
-			return nil
+			return nil //nolint:nilerr // the node is stopping
 		}
 		problem := ""
 		if err != nil {
