@@ -137,7 +137,7 @@ func (p *Plan) add(b *catalogue.Block, lost []ring.Period, oldest func() int64) 
 		n.salvage = n.period.Begin >= p.Border
 	case n.own:
 		n.period.End = min(n.period.End, p.Border-1)
-	case p.hides(b) && int64(b.ID.Time()) < p.Tenant.NotBefore:
+	case p.hidesAll(b):
 		p.warnHidden(b)
 		return
 	case p.hides(b) && n.period.Begin < p.Tenant.NotBefore:
@@ -156,6 +156,12 @@ func (p *Plan) add(b *catalogue.Block, lost []ring.Period, oldest func() int64) 
 // hides reports whether a block may have samples of a deleted tenant with the same ID.
 func (p *Plan) hides(b *catalogue.Block) bool {
 	return p.Tenant.NotBefore != 0 && b.Owner != p.Tenant.incarnation
+}
+
+// hidesAll reports whether no sample of a block may be read. A compaction gives a deleted tenant's
+// samples a new block ID, and their timestamps can be later than the deletion.
+func (p *Plan) hidesAll(b *catalogue.Block) bool {
+	return p.hides(b) && (b.Owner != 0 && b.Owner < p.Tenant.incarnation || int64(b.ID.Time()) < p.Tenant.NotBefore)
 }
 
 // warnHidden warns about a block's hidden samples, unless they are known to belong to the deleted tenant.

@@ -166,7 +166,7 @@ func (p *Plan) uncheckedBlocks(views []view) (all []need) {
 	for i := 0; p.unchecked != nil && i < len(views); i++ {
 		for id := range views[i].blocks {
 			b := cmp.Or(p.catalogue.Find(p.Tenant.ID, id), &catalogue.Block{ID: id, ExactNames: id == catalogue.WithExactNames(id)})
-			if !p.hides(b) || int64(id.Time()) >= p.Tenant.NotBefore {
+			if !p.hidesAll(b) {
 				all = append(all, need{Block: b, period: p.period})
 			}
 		}
