@@ -32,6 +32,11 @@ func (c *Client) cover(ctx context.Context, p *Plan, views []view) (served, unse
 	}
 	others := slices.Collect(maps.Values(c.metas(ctx, p, p.candidates(views, absent))))
 	slices.SortFunc(others, func(a, b catalogue.Meta) int { return cmp.Or(cmp.Compare(b.Sources, a.Sources), a.ID.Compare(b.ID)) })
+	for i, m := range others {
+		if p.hides(&m.Block) && m.Owner == 0 && c.isFromOwnedBlocks(ctx, p, m) {
+			others[i].Owner = p.Tenant.incarnation
+		}
+	}
 	var replaceable []*catalogue.Block
 	for _, n := range absent {
 		if slices.ContainsFunc(others, func(m catalogue.Meta) bool { return m.Period().Touches(n.Period()) }) {
@@ -47,6 +52,22 @@ func (c *Client) cover(ctx context.Context, p *Plan, views []view) (served, unse
 		}
 	}
 	return served, unserved
+}
+
+// isFromOwnedBlocks reports whether all sources of a block are in listed blocks that the tenant owns.
+func (c *Client) isFromOwnedBlocks(ctx context.Context, p *Plan, m catalogue.Meta) bool {
+	var owned []*catalogue.Block
+	listed := p.catalogue.Of(p.Tenant.ID)
+	for i := range listed {
+		if b := &listed[i]; b.Owner == p.Tenant.incarnation && b.IsLive() && b.Resolution == 0 && b.Period().Touches(m.Period()) {
+			owned = append(owned, b)
+		}
+	}
+	left := slices.Clone(m.SourceIDs)
+	for _, input := range c.metas(ctx, p, owned) {
+		left = slices.DeleteFunc(left, input.Has)
+	}
+	return len(left) == 0
 }
 
 // candidates returns the gateways' blocks that may replace absent blocks.
@@ -111,8 +132,12 @@ func (p *Plan) substitute(views []view, absent need, sources []ulid.ULID, others
 			if _, whole := serving(views, n); !whole {
 				continue
 			}
-			if found = append(found, n); p.hides(n.Block) && period.Begin < p.Tenant.NotBefore {
+			if p.hidesAll(n.Block) || p.hides(n.Block) && period.Begin < p.Tenant.NotBefore {
 				p.warnHidden(n.Block)
+				n.period.Begin = p.Tenant.NotBefore
+			}
+			if !p.hidesAll(n.Block) && n.period.Begin <= n.period.End {
+				found = append(found, n)
 			}
 		}
 		sources = slices.DeleteFunc(sources, m.Has)
