@@ -97,7 +97,9 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 	case old, len(p.needs) > 0, len(lost) > 0, errors.Is(doubt, catalogue.ErrMissedImport),
 		period.Begin < recent && (!errors.Is(doubt, catalogue.ErrStale) || slices.ContainsFunc(blocks, p.isRecentlyForeign)),
 		p.catalogue == nil && period.Begin < p.created && c.mayHave(period):
-		p.needs, p.unchecked, p.essential, p.Until = nil, doubt, p.essential || old, min(period.End, now)
+		// A stale catalogue still shows whether there are blocks from before the tenant's creation.
+		p.essential = p.essential || period.Begin < p.Border || old && !errors.Is(doubt, catalogue.ErrStale)
+		p.needs, p.unchecked, p.Until = nil, doubt, min(period.End, now)
 		p.warn("catalogue", "samples may be missing: the Store Gateways' blocks were not checked: %v; see `muster cluster status`", doubt)
 	}
 	return p
