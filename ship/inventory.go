@@ -91,7 +91,8 @@ func (n *Inventory) List(ctx context.Context) error {
 	blocks, examined := make(map[ulid.ULID]catalogue.Block, len(listed)), map[ulid.ULID]bool{}
 	for id, l := range listed {
 		if b, ok := n.blocks[id]; ok && n.header.Labels == n.Header.Labels {
-			b.Marked, l.read = l.marked, l.modifiedMs == b.ModifiedMs
+			// A deleted block's directory can outlast its mark.
+			b.Marked, l.read = l.marked || b.Marked && !l.hasMeta, l.modifiedMs == b.ModifiedMs
 			blocks[id], listed[id] = b, l
 			if n.examined[id] && l.read && n.Header.ListedMs-b.UploadedMs > maxUploadAge.Milliseconds() { // a young block's record may be late
 				examined[id] = true
