@@ -3,6 +3,7 @@ package ship
 import (
 	"cmp"
 	"context"
+	"crypto/subtle"
 	"errors"
 	"math"
 	"slices"
@@ -65,14 +66,18 @@ func isPlainName(tenant string) bool {
 // findCovers sets CoveredBy in one tenant's blocks. Only a raw block that spans another block's time range
 // and sources can cover it, so few meta.json files are read.
 func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) error {
-	var order, spanning []*catalogue.Block
+	var order, spanning, raw, downsampled []*catalogue.Block
 	for i := range blocks {
-		if !blocks[i].Marked {
-			order = append(order, &blocks[i])
+		switch b := &blocks[i]; {
+		case b.Marked:
+		case b.Resolution > 0:
+			downsampled = append(downsampled, b)
+		default:
+			order = append(order, b)
 		}
 	}
 	slices.SortStableFunc(order, func(a, b *catalogue.Block) int { // of equal blocks, Thanos keeps the lowest ID
-		return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), cmp.Compare(b.Sources, a.Sources), cmp.Compare(a.Resolution, b.Resolution))
+		return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), cmp.Compare(b.Sources, a.Sources))
 	})
 	for _, b := range order {
 		spanning = slices.DeleteFunc(spanning, func(o *catalogue.Block) bool { return o.MaxTime <= b.MinTime })
@@ -80,8 +85,7 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 			b.CoveredBy = ulid.ULID{}
 		}
 		for _, o := range spanning {
-			related := o.Stream == b.Stream || o.Replica == "" && b.Replica != "" // a Compactor can remove the replica label
-			if !b.CoveredBy.IsZero() || !related || o.Sources < b.Sources || o.FirstMs > b.FirstMs || o.LastMs < b.LastMs || o.MaxTime < b.MaxTime {
+			if !b.CoveredBy.IsZero() || !mayComeFrom(o, b) || o.Sources < b.Sources || o.FirstMs > b.FirstMs || o.LastMs < b.LastMs || o.MaxTime < b.MaxTime {
 				continue
 			}
 			inner, innerErr := n.sourcesOf(ctx, b)
@@ -93,9 +97,55 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 				b.CoveredBy = o.ID
 			}
 		}
-		if b.CoveredBy.IsZero() && b.Resolution == 0 {
-			spanning = append(spanning, b)
+		if b.CoveredBy.IsZero() {
+			spanning, raw = append(spanning, b), append(raw, b)
 		}
+	}
+	for _, b := range downsampled {
+		if err := n.coverDownsampled(ctx, b, raw); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayComeFrom reports whether a compaction can turn the external labels of in into those of out. A
+// Compactor can remove the replica label.
+func mayComeFrom(out, in *catalogue.Block) bool {
+	return out.Stream == in.Stream || out.Replica == "" && in.Replica != ""
+}
+
+// coverDownsampled sets CoveredBy if the raw blocks together have all sources of b. The Compactor plans
+// each resolution separately, so b can span several. A cover is checked again only when they change.
+func (n *Inventory) coverDownsampled(ctx context.Context, b *catalogue.Block, raw []*catalogue.Block) error {
+	var parts []*catalogue.Block
+	var combined ulid.ULID
+	sources := 0
+	for _, o := range raw {
+		if o.Period().Touches(b.Period()) && (mayComeFrom(o, b) || mayComeFrom(b, o)) && o.FirstMs <= b.LastMs && b.FirstMs <= o.LastMs {
+			parts, sources = append(parts, o), sources+o.Sources
+			subtle.XORBytes(combined[:], combined[:], o.ID[:])
+		}
+	}
+	if b.CoveredBy == combined {
+		return nil
+	}
+	if b.CoveredBy = (ulid.ULID{}); sources < b.Sources {
+		return nil
+	}
+	inner, err := n.sourcesOf(ctx, b)
+	if err != nil || inner.Sources == 0 {
+		return err
+	}
+	for _, o := range parts {
+		outer, err := n.sourcesOf(ctx, o)
+		if err != nil {
+			return err
+		}
+		inner.SourceIDs = slices.DeleteFunc(inner.SourceIDs, outer.Has)
+	}
+	if len(inner.SourceIDs) == 0 {
+		b.CoveredBy = combined
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ type Block struct {
 	LastMs  int64 `json:"last_ms"`
 	// Owner is the tenant's incarnation whose upload records list all sources, or 0.
 	Owner uint64 `json:"owner,omitzero"`
-	// CoveredBy is an unmarked raw block that has all sources of this block, if any.
+	// CoveredBy is an unmarked raw block that has all sources of this block, if any. Several raw blocks
+	// can cover a downsampled block together; it is then the XOR of their IDs.
 	CoveredBy ulid.ULID `json:"covered_by,omitzero"`
 	// Imported is true if the owner has imported a source, so that its nodes never had all samples.
 	Imported bool `json:"imported,omitzero"`
