@@ -97,7 +97,7 @@ func (p *Cleaner) publish(ctx, counting context.Context) error {
 // timeout or an error, the next call resumes.
 func (p *Cleaner) count(ctx context.Context, now time.Time) {
 	var err error
-	if now.Sub(p.listedAt) >= p.cfg.CountInterval || p.revision < p.cfg.Cluster.State().LastDeparture() {
+	if now.Sub(p.listedAt) >= p.cfg.CountInterval || p.revision < p.cfg.Cluster.State().LastDeparture() || p.missedImport() {
 		err = p.list(ctx, now, "")
 	}
 	counting, cancel := context.WithTimeout(ctx, countTimeout)
@@ -111,6 +111,23 @@ func (p *Cleaner) count(ctx context.Context, now time.Time) {
 	case p.counted || counting.Err() == nil:
 		p.listErr.Store(&err)
 	}
+}
+
+// missedImport reports whether another member has listed an import since this node's last listing, whose
+// catalogue may then have overwritten the newer one.
+func (p *Cleaner) missedImport() bool {
+	if !p.counted {
+		return false
+	}
+	listed, now := p.cfg.Marker.Inventory.Catalogue().ListedMs, p.cfg.Catalogue.Now().UnixMilli()
+	for _, h := range p.cfg.Cluster.Health() {
+		for _, at := range h.GetReport().GetCatalogue().GetImports() {
+			if listed < at && at <= now {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 type listRequest struct {
