@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"math"
 	"slices"
@@ -81,6 +82,9 @@ func (n *Inventory) List(ctx context.Context) error {
 			}
 			return nil
 		})
+	}
+	if errors.Is(err, fs.ErrNotExist) { // a file was renamed or deleted while its directory was listed
+		err = ErrRelist
 	}
 	if m, ok := n.Bucket.(*MonitoredBucket); ok && err == nil {
 		err = m.checkIdentity(ctx) // a missing or unmounted directory lists as empty

@@ -128,3 +128,11 @@ func TestABlockThatIsUploadedAgainForAnotherTenantBelongsToThatTenant(t *testing
 		require.True(t, l.catalogue().Find("a", id).IsLive())
 	})
 }
+
+func TestACorruptUploadRecordAffectsOnlyItsBlocks(t *testing.T) {
+	l := newListing(t)
+	id := l.put(ulid.Make(), "a")
+	l.record("s1", "a", id)
+	require.NoError(t, l.Upload(t.Context(), "muster/uploads/c1/a/7/s0/"+id.Timestamp().UTC().Format(monthLayout)+".json", strings.NewReader("{")))
+	require.EqualValues(t, 7, l.catalogue().Find("a", id).Owner)
+}

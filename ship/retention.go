@@ -127,7 +127,7 @@ func mayList(name string, blocks []catalogue.Block) bool {
 func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation uint64) error {
 	var examined, sources []ulid.ULID
 	for _, b := range p.Inventory.Catalogue().Of(tenant) {
-		if !b.External || p.imports[b.ID] {
+		if !b.External || b.Marked || p.imports[b.ID] {
 			continue
 		}
 		m, err := p.Inventory.read(ctx, b.ID)

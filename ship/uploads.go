@@ -2,6 +2,7 @@ package ship
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -147,12 +148,15 @@ func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (record
 // readRecords is like the of method, but reads only the records whose object names match keep.
 func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64, keep func(name string) bool) (recordedBlocks, error) {
 	m := recordedBlocks{ended: map[ulid.ULID]bool{}, live: map[ulid.ULID]bool{}, owner: map[ulid.ULID]uint64{}, imported: map[ulid.ULID]bool{}}
+	var corrupt error // the other records are still read
 	err := u.walk(ctx, tenant, func(incarnation uint64, name string) error {
 		if !keep(name) {
 			return nil
 		}
 		r, err := u.read(ctx, name)
-		if err != nil {
+		if errors.Is(err, errBadRecord) {
+			corrupt, r = err, uploadRecord{}
+		} else if err != nil {
 			return err
 		}
 		into, imported := m.live, strings.Contains(path.Base(path.Dir(name)), importInfix)
@@ -167,7 +171,7 @@ func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64
 		}
 		return nil
 	})
-	return m, err
+	return m, cmp.Or(err, corrupt)
 }
 
 // walk calls f for each object that records a tenant's uploads, with the tenant's incarnation

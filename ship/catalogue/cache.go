@@ -2,6 +2,7 @@ package catalogue
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,12 +82,13 @@ func (c *Cache) Current(tenant string) (*Catalogue, error) {
 	switch {
 	case c == nil:
 		return nil, errors.New("this node has no catalogue of the bucket, because it has no --objstore.config")
-	case cat == nil:
-		return nil, errors.New("this node has no catalogue of the bucket yet")
 	case c.Doubt != nil:
-		if err := c.Doubt(cat, tenant); err != nil {
+		if err := c.Doubt(cmp.Or(cat, &Catalogue{}), tenant); err != nil {
 			return cat, err
 		}
+	}
+	if cat == nil {
+		return nil, errors.New("this node has no catalogue of the bucket yet")
 	}
 	if age := c.Age(cat); age > MaxAge || age < -maxAhead {
 		return cat, fmt.Errorf("%w (listed at %s)", ErrStale, time.UnixMilli(cat.ListedMs).UTC().Format(time.RFC3339))

@@ -69,3 +69,14 @@ func TestHeartbeatsPutACatalogueInDoubt(t *testing.T) {
 	require.ErrorIs(t, c.Doubt("b", "x", members), ErrMissedImport)
 	require.ErrorContains(t, c.Doubt("a", "y", members), "different bucket than n2")
 }
+
+func TestANodeWithoutACatalogueKnowsThatItMissedAnImport(t *testing.T) {
+	c := openCache(nil, t.TempDir(), "c")
+	c.Doubt = func(cat *Catalogue, tenant string) error {
+		return cat.Doubt(tenant, "", []*clusterpb.Health{{Report: &clusterpb.Report{Catalogue: &clusterpb.CatalogueStatus{Imports: map[string]int64{"a": 1}}}}})
+	}
+	_, err := c.Current("a")
+	require.ErrorIs(t, err, ErrMissedImport)
+	_, err = c.Current("b")
+	require.ErrorContains(t, err, "no catalogue")
+}

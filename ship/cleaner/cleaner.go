@@ -84,6 +84,8 @@ type Cleaner struct {
 	// checkedAt holds, for each deleted tenant whose blocks are already marked for deletion, when
 	// the bucket was last searched for new blocks.
 	checkedAt map[string]time.Time
+	// retryAt delays a failed purge, so that it does not list a large bucket continuously.
+	retryAt time.Time
 	// listedAt is when the bucket was last listed for a block count. counted is true once that
 	// count is complete.
 	listedAt time.Time
@@ -166,16 +168,19 @@ func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 }
 
 func (p *Cleaner) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.Time) error {
-	if len(due) == 0 {
+	if len(due) == 0 || now.Before(p.retryAt) {
 		return nil
 	}
+	began := time.Now()
 	// List the bucket now, after these tenants were deleted, so that the listing includes all their
 	// blocks.
 	if err := p.list(ctx, now, ""); err != nil {
 		return errors.Join(err, p.reportProblem(ctx, due[0], err.Error()))
 	}
+	listing := time.Since(began).Truncate(time.Second)
 	for _, job := range due {
 		if err := p.purge(ctx, job, now); err != nil {
+			p.retryAt = now.Add(min(20*listing, p.cfg.RecheckInterval))
 			return errors.Join(err, p.reportProblem(ctx, job, err.Error()))
 		}
 	}
