@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
@@ -27,8 +28,8 @@ import (
 )
 
 // Gateway is a StoreAPI server that selects blocks and series by the rules of a Thanos Store
-// Gateway. It sends each block's series separately and unsorted, alternating single and batched
-// messages.
+// Gateway. It sends each chunk separately and unsorted, alternating single and batched
+// messages. TestGatewayContract compares it with Thanos.
 type Gateway struct {
 	storepb.UnimplementedStoreServer
 	infopb.UnimplementedInfoServer
@@ -44,10 +45,30 @@ type Gateway struct {
 	fault  func(context.Context) (warning string, err error)
 }
 
-// Flags holds a gateway's --min-time, --max-time and --store.limits.request-series. 0 is the default.
+// Flags holds the flags of `thanos store`. 0 is the default.
 type Flags struct {
-	MinTime, MaxTime int64
-	MaxSeries        int
+	MinTime, MaxTime      int64         // --min-time and --max-time
+	MaxSeries, MaxSamples int           // --store.limits.request-series and --store.limits.request-samples
+	MarkDelay             time.Duration // --ignore-deletion-marks-delay
+}
+
+// excludes reports whether the time flags keep a block from being loaded.
+func (f Flags) excludes(b Block) bool {
+	from, to := f.limit(math.MinInt64, math.MaxInt64)
+	mint, maxt := b.span()
+	return maxt+1 < from || mint > to
+}
+
+// checkLimits returns an error if a request reads too much. A series counts once for each block.
+func (f Flags) checkLimits(series, chunks int) error {
+	const text, samplesPerChunk = "exceeded %s limit: limit %d violated (got %d)", 120
+	switch maxChunks := f.MaxSamples / samplesPerChunk; {
+	case f.MaxSeries > 0 && series > f.MaxSeries:
+		return status.Errorf(codes.ResourceExhausted, text, "series", f.MaxSeries, series)
+	case maxChunks > 0 && chunks > maxChunks:
+		return status.Errorf(codes.ResourceExhausted, text, "chunks", maxChunks, chunks)
+	}
+	return nil
 }
 
 func (f Flags) limit(mint, maxt int64) (int64, int64) {
@@ -57,7 +78,11 @@ func (f Flags) limit(mint, maxt int64) (int64, int64) {
 // NewGateway serves blocks until the test ends.
 func NewGateway(t testing.TB, blocks ...Block) *Gateway {
 	t.Helper()
-	l := testkit.Listen(t)
+	return NewGatewayOn(t, testkit.Listen(t), blocks...)
+}
+
+// NewGatewayOn is like NewGateway, but uses the given listener.
+func NewGatewayOn(t testing.TB, l net.Listener, blocks ...Block) *Gateway {
 	g := &Gateway{Address: l.Addr().String(), t: t, blocks: blocks}
 	g.serve(l)
 	return g
@@ -95,8 +120,7 @@ func (g *Gateway) SetBlocks(blocks ...Block) {
 func (g *Gateway) Blocks() []Block {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	from, to := g.flags.limit(math.MinInt64, math.MaxInt64)
-	return slices.DeleteFunc(slices.Clone(g.blocks), func(b Block) bool { mint, maxt := b.span(); return maxt+1 < from || mint > to })
+	return slices.DeleteFunc(slices.Clone(g.blocks), g.flags.excludes)
 }
 
 func (g *Gateway) currentFlags() Flags {
@@ -130,9 +154,17 @@ func (g *Gateway) fail(ctx context.Context) (warnings []string, err error) {
 func (g *Gateway) Info(context.Context, *infopb.InfoRequest) (*infopb.InfoResponse, error) {
 	g.InfoCalls.Add(1)
 	out := &infopb.StoreInfo{MinTime: math.MaxInt64, MaxTime: math.MinInt64}
-	for _, b := range g.Blocks() {
+	blocks, last := g.Blocks(), map[string]*infopb.TSDBInfo{}
+	slices.SortFunc(blocks, func(a, b Block) int { x, _ := a.span(); y, _ := b.span(); return cmp.Compare(x, y) })
+	for _, b := range blocks {
 		mint, maxt := b.span()
 		out.MinTime, out.MaxTime = g.currentFlags().limit(min(out.MinTime, mint), max(out.MaxTime, maxt+1))
+		stream := b.External.String()
+		if last[stream] == nil || mint > last[stream].MaxTime {
+			last[stream] = &infopb.TSDBInfo{Labels: &storepb.LabelSet{Labels: labelsPB(b.External)}, MinTime: mint}
+			out.TsdbInfos = append(out.TsdbInfos, last[stream])
+		}
+		last[stream].MaxTime = maxt + 1 // as in Thanos, a nested block shortens the range
 	}
 	return &infopb.InfoResponse{ComponentType: "store", Store: out}, nil
 }
@@ -151,34 +183,52 @@ func compile(ms []*storepb.LabelMatcher) func(labels.Labels) bool {
 	return all.Matches
 }
 
-// find returns the series that a request selects, and a hint that lists the blocks that it reads. Without a
-// matcher on a series label, a request for labels selects whole blocks, and any other selects nothing.
-func (g *Gateway) find(req *storepb.SeriesRequest, forLabels bool) (found []BlockSeries, queried *anypb.Any) {
+// selectBlocks returns the blocks that a request selects by time, hints and external labels.
+func (g *Gateway) selectBlocks(req *storepb.SeriesRequest) []Block {
 	var blockMatchers []*storepb.LabelMatcher
 	_ = field.Each(req.GetHints().GetValue(), func(_ field.Number, _ uint64, body []byte) error {
 		m := &storepb.LabelMatcher{}
 		blockMatchers = append(blockMatchers, m)
 		return m.UnmarshalVT(body)
 	})
-	selects, matches, queried := compile(blockMatchers), compile(req.Matchers), &anypb.Any{}
-	for _, b := range g.Blocks() {
+	selects := compile(blockMatchers)
+	return slices.DeleteFunc(g.Blocks(), func(b Block) bool {
 		mint, maxt := b.span()
-		id := labels.NewBuilder(b.External).Set("__block_id", b.ID.String()).Labels()
-		if mint > req.MaxTime || maxt < req.MinTime || req.MinTime > req.MaxTime || b.Downsampled && !forLabels || !selects(id) {
-			continue
+		return mint > req.MaxTime || maxt < req.MinTime || !selects(labels.NewBuilder(b.External).Set("__block_id", b.ID.String()).Labels()) ||
+			!compile(slices.DeleteFunc(slices.Clone(req.Matchers), b.isInner))(b.External)
+	})
+}
+
+// isInner reports whether a matcher applies to the labels of the block's series.
+func (b Block) isInner(m *storepb.LabelMatcher) bool { return !b.External.Has(m.Name) }
+
+// find returns the chunks that a request selects in some blocks. Without a matcher on a series label, it
+// selects whole blocks, regardless of times and limits.
+func (g *Gateway) find(req *storepb.SeriesRequest, blocks []Block) (found []BlockSeries, _ error) {
+	matches, series := compile(req.Matchers), 0
+	for _, b := range blocks {
+		stored, err := b.ReadSeries()
+		if err != nil {
+			return nil, status.Errorf(codes.Aborted, "fetch series for block %s: %v", b.ID, err)
 		}
-		queried.Value = field.AppendBytes(queried.Value, 1, field.AppendBytes(nil, 1, b.ID.String()))
-		inner := slices.ContainsFunc(req.Matchers, func(m *storepb.LabelMatcher) bool { return !b.External.Has(m.Name) })
-		for _, s := range b.Series {
+		inner := slices.ContainsFunc(req.Matchers, b.isInner)
+		for i, s := range stored {
 			all := labels.NewBuilder(s.Labels)
-			b.External.Range(func(l labels.Label) { all.Set(l.Name, l.Value) })
-			inRange := s.Chunk.MinTime <= req.MaxTime && s.Chunk.MaxTime >= req.MinTime
-			if matches(all.Labels()) && (inner && inRange || !inner && forLabels) {
+			if b.External.Range(func(l labels.Label) { all.Set(l.Name, l.Value) }); !matches(all.Labels()) {
+				continue
+			}
+			if inner && (i == 0 || !labels.Equal(stored[i-1].Labels, s.Labels)) {
+				series++
+			}
+			if !inner || s.Chunk.OverlapsClosedInterval(req.MinTime, req.MaxTime) {
 				found = append(found, BlockSeries{all.Del(req.WithoutReplicaLabels...).Labels(), s.Chunk})
 			}
 		}
 	}
-	return found, queried
+	if req.SkipChunks {
+		return found, g.currentFlags().checkLimits(series, 0)
+	}
+	return found, g.currentFlags().checkLimits(series, len(found))
 }
 
 // Series implements storepb.StoreServer.
@@ -187,11 +237,12 @@ func (g *Gateway) Series(req *storepb.SeriesRequest, stream grpc.ServerStreaming
 	if err != nil {
 		return err
 	}
-	flags := g.currentFlags()
-	req.MinTime, req.MaxTime = flags.limit(req.MinTime, req.MaxTime)
-	found, _ := g.find(req, false)
-	if flags.MaxSeries > 0 && len(found) > flags.MaxSeries {
-		return status.Errorf(codes.ResourceExhausted, "exceeded series limit: limit %d violated (got %d)", flags.MaxSeries, len(found))
+	req.MinTime, req.MaxTime = g.currentFlags().limit(req.MinTime, req.MaxTime)
+	found, err := g.find(req, slices.DeleteFunc(g.selectBlocks(req), func(b Block) bool {
+		return req.MinTime > req.MaxTime || b.Downsampled || !slices.ContainsFunc(req.Matchers, b.isInner)
+	}))
+	if err != nil {
+		return err
 	}
 	var out []*storepb.SeriesResponse
 	for i, s := range found {
@@ -216,27 +267,50 @@ func (g *Gateway) Series(req *storepb.SeriesRequest, stream grpc.ServerStreaming
 	return nil
 }
 
+// sortedSet returns the distinct strings in order, up to a limit unless that is 0.
+func sortedSet(all []string, limit int64) []string {
+	slices.Sort(all)
+	all = slices.Compact(all)
+	return all[:min(len(all), cmp.Or(int(limit), len(all)))]
+}
+
 // LabelNames implements storepb.StoreServer.
 func (g *Gateway) LabelNames(ctx context.Context, req *storepb.LabelNamesRequest) (out *storepb.LabelNamesResponse, err error) {
 	out = &storepb.LabelNamesResponse{}
-	found, _ := g.find(&storepb.SeriesRequest{MinTime: req.Start, MaxTime: req.End, Matchers: req.Matchers, Hints: req.Hints}, true)
+	selection := &storepb.SeriesRequest{MinTime: req.Start, MaxTime: req.End, Matchers: req.Matchers, Hints: req.Hints, SkipChunks: true}
+	found, err := g.find(selection, g.selectBlocks(selection))
+	if err != nil {
+		return nil, err
+	}
 	for _, s := range found {
 		s.Labels.Range(func(l labels.Label) { out.Names = append(out.Names, l.Name) })
 	}
+	out.Names = sortedSet(out.Names, req.Limit)
 	out.Warnings, err = g.fail(ctx)
 	return out, err
 }
 
 // LabelValues implements storepb.StoreServer.
 func (g *Gateway) LabelValues(ctx context.Context, req *storepb.LabelValuesRequest) (out *storepb.LabelValuesResponse, err error) {
-	found, queried := g.find(&storepb.SeriesRequest{MinTime: req.Start, MaxTime: req.End, Matchers: req.Matchers, Hints: req.Hints}, true)
-	out = &storepb.LabelValuesResponse{Hints: queried}
+	selection := &storepb.SeriesRequest{MinTime: req.Start, MaxTime: req.End, Matchers: req.Matchers, Hints: req.Hints, SkipChunks: true}
+	out = &storepb.LabelValuesResponse{Hints: &anypb.Any{}}
+	var having []Block // an unused label needs no access to the bucket
+	for _, b := range g.selectBlocks(selection) {
+		out.Hints.Value = field.AppendBytes(out.Hints.Value, 1, field.AppendBytes(nil, 1, b.ID.String()))
+		if b.names == nil || slices.Contains(b.names, req.Label) || b.External.Has(req.Label) {
+			having = append(having, b)
+		}
+	}
+	found, err := g.find(selection, having)
+	if err != nil {
+		return nil, err
+	}
 	for _, s := range found {
 		if s.Labels.Has(req.Label) {
 			out.Values = append(out.Values, s.Labels.Get(req.Label))
 		}
 	}
-	if len(out.Values) > 0 {
+	if out.Values = sortedSet(out.Values, req.Limit); len(out.Values) > 0 {
 		out.Warnings, err = g.fail(ctx)
 	}
 	return out, err
