@@ -50,6 +50,8 @@ var actions = map[string]func(*chaos){
 	"limit":     (*chaos).growAtLimit,
 	"deferral":  (*chaos).reshardInOutage,
 	"conflict":  (*chaos).sendConflicts,
+	"gateway":   (*chaos).failGateway,
+	"import":    (*chaos).importBlocks,
 }
 
 func pick[T any](x *chaos, from []T) T { return from[x.random.IntN(len(from))] }

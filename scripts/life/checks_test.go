@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -59,6 +60,7 @@ func (c *cluster) recover() {
 	c.await("the stores have all replicas and no expired sample", blockTimeout, func() error { return c.checkStores(now) })
 	c.await("tenants with three replicas tolerate a failure", recoveryTimeout, c.checkTolerance)
 	c.await("cluster verify passes", blockTimeout, c.verify)
+	c.awaitHistory(c.tenants[c.notes%len(c.tenants)])
 	for _, t := range c.tenants {
 		t.change(func() { t.copies = c.factors[t.ring] })
 	}
@@ -137,13 +139,19 @@ func (c *cluster) checkBacklogs() (err error) {
 	return err
 }
 
-// verify runs `cluster verify`. It ignores the complaint that a certificate expires soon if the
-// test deliberately uses certificates that last only days.
+// verify runs `cluster verify`. It ignores two deliberate findings: certificates that last only days, and
+// nodes without the gateway.
 func (c *cluster) verify() error { return c.verifyWith() }
+
+var mixedGateways = regexp.MustCompile(`(?m)FAILED +no Store Gateway is configured on [^;\n]*$`)
 
 func (c *cluster) verifyWith(flags ...string) error {
 	out, err := c.try(c.nodes[0], append([]string{"cluster", "verify"}, flags...)...)
-	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "its certificate expires in") {
+	expected := len(mixedGateways.FindAllString(out, 1))
+	if c.timing.Certificate != 0 && strings.Contains(out, "its certificate expires in") {
+		expected++
+	}
+	if expected > 0 && strings.Count(out, "FAILED") == expected {
 		return nil
 	}
 	return err
@@ -221,8 +229,9 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 			}
 		}
 		distinct += len(samples)
+		t.change(func() { uploaded += t.deduplicated })
 		delete(blocks, t.name)
-		n, err := t.compare(samples, expectation{to: math.MaxInt64, ackedBefore: before.UnixMilli()})
+		n, err := t.compare(samples, expectation{to: math.MaxInt64, ackedBefore: before.UnixMilli(), imported: true})
 		if checked += n; err != nil {
 			return 0, fmt.Errorf("in the bucket, %w", err)
 		}
@@ -230,7 +239,7 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 	if len(blocks) > 0 {
 		return 0, fmt.Errorf("the deleted tenants %v have blocks without a deletion mark", slices.Collect(maps.Keys(blocks)))
 	}
-	c.t.Logf("the bucket has %.3f copies of each sample", float64(uploaded)/float64(distinct))
+	c.t.Logf("the bucket has received %.3f copies of each sample", float64(uploaded)/float64(distinct))
 	return checked, nil
 }
 

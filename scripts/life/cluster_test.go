@@ -45,6 +45,7 @@ type settings struct {
 	scrape   time.Duration // interval between a series' samples
 	slots    string
 	noBucket bool
+	thanos   bool // whether a Store Gateway and a Compactor run
 }
 
 // production uses the same timeouts and intervals as a real cluster.
@@ -65,10 +66,11 @@ type cluster struct {
 	settings
 	*testkit.World
 	*journal
-	t      *testing.T
-	limits *oslimit.Limits
-	added  int // number of nodes ever created
-	disks  disks
+	t       *testing.T
+	limits  *oslimit.Limits
+	added   int // number of nodes ever created
+	disks   disks
+	gateway *storeGateway // nil without settings.thanos
 	// droppable is the latest time before which a full disk may have caused a drop, in Unix
 	// milliseconds.
 	droppable atomic.Int64
@@ -92,6 +94,7 @@ type node struct {
 	done chan error
 	log  *nodeLog
 
+	hasGateway atomic.Bool
 	memory     memoryReading
 	recordSync atomic.Pointer[func(path string) error] // nil unless a power cut is imminent
 }
@@ -117,6 +120,9 @@ func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 			}
 		})
 		require.NoError(t, os.MkdirAll(c.bucket(), 0o700))
+		if s.thanos {
+			c.startThanos()
+		}
 		c.must(c.add(), "cluster", "init", "--name", "life", "--tenant-auth", "header", "--slots", s.slots)
 		for range size - 1 {
 			c.join()
@@ -165,6 +171,7 @@ func (c *cluster) running() []*node {
 }
 
 func (c *cluster) start(n *node) {
+	c.assignGateway(n)
 	n.log = c.newLog(n.cfg.Name)
 	n.cfg.Log = n.log.logger()
 	c.SetDown(n.cfg.Advertise, false)

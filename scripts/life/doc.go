@@ -11,6 +11,10 @@
 // ledger. One tenant has one shard and one uses all slots; both have durability: fsync. The other
 // two change their shards, also during outages and backfills. Some actions add a temporary tenant.
 //
+// A simulated Compactor merges adjacent and overlapping blocks in the bucket, marks them and deletes
+// them later. Up to half of the nodes read the bucket through the test kit's Store Gateway. The others
+// have no gateway, so that the bucket cannot hide samples that the members fail to return.
+//
 // # Actions
 //
 // The seed determines the order and duration of the actions. The list has every operator command
@@ -51,6 +55,9 @@
 //   - retention: a retention is halved for a while. Runs "tenant set --retention".
 //   - space: one or all disks are full, sometimes with a crash or a bucket outage.
 //   - memory: a node measures 70 to 90 % of its budget.
+//   - gateway: the gateway lags, lacks blocks, restarts with --min-time or --max-time, drops its blocks
+//     during a read, and is down; nodes or the bucket may fail meanwhile.
+//   - import: blocks of any age are imported, sometimes twice. Runs "bucket import --tenant".
 //
 // # Invariants
 //
@@ -61,6 +68,9 @@
 //     have destroyed; a loss names only tenants that it can affect, and ends within 15 minutes;
 //     only a full disk causes a drop; no valid sample is refused; no node logs more than 2,000
 //     lines per hour.
+//   - on nodes with the gateway: complete results also have the expired and the imported samples, except
+//     for expired samples that a loss or power cut can have destroyed; such results become complete
+//     after the faults; the last four hours can be read while the gateway is down.
 //   - during space and memory: full nodes drop their uploaded blocks, and each sample stays on a
 //     node or in the bucket; a node whose series fill its memory frees them.
 //   - after most actions: the cluster becomes HEALTHY and cluster verify passes; each sample that
@@ -76,6 +86,7 @@
 // because one move of 4,096 slots adds 5 % to the heap.
 //
 // In make test-all, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
-// dropped blocks and early compaction in turn, and expects the matching check to fail.
+// dropped blocks, early compaction and the check of the gateway's blocks in turn, and expects the
+// matching check to fail.
 // TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks.
 package life

@@ -97,7 +97,7 @@ func (c *cluster) checkEpochs(n *node) (count int) {
 // checkGrowth detects leaks. It compares the final resource usage with the usage after the first
 // simulated day, when the cluster had the same number of nodes.
 func (c *cluster) checkGrowth(first, last gauges) {
-	if c.settings == production { // Exclude the memory for past epochs, because moving all 4,096 slots once adds 5% to the heap.
+	if c.slots == production.slots { // Exclude the memory for past epochs, because moving all 4,096 slots once adds 5% to the heap.
 		first.heapKiB, last.heapKiB = first.heapKiB-first.epochKiB, last.heapKiB-last.epochKiB
 	}
 	for _, g := range []struct {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"slices"
 	"strconv"
 	"time"
 
@@ -36,8 +37,12 @@ type expectation struct {
 	// replicated requires each sample to be on as many nodes as its ring's replication
 	// factor.
 	replicated bool
-	// complete also requires the samples that are at risk.
+	// complete also requires the samples that are at risk, except up to the time in the expired field: the
+	// warning about a loss ends with the retention.
 	complete bool
+	expired  int64
+	// imported also requires the imported samples.
+	imported bool
 }
 
 // compare returns an error if an expected sample has too few replicas, or if a stored sample was
@@ -46,8 +51,9 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	lacking, example, last := 0, "", int64(0)
-	for _, s := range t.ledger {
-		due := s.acked != 0 && s.acked < want.ackedBefore && s.at > want.from && s.at <= want.to && (want.complete || !s.atRisk)
+	for _, s := range slices.Concat(t.ledger, t.imported) {
+		due := s.acked != 0 && s.acked < want.ackedBefore && s.at > want.from && s.at <= want.to &&
+			(want.complete && s.at > want.expired || !s.atRisk) && (want.imported || !s.imported)
 		copies := 1
 		if want.replicated {
 			copies = int(s.copies)

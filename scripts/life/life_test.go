@@ -52,6 +52,7 @@ func TestLife(t *testing.T) {
 	if *productionFlag {
 		s = production
 	}
+	s.thanos = true
 	if size == 0 {
 		size = 3 + int((*seedFlag+2)%3)
 	}
@@ -83,7 +84,9 @@ func TestLife(t *testing.T) {
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < time.Duration(*daysFlag)*day-2*blockDuration })
 			x.useAllSlots()
 		}
+		c.gatewayNode()
 		samples := c.finish()
+		c.awaitHistory(c.tenants...)
 		if *daysFlag > 1 {
 			last := c.measure()
 			c.t.Logf("seed %d, after a day: %v", *seedFlag, first)
@@ -96,6 +99,7 @@ func TestLife(t *testing.T) {
 		}
 		c.t.Logf("seed %d: %.0f hours, %d events, %d samples in the bucket, %d of %d answers checked, at most %d log lines in an hour and %d entries in Raft's log",
 			*seedFlag, time.Since(testkit.Epoch).Hours(), c.notes, samples, queries.checked, queries.all, c.busiestHour, c.checkRaftLogs())
+		c.t.Logf("seed %d: %d compactions, %d complete and %d other answers about old samples", *seedFlag, c.gateway.compactions.Load(), c.gateway.complete.Load(), c.gateway.incomplete.Load())
 	})
 }
 

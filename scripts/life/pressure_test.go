@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -105,13 +105,13 @@ func (c *cluster) checkKept() error {
 				return err
 			}
 		}
-		blocks, err := c.blocksByTenant() // read after the nodes, which may drop a block meanwhile
+		blocks, err := apitest.ListBlocks(c.bucket()) // read after the nodes, which may drop a block meanwhile
 		if err != nil {
 			return err
 		}
-		for _, dir := range blocks[t.name] {
-			if t.ownsBlock(dir) {
-				if _, err := t.collectBlock(dir, samples); err != nil {
+		for _, b := range blocks {
+			if t.ownsBlock(b) && b.MaxTime > t.horizon() && !b.IsMarkedFor(0) {
+				if _, err := t.collectBlock(c.blockDir(b), samples); err != nil {
 					return err
 				}
 			}
@@ -121,13 +121,6 @@ func (c *cluster) checkKept() error {
 		}
 	}
 	return nil
-}
-
-// ownsBlock reports whether a block in the bucket may have unexpired samples of the tenant, rather than
-// samples of a deleted tenant of the same name.
-func (t *tenant) ownsBlock(dir string) bool {
-	uploaded := ulid.MustParse(filepath.Base(dir)).Timestamp()
-	return uploaded.After(t.created) && uploaded.UnixMilli() > t.horizon()
 }
 
 // checkDrop fails the test if a drop reaches later times than any full disk can explain. Otherwise it
@@ -141,9 +134,13 @@ func (t *tenant) checkDrop(before int64) {
 // droppedBefore returns the time before which the tenant's samples need no replicas, because they
 // were dropped.
 func (t *tenant) droppedBefore() (before int64) {
-	for _, n := range t.cluster.running() {
-		before = max(before, n.run.Cluster.State().Tenant(t.name).GetDrops().GetBeforeMs())
-	}
+	t.cluster.locked(func() {
+		for _, n := range t.cluster.nodes {
+			if n.run != nil {
+				before = max(before, n.run.Cluster.State().Tenant(t.name).GetDrops().GetBeforeMs())
+			}
+		}
+	})
 	t.checkDrop(before)
 	return before
 }

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // queryInterval is the mean interval between background queries.
@@ -29,6 +31,7 @@ type queryCounts struct{ all, checked int }
 // marked complete differs from the samples that the test wrote.
 func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts) {
 	ctx, cancel := context.WithCancel(c.t.Context())
+	history := rand.New(rand.NewPCG(*seedFlag, 3))
 	var counts queryCounts
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -46,6 +49,10 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 			counts.all++
 			if tenants[random.IntN(len(tenants))].read(up[random.IntN(len(up))], span) == nil {
 				counts.checked++
+			}
+			if up = withGateway(up); len(up) > 0 {
+				end := time.Now().Add(-time.Duration(history.Int64N(int64(time.Since(testkit.Epoch)))))
+				_ = tenants[history.IntN(len(tenants))].queryHistory(up[history.IntN(len(up))], end.Add(-maxLateness), end)
 			}
 		}
 	})
@@ -72,12 +79,26 @@ func (c *cluster) readAll(n *node) {
 	c.stopIfFailed()
 }
 
-// query reads the tenant's raw samples for the given duration up to now through a node. It returns
-// an error if the result is not marked complete, and fails the test if a result marked complete is
-// wrong. A result that warns only of dropped blocks must be complete from the time that it names.
+// query is queryPeriod for the given duration up to now. It leaves out the expired times on a node with
+// the gateway, because they need more than a quorum of the current replicas.
 func (t *tenant) query(n *node, span time.Duration) error {
-	now := time.Now().Truncate(time.Second)
-	form := url.Values{"query": {fmt.Sprintf("m[%ds]", span/time.Second)}, "time": {strconv.FormatInt(now.Unix(), 10)}}
+	if n.hasGateway.Load() {
+		span = min(span, time.Since(time.UnixMilli(t.horizon())))
+	}
+	return t.queryPeriod(n, time.Now().Add(-span), time.Now())
+}
+
+// bucketWarning matches the warnings that excuse only samples that the members do not have.
+var bucketWarning = regexp.MustCompile(`Store Gateway(s' blocks| serves| may not have loaded)|because a deleted tenant was also named`)
+
+// queryPeriod reads the tenant's raw samples through a node. It returns an error if the result is not
+// marked complete, and fails the test if a result marked complete is wrong. A result that warns only of
+// dropped blocks must be complete from the time that it names. A node with the gateway must also return
+// the expired and the imported samples, unless it warns about the bucket.
+func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
+	now, readsBucket := time.Now().Truncate(time.Second), n.hasGateway.Load()
+	begin, end = begin.Truncate(time.Second), end.Truncate(time.Second)
+	form := url.Values{"query": {fmt.Sprintf("m[%ds]", end.Sub(begin)/time.Second)}, "time": {strconv.FormatInt(end.Unix(), 10)}}
 	a, err := fleet.Ask(context.Background(), t.cluster.Client, http.MethodGet, "http://"+n.cfg.Write+"/api/v1/query?"+form.Encode(), map[string]string{"THANOS-TENANT": t.name}, nil)
 	if err != nil {
 		return err
@@ -86,18 +107,26 @@ func (t *tenant) query(n *node, span time.Duration) error {
 		Data     struct{ Result []matrixSeries }
 		Warnings []string
 	}
-	begin, complete := now.Add(-span), a.Header.Get("Muster-Complete") == "true"
+	complete := a.Header.Get("Muster-Complete") == "true"
 	incomplete := fmt.Errorf("%s returned no complete result for tenant %s: %d %s", n, t.name, a.Status, a.Body[max(len(a.Body)-700, 0):])
 	err = json.Unmarshal(a.Body, &answer)
 	if !complete && len(answer.Warnings) == 0 {
 		return incomplete
 	}
-	want := expectation{from: max(begin.UnixMilli(), t.horizon()), to: now.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true}
+	want := expectation{from: begin.UnixMilli(), to: end.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true, expired: t.horizon()}
+	if want.imported = readsBucket && n.hasGateway.Load(); !want.imported { // The node may have restarted.
+		want.from = max(want.from, want.expired)
+	}
+	var unproven error
 	for _, warning := range answer.Warnings {
 		switch dropped := t.excusedBefore(warning); {
 		case complete:
 		case dropped != 0:
-			want.from = max(want.from, dropped-1)
+			if want.from = max(want.from, dropped-1); readsBucket && begin.Equal(firstTime) {
+				unproven = incomplete
+			}
+		case bucketWarning.MatchString(warning):
+			want.from, want.imported, unproven = max(want.from, want.expired, t.droppedBefore()-1), false, incomplete
 		case t.justifies(warning, begin):
 			want.complete = false
 		default:
@@ -111,10 +140,10 @@ func (t *tenant) query(n *node, span time.Duration) error {
 	if err != nil && t.isLive() {
 		t.cluster.fail("a complete result from %s differs from the ledger: %v; warnings: %q", n, err, answer.Warnings)
 	}
-	if !want.complete {
+	if !want.complete && unproven == nil {
 		return errors.Join(errWarned, incomplete)
 	}
-	return nil
+	return unproven
 }
 
 // justifies reports whether a power cut or an accepted loss explains a warning for a query that

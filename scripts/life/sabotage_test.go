@@ -33,6 +33,10 @@ func TestSabotageIsCaught(t *testing.T) {
 			"ingest/admit/memoryguard.go", "if m.heads != nil {", "if false {",
 			strings.Repeat("memory,", 7) + "memory", "FAILED: .* until the memory pressure has ended",
 		},
+		"reads of the bucket skip the proof": {
+			"api/gateway/read.go", "return p.noteUnserved(append(unserved, gone...), s.failure())", "return s.failure()",
+			strings.Repeat("gateway,", 11) + "gateway", "FAILED: a complete result from n. differs from the ledger: .* acknowledged samples",
+		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
 			"none", "FAILED: in the bucket, .* acknowledged samples",

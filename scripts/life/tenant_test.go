@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/golang/snappy"
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/prompb"
 
@@ -43,6 +44,8 @@ type scrape struct {
 	// atRisk is true if a power cut or an accepted loss may have destroyed the samples. Only complete
 	// results must still contain them.
 	atRisk bool
+	// imported is true if the samples are only in the bucket. The import's end is their acknowledgement.
+	imported bool
 	// first and count select a range of series IDs instead of the usual series, unless count is 0.
 	first, count int32
 }
@@ -78,12 +81,16 @@ type tenant struct {
 	fixed   int32 // if not 0, the number of series; the tenant then has neither churn nor late samples
 	stop    func()
 	wake    chan struct{} // makes the sender send its queue before the next scrape
+	// inherited holds the sources of the blocks that deleted tenants of the same name have left in the bucket.
+	inherited map[ulid.ULID]bool
 
-	mu     sync.Mutex
-	ledger []scrape
-	next   int // index in the ledger field of the first scrape that still has to be sent
-	copies int8
-	moved  bool // whether the tenant has ever changed its ring
+	mu           sync.Mutex
+	imported     []scrape // the part of the ledger that is never sent
+	deduplicated int      // number of duplicate samples that compactions have removed from the bucket
+	ledger       []scrape
+	next         int // index in the ledger field of the first scrape that still has to be sent
+	copies       int8
+	moved        bool // whether the tenant has ever changed its ring
 	// retention is the tenant's current retention. The shorter field is a pending,
 	// reduced retention that takes effect at the time shorterAt, which is zero if no change is
 	// pending.
@@ -122,7 +129,7 @@ func (c *cluster) create(t *tenant, index int, flags ...string) {
 	}
 	c.operate(append([]string{"tenant", "create", t.name, "--retention", t.retention.String(), "--shards", t.shards}, flags...)...)
 	t.cluster, t.copies, t.salt, t.created, t.wake = c, c.factors[t.ring], int64(c.notes), time.Now(), make(chan struct{}, 1)
-	t.lostUntil = c.unknownUntil
+	t.lostUntil, t.inherited = c.unknownUntil, c.sourcesInBucket(t.name)
 	t.start()
 	c.locked(func() { c.tenants = slices.Insert(c.tenants, index, t) })
 }

@@ -1,0 +1,104 @@
+package life
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+)
+
+// The simulated Compactor's settings. Its delays are shorter than Thanos' defaults of one and two days, so
+// that blocks disappear in short runs too.
+const (
+	compactInterval        = 97 * time.Minute
+	compactRange           = 8 * time.Hour
+	consistencyDelay       = 30 * time.Minute
+	markDelay, deleteDelay = time.Hour, 90 * time.Minute
+)
+
+func (c *cluster) blockDir(b apitest.Block) string { return filepath.Join(c.bucket(), b.ID.String()) }
+
+// compact runs one round of a Thanos Compactor with vertical compaction. It leaves half of its work for
+// later rounds, and sometimes stops before it has marked a compaction's inputs.
+func (c *cluster) compact(random *rand.Rand) (err error) {
+	blocks, _ := apitest.ListBlocks(c.bucket()) // The bucket may be broken.
+	blocks, superseded := apitest.Deduplicate(slices.DeleteFunc(blocks, func(b apitest.Block) bool {
+		if b.IsMarkedFor(deleteDelay) {
+			err = errors.Join(err, os.RemoveAll(c.blockDir(b)))
+			return true
+		}
+		return b.IsMarkedFor(0)
+	}))
+	for _, t := range c.liveTenants() {
+		groups := map[string][]apitest.Block{}
+		for _, b := range blocks {
+			if t.ownsBlock(b) && time.Since(b.ID.Timestamp()) >= consistencyDelay {
+				key := fmt.Sprint(b.External, b.MinTime/compactRange.Milliseconds())
+				groups[key] = append(groups[key], b)
+			}
+		}
+		for _, inputs := range groups {
+			if len(inputs) == 1 || random.IntN(2) == 0 {
+				continue
+			}
+			if err = errors.Join(err, t.mergeBlocks(inputs)); random.IntN(4) > 0 {
+				superseded = append(superseded, inputs...)
+			}
+		}
+	}
+	for _, b := range superseded {
+		err = errors.Join(err, b.Mark(c.bucket(), time.Now()))
+	}
+	return err
+}
+
+// ownsBlock reports whether a block in the bucket belongs to the tenant, rather than to another tenant or
+// a deleted tenant of the same name.
+func (t *tenant) ownsBlock(b apitest.Block) bool {
+	return b.External.Get("tenant_id") == t.name && !slices.ContainsFunc(b.Sources, func(s ulid.ULID) bool { return t.inherited[s] })
+}
+
+// sourcesInBucket returns the sources of the blocks with a tenant's name, even during a bucket outage.
+func (c *cluster) sourcesInBucket(name string) map[ulid.ULID]bool {
+	blocks, err := apitest.ListBlocks(c.bucket())
+	if err != nil {
+		blocks, _ = apitest.ListBlocks(filepath.Join(c.Dir, "mount.away", "bucket"))
+	}
+	sources := map[ulid.ULID]bool{}
+	for _, b := range blocks {
+		for _, s := range b.Sources {
+			if b.External.Get("tenant_id") == name {
+				sources[s] = true
+			}
+		}
+	}
+	return sources
+}
+
+// mergeBlocks uploads a block with the samples and sources of the inputs. It checks their values first,
+// because the merge could discard a wrong duplicate.
+func (t *tenant) mergeBlocks(inputs []apitest.Block) error {
+	out := apitest.Block{ID: ulid.MustNewDefault(time.Now()), External: inputs[0].External, MinTime: inputs[0].MinTime}
+	distinct, total := found{}, 0
+	for _, b := range inputs {
+		count, wrong := t.collectBlock(t.cluster.blockDir(b), distinct)
+		series, err := b.ReadSeries()
+		if total, err = total+count, errors.Join(wrong, err); err != nil {
+			return fmt.Errorf("block %s: %w", b.ID, err)
+		}
+		out.Series, out.Sources = append(out.Series, series...), append(out.Sources, b.Sources...)
+		out.MinTime, out.MaxTime = min(out.MinTime, b.MinTime), max(out.MaxTime, b.MaxTime)
+	}
+	slices.SortFunc(out.Sources, ulid.ULID.Compare)
+	out.Sources = slices.Compact(out.Sources)
+	t.change(func() { t.deduplicated += total - len(distinct) })
+	t.cluster.gateway.compactions.Add(1)
+	return out.Write(t.cluster.bucket())
+}

@@ -1,0 +1,183 @@
+package life
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cluster/network"
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+)
+
+// gatewayInterval is the time between the Store Gateway's synchronizations. It is close to Thanos' default,
+// but drifts against the catalogue's listings.
+const gatewayInterval = 14 * time.Minute
+
+// storeGateway is the mock Store Gateway with its current faults.
+type storeGateway struct {
+	*apitest.Gateway
+	lags, lacks atomic.Bool
+	// These count the compactions, and the complete and the other results of queryHistory.
+	compactions, complete, incomplete atomic.Int64
+}
+
+// startThanos runs a Store Gateway and a Compactor on the bucket until the test ends.
+func (c *cluster) startThanos() {
+	ctx, random := c.t.Context(), rand.New(rand.NewPCG(*seedFlag, 2))
+	l, err := network.Listen(ctx, "tcp", c.Host(250)+":10905")
+	require.NoError(c.t, err)
+	c.gateway = &storeGateway{Gateway: apitest.NewGatewayOn(c.t, l)}
+	c.restartGateway(apitest.Flags{})
+	var running sync.WaitGroup
+	c.t.Cleanup(running.Wait)
+	running.Go(func() { timing.Every(ctx, gatewayInterval, c.syncGateway) })
+	running.Go(func() {
+		time.Sleep(137 * time.Nanosecond) // No check reads the bucket, and no action breaks it, at the instant of a round.
+		timing.Every(ctx, compactInterval, func() {
+			if err := c.compact(random); err != nil {
+				c.fail("in the bucket, %v", err)
+			}
+		})
+	})
+}
+
+func (c *cluster) syncGateway() {
+	if g := c.gateway; !g.lags.Load() && g.Sync(c.bucket()) == nil && g.lacks.Load() {
+		g.SetBlocks(slices.DeleteFunc(g.Blocks(), func(b apitest.Block) bool { return b.ID[15]%2 == 0 })...)
+	}
+}
+
+// restartGateway ends the gateway's faults, and restarts it with the given flags.
+func (c *cluster) restartGateway(flags apitest.Flags) {
+	g := c.gateway
+	g.lags.Store(false)
+	g.lacks.Store(false)
+	g.SetFault(nil)
+	flags.MarkDelay = markDelay
+	g.Restart(flags)
+	c.syncGateway()
+}
+
+// withGateway returns those of the nodes that read the bucket.
+func withGateway(nodes []*node) []*node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !n.hasGateway.Load() })
+}
+
+// assignGateway gives a starting node the gateway, unless half of the members have it. On the other
+// nodes, the bucket cannot make up for samples that the members fail to return.
+func (c *cluster) assignGateway(n *node) {
+	others := c.except(n)
+	n.hasGateway.Store(c.gateway != nil && len(withGateway(others)) < (len(others)+1)/2)
+	if n.cfg.StoreGateway.Shards = nil; n.hasGateway.Load() {
+		n.cfg.StoreGateway.Shards = [][]string{{c.gateway.Address}}
+	}
+}
+
+// gatewayNode waits until the cluster is healthy, and returns a node with the gateway. If all such nodes
+// have been removed, it restarts another node with the gateway.
+func (c *cluster) gatewayNode() *node {
+	if len(withGateway(c.nodes)) == 0 {
+		c.stop(c.nodes[0])
+		c.start(c.nodes[0])
+	}
+	c.await("the cluster is healthy", recoveryTimeout, c.checkHealthy)
+	return withGateway(c.nodes)[0]
+}
+
+// failGateway gives the gateway each fault in turn while old samples are read. The last fault lasts for an
+// outage, which may also affect nodes or the bucket.
+func (x *chaos) failGateway() {
+	g, n := x.gateway, x.gatewayNode()
+	limit := time.Now().Add(-x.upTo(time.Since(testkit.Epoch) + maxLateness)).UnixMilli()
+	faults := []struct {
+		name  string
+		begin func()
+	}{
+		{"lags", func() { g.lags.Store(true) }},
+		{"lacks blocks", func() { g.lacks.Store(true); x.syncGateway() }},
+		{"has --max-time", func() { x.restartGateway(apitest.Flags{MaxTime: limit}) }},
+		{"has --min-time", func() { x.restartGateway(apitest.Flags{MinTime: limit}) }},
+		{"drops its blocks during a read", func() { g.SetFault(func(context.Context) (string, error) { g.SetBlocks(); return "", nil }) }},
+		{"is down", func() {
+			g.Stop()
+			x.await("recent samples are read without the gateway", failoverTimeout, func() error { return x.checkRecent(n) })
+		}},
+	}
+	for _, i := range x.random.Perm(len(faults)) {
+		x.restartGateway(apitest.Flags{})
+		x.note("the gateway %s", faults[i].name)
+		faults[i].begin()
+		x.sleep(30*time.Second + x.upTo(time.Minute))
+		x.readHistory(n)
+	}
+	pick(x, []func(){x.killNode, x.bucketOutage, func() { x.outage("the gateway's fault lasts", true) }})()
+	x.readHistory(n)
+	x.restartGateway(apitest.Flags{})
+}
+
+// checkRecent returns an error unless a node returns the samples that are too new to have been dropped.
+// Some of them have been uploaded. It skips the times that may share a block with imported samples.
+func (c *cluster) checkRecent(n *node) (err error) {
+	for _, t := range c.tenants {
+		span := minDropAge - time.Minute
+		for _, s := range t.imported {
+			span = min(span, time.Since(time.UnixMilli(s.at))-compactRange-importSpan)
+		}
+		if span >= time.Second {
+			err = errors.Join(err, t.read(n, span))
+		}
+	}
+	return err
+}
+
+// firstTime precedes all samples, including imported samples.
+var firstTime = testkit.Epoch.Add(-maxImportAge - day)
+
+// readHistory reads all samples of each tenant once, so that a wrong result fails the test.
+func (c *cluster) readHistory(n *node) {
+	for _, t := range c.tenants {
+		_ = t.queryHistory(n, firstTime, time.Now())
+	}
+	c.stopIfFailed()
+}
+
+// historyTimeout is how long old samples may be incomplete without a fault. A drop causes warnings for an hour.
+const historyTimeout = 90 * time.Minute
+
+// awaitHistory waits until each node with the gateway returns all samples of the tenants.
+func (c *cluster) awaitHistory(tenants ...*tenant) {
+	for _, n := range withGateway(c.nodes) {
+		for _, t := range tenants {
+			c.await("expired and imported samples are complete", historyTimeout, func() error { return t.checkHistory(n) })
+		}
+	}
+}
+
+// checkHistory returns an error unless a node with the gateway returns all samples of the tenant. After a
+// loss or a power cut, only the result for the times beyond the retention must be free of warnings.
+func (t *tenant) checkHistory(n *node) error {
+	err := t.queryHistory(n, firstTime, time.Now())
+	if errors.Is(err, errWarned) {
+		return t.queryHistory(n, firstTime, time.Now().Add(-longestRetention-time.Minute))
+	}
+	return err
+}
+
+// queryHistory is like queryPeriod for a node with the gateway, and counts the results.
+func (t *tenant) queryHistory(n *node, begin, end time.Time) error {
+	err := t.queryPeriod(n, begin, end)
+	if g := t.cluster.gateway; err == nil {
+		g.complete.Add(1)
+	} else {
+		g.incomplete.Add(1)
+	}
+	return err
+}
