@@ -76,11 +76,18 @@ func TestLife(t *testing.T) {
 			x.play(names, func(played int) bool { return played < len(names) })
 		} else {
 			x.longest, x.pause = 3*time.Hour, blockDuration
+			if slices.Contains(names, "import") { // Two days are too short for all actions, but each run needs imported samples.
+				x.importBlocks()
+			}
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < day-4*time.Hour })
 			x.useAllSlots()
 			c.recover()
 			c.sleep(time.Until(testkit.Epoch.Add(day)))
-			first, x.longest = c.measure(), day
+			first, x.longest = c.measure(), time.Hour
+			if slices.Contains(names, "gateway") { // By now, all retentions have passed.
+				x.failGateway()
+			}
+			x.longest = day
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < time.Duration(*daysFlag)*day-2*blockDuration })
 			x.useAllSlots()
 		}
