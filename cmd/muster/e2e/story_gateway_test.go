@@ -5,10 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
@@ -29,37 +26,29 @@ func TestAStoreInTheBucketOnlyIsReadThroughTheGateway(t *testing.T) {
 		l.stop(l.last)
 		l.lacks("solo", "in the bucket only")
 
-		chunk, err := chunks.ChunkFromSamples(chunks.GenerateSamples(int(time.Now().UnixMilli()), 1))
-		require.NoError(t, err)
-		g := apitest.NewGateway(t, apitest.Block{
-			External: labels.FromStrings("tenant_id", "solo", "receive_replica", l.nodes[0].node.Cluster.State().Cluster().GetId()),
-			Series:   []apitest.BlockSeries{{Labels: labels.FromStrings("__name__", "uploaded"), Chunk: chunk}},
-		})
-		connect := func(g *apitest.Gateway) {
-			l.stop(0)
-			l.nodes[0].cfg.StoreGateway.Shards = [][]string{{g.Address}}
-			l.start(0)
-		}
-		connect(apitest.NewGateway(t))
-		out, msg, _ := l.try(0, "query", "-t", "solo", "count_over_time(uploaded[1h])")
+		g := apitest.NewGateway(t)
+		l.stop(0)
+		l.nodes[0].cfg.StoreGateway.Shards = [][]string{{g.Address}}
+		l.start(0)
+		out, msg, _ := l.try(0, "query", "-t", "solo", "count_over_time(m[1h])")
 		require.Contains(t, out+msg, "may not have loaded its last blocks yet")
-		connect(g)
-		require.Len(t, l.query(0, "-t", "solo", "count_over_time(uploaded[1h])"), 1)
-		shows := func(want string, args ...string) {
-			testkit.Eventually(t, want, func() error {
-				if out, msg, _ := l.try(1, args...); !strings.Contains(out+msg, want) {
-					return errors.New(out + msg)
-				}
-				return nil
-			})
-		}
-		shows("no Store Gateway is configured on n2, n3, n4", "cluster", "status")
+		require.NoError(t, g.Sync(bucket))
+		testkit.Eventually(t, "a listing after the removal makes the result complete", func() error {
+			if out, msg, code := l.try(0, "query", "-t", "solo", "count_over_time(m[1h])"); code != 0 || strings.Contains(out+msg, "may be missing") {
+				return errors.New(msg)
+			}
+			return nil
+		})
+		got, err := l.count(0, "solo")
+		require.NoError(t, err)
+		require.Equal(t, map[string]float64{"{}": 300}, got)
+		l.shows(1, "no Store Gateway is configured on n2, n3, n4", "cluster", "status")
 
 		g.Stop()
 		l.lacks("solo", "the Store Gateway "+g.Address+" failed")
 		l.all("a")
-		shows("the Store Gateway "+g.Address+" has been failing", "cluster", "status")
-		shows("the Store Gateway "+g.Address+" has been failing", "cluster", "verify")
+		l.shows(1, "the Store Gateway "+g.Address+" has been failing", "cluster", "status")
+		l.shows(1, "the Store Gateway "+g.Address+" has been failing", "cluster", "verify")
 	})
 }
 
