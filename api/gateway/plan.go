@@ -37,6 +37,7 @@ type Plan struct {
 	period    ring.Period
 	now       int64
 	created   int64 // creation time of the tenant
+	removed   int64 // see removedUntil
 	catalogue *catalogue.Catalogue
 	needs     []need
 	// unchecked is the reason why the read takes the gateways' blocks without a proof, or nil.
@@ -69,11 +70,11 @@ func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC
 // returns the time of the tenant's oldest sample on this node, or math.MinInt64 if that is unknown.
 func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, now int64, oldest func() int64) *Plan {
 	p := &Plan{
-		Tenant: Tenant{ID: t.GetId(), Label: st.Settings().GetTenantLabel(), ReplicaLabel: st.Settings().GetReplicaLabel(), Cluster: st.Cluster().GetId(), incarnation: t.GetIncarnation()},
-		Border: max(st.ExpiredBefore(t, now), removedUntil(st, t, period, now)), Until: period.Begin,
+		Tenant:  Tenant{ID: t.GetId(), Label: st.Settings().GetTenantLabel(), ReplicaLabel: st.Settings().GetReplicaLabel(), Cluster: st.Cluster().GetId(), incarnation: t.GetIncarnation()},
+		removed: removedUntil(st, t, period, now), Until: period.Begin,
 		Warnings: map[string]string{}, Infos: map[string]string{}, period: period, now: now, created: t.GetCreatedMs(),
 	}
-	if st.IsNameReused(t) {
+	if p.Border = max(st.ExpiredBefore(t, now), p.removed); st.IsNameReused(t) {
 		p.Tenant.NotBefore = max(p.created, 1)
 	}
 	var doubt error
@@ -177,7 +178,9 @@ func (p *Plan) warnHidden(b *catalogue.Block) {
 func (p *Plan) isYoung(n need) bool { return p.now-n.UploadedMs < catalogue.MaxAge.Milliseconds() }
 
 // isOnMembers reports whether the members normally still have a block's samples.
-func (p *Plan) isOnMembers(n need) bool { return n.own && !n.Compacted && p.isYoung(n) }
+func (p *Plan) isOnMembers(n need) bool {
+	return n.own && !n.Compacted && p.isYoung(n) && n.period.Begin >= p.removed
+}
 
 // noteUnserved records the effect of the blocks that no gateway serves. The last argument holds the errors
 // of failed gateways, which may have these blocks.

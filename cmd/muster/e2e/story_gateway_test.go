@@ -31,7 +31,7 @@ func TestAStoreInTheBucketOnlyIsReadThroughTheGateway(t *testing.T) {
 		l.nodes[0].cfg.StoreGateway.Shards = [][]string{{g.Address}}
 		l.start(0)
 		out, msg, _ := l.try(0, "query", "-t", "solo", "count_over_time(m[1h])")
-		require.Contains(t, out+msg, "may not have loaded its last blocks yet")
+		require.Regexp(t, "may not have loaded its last blocks yet|no Store Gateway serves block .* yet", out+msg, "before or after the next listing")
 		require.NoError(t, g.Sync(bucket))
 		testkit.Eventually(t, "a listing after the removal makes the result complete", func() error {
 			if out, msg, code := l.try(0, "query", "-t", "solo", "count_over_time(m[1h])"); code != 0 || strings.Contains(out+msg, "may be missing") {
