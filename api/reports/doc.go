@@ -2,6 +2,6 @@
 // state: history, blocks, running queries, senders, refused samples, differences between replicas,
 // expiring blocks and relabeling trials.
 //
-// Most handlers fan out to all members through package members and merge the responses. The result
+// Most handlers fan out to all members through package fanout and merge the responses. The result
 // names the members that did not respond.
 package reports

@@ -31,7 +31,7 @@ func (n *Node) newCustody() {
 	n.Evacuator = decommission.NewEvacuator(cfg)
 }
 
-// shippedBlocks lets package custody, which hands over the data of removed nodes, upload blocks and
+// shippedBlocks lets package decommission, which hands over the data of removed nodes, upload blocks and
 // check which blocks are already in the bucket.
 type shippedBlocks struct {
 	shipper *ship.Shipper
