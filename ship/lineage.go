@@ -109,7 +109,7 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 	return nil
 }
 
-// mayComeFrom reports whether a compaction can turn the external labels of in into those of out. A
+// mayComeFrom reports whether a compaction of the block in can give the external labels of the block out. A
 // Compactor can remove the replica label.
 func mayComeFrom(out, in *catalogue.Block) bool {
 	return out.Stream == in.Stream || out.Replica == "" && in.Replica != ""

@@ -78,7 +78,7 @@ func metaOf(b blockdir.Block, id ulid.ULID, external labels.Labels, now time.Tim
 		UploadTime: now.UTC(),
 	}}
 	// The block is its own only source. Thanos drops a block whose sources another block lists, and a
-	// later block of the same window lacks the samples that were subtracted from it.
+	// later block of the same window lacks the series that have not changed.
 	m.ULID, m.Compaction, m.Stats.NumTombstones = id, promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}, 0
 	for name, value := range m.Thanos.Labels {
 		if value == "" {

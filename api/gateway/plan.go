@@ -64,8 +64,6 @@ func (p *Plan) warn(kind, format string, args ...any) {
 	}
 }
 
-func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
-
 // Plan decides which blocks a read of a tenant's period needs. It sends no request. The last argument
 // returns the time of the tenant's oldest sample on this node, or math.MinInt64 if that is unknown.
 func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, now int64, oldest func() int64) *Plan {
@@ -150,7 +148,7 @@ func (p *Plan) add(b *catalogue.Block, lost []ring.Period, oldest func() int64) 
 	switch {
 	case n.period.Begin > n.period.End:
 	case b.Resolution > 0:
-		p.warn("downsampled", "samples are missing: the bucket has only downsampled blocks of tenant %s for %s and possibly other times, which only a Thanos Querier reads; see the Compactor's --retention.resolution-raw", p.Tenant.ID, timeText(n.period.Begin))
+		p.warn("downsampled", "samples are missing: the bucket has only downsampled blocks of tenant %s for %s and possibly other times, which only a Thanos Querier reads; see the Compactor's --retention.resolution-raw", p.Tenant.ID, state.TimeText(n.period.Begin))
 	default:
 		p.needs, p.Until, p.essential = append(p.needs, n), max(p.Until, n.period.End), p.essential || !n.salvage
 	}
@@ -170,7 +168,7 @@ func (p *Plan) hidesAll(b *catalogue.Block) bool {
 // warnHidden warns about a block's hidden samples, unless they are known to belong to the deleted tenant.
 func (p *Plan) warnHidden(b *catalogue.Block) {
 	if b.Owner == 0 {
-		p.warn("hidden", "samples may be missing: block %s and possibly others were not read before %s, because a deleted tenant was also named %s; delete these blocks, after `muster bucket import` if they belong to this tenant", b.ID, timeText(p.Tenant.NotBefore), p.Tenant.ID)
+		p.warn("hidden", "samples may be missing: block %s and possibly others were not read before %s, because a deleted tenant was also named %s; delete these blocks, after `muster bucket import` if they belong to this tenant", b.ID, state.TimeText(p.Tenant.NotBefore), p.Tenant.ID)
 	}
 }
 
@@ -194,7 +192,7 @@ func (p *Plan) noteUnserved(unserved []need, failed error) error {
 		case failed != nil:
 			return failed
 		case p.isYoung(n):
-			p.warn("young", "samples may be missing: no Store Gateway serves %s yet, which was uploaded at %s", n, timeText(n.UploadedMs))
+			p.warn("young", "samples may be missing: no Store Gateway serves %s yet, which was uploaded at %s", n, state.TimeText(n.UploadedMs))
 		default:
 			old = append(old, n)
 		}
@@ -209,5 +207,5 @@ func (p *Plan) noteUnserved(unserved []need, failed error) error {
 const UnservedAdvice = "check the gateway's log, its bucket, --min-time and --max-time"
 
 func (n need) String() string {
-	return fmt.Sprintf("block %s of tenant %s (%s to %s)", n.ID, n.Tenant, timeText(n.period.Begin), timeText(n.period.End))
+	return fmt.Sprintf("block %s of tenant %s (%s to %s)", n.ID, n.Tenant, state.TimeText(n.period.Begin), state.TimeText(n.period.End))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -207,7 +208,7 @@ func chunkOf(c *storepb.AggrChunk) (Chunk, error) {
 	}
 	out := Chunk{c.GetMinTime(), c.GetMaxTime(), e.Encoding, raw.GetData()}
 	if first, ok := out.firstTime(); !ok || first < out.MinTime || first > out.MaxTime { // for a truncated file, Thanos sends a buffer's former content
-		return Chunk{}, fmt.Errorf("the chunk of %s has other samples: a block in the bucket is damaged", timeText(out.MinTime))
+		return Chunk{}, fmt.Errorf("the chunk of %s has other samples: a block in the bucket is damaged", state.TimeText(out.MinTime))
 	}
 	return out, nil
 }

@@ -274,7 +274,7 @@ func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest, account 
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	out := &peerpb.LabelsResponse{}
 	if oldest := r.data.Status(key).MinTime; oldest != math.MinInt64 {
-		out.OldestMs = &oldest
+		out.OldestMs = &oldest // members of release 0.4.0 need it to decide whether to read the bucket
 	}
 	out.Provenance, err = r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) (err error) {
 		var found []string

@@ -1160,7 +1160,7 @@ type BucketSummary struct {
 	Bytes  int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The bytes of the largest tenants.
 	TenantBytes map[string]int64 `protobuf:"bytes,3,rep,name=tenant_bytes,json=tenantBytes,proto3" json:"tenant_bytes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// Blocks that queries need and no Store Gateway serves: the old ones, and those that it may still load.
+	// Blocks that queries need and no Store Gateway serves: old blocks, and new blocks that it may still load.
 	Unserved *SomeBlocks `protobuf:"bytes,4,opt,name=unserved,proto3" json:"unserved,omitempty"`
 	Unloaded *SomeBlocks `protobuf:"bytes,5,opt,name=unloaded,proto3" json:"unloaded,omitempty"`
 	// Blocks of any tenant whose meta.json is corrupt.

@@ -66,7 +66,7 @@ func (c *cluster) restartGateway(flags apitest.Flags) {
 	c.syncGateway()
 }
 
-// withGateway returns those of the nodes that read the bucket.
+// withGateway returns the given nodes that have a Store Gateway.
 func withGateway(nodes []*node) []*node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !n.hasGateway.Load() })
 }

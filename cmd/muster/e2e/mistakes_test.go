@@ -25,7 +25,7 @@ type mistake struct {
 	// refused holds arguments that the command line parser accepts but the cluster
 	// refuses.
 	refused string
-	// usage holds invalid arguments in addition to those that usageLines derives from the
+	// usage holds invalid arguments in addition to the arguments that usageLines derives from the
 	// command's flags.
 	usage string
 	// withoutLeader is the reason why the command works without a leader; "" if it needs a leader.

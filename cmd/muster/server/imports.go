@@ -27,7 +27,7 @@ const (
 	importCheckTimeout = 20 * time.Second
 	// maxRelists limits the listings of one request while the Compactor deletes blocks.
 	maxRelists = 5
-	// maxPurgeWait is how long an upload waits for the marking of a deleted tenant of the same name.
+	// maxPurgeWait is how long an upload waits for the deletion marks of a former tenant of the same name.
 	maxPurgeWait = time.Minute
 )
 

@@ -72,7 +72,7 @@ func Deduplicate(blocks []Block) (kept, superseded []Block) {
 	return kept, superseded
 }
 
-// Sync replaces the gateway's blocks with those of a FILESYSTEM bucket, from which requests then read. It
+// Sync replaces the gateway's blocks with the blocks of a FILESYSTEM bucket, from which requests then read. It
 // applies Thanos' filters in their order, so a block that cannot be loaded still supersedes its sources.
 // After an error, the gateway keeps its blocks.
 func (g *Gateway) Sync(bucket string) error {
