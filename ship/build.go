@@ -78,14 +78,18 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	}
 	dir := filepath.Join(s.scratchDir(), j.id.String())
 	defer os.RemoveAll(dir)
-	b, unread, err := s.mergeReadable(ctx, dir, j, inputs, pass{checkSpace: s.cfg.CheckSpace})
+	p, lastTry := pass{checkSpace: s.cfg.CheckSpace}, j.forced || j.failures >= maxMergeFailures
+	if lastTry && s.hasLateBlock(inputs) {
+		p.checkSpace = nil // uploaded as it is, the block would hide shipped samples from a Thanos Querier
+	}
+	b, unread, err := s.mergeReadable(ctx, dir, j, inputs, p)
 	if voters := s.awaitedVoters(j); errors.Is(err, errNoVote) || errors.Is(err, merge.ErrTie) && len(voters) > 0 {
 		if !slices.ContainsFunc(voters, func(node string) bool { return j.absent[node] }) {
 			return false, nil // their head compactions are due
 		}
 		return false, fmt.Errorf("%w: waiting for the blocks of %s; check that these nodes run and reach the bucket", err, strings.Join(voters, ", "))
 	}
-	if err != nil && ctx.Err() == nil && (j.forced || j.failures >= maxMergeFailures || errors.Is(err, merge.ErrTie)) {
+	if err != nil && ctx.Err() == nil && (lastTry || errors.Is(err, merge.ErrTie)) {
 		s.log.Warn("failed to merge blocks, uploading a local block unmerged", "tenant", j.Tenant, "mint", j.MinTime, "err", err)
 		var unmergedErr error
 		if b, unmergedErr = s.ownBlock(ctx, dir, state.src, j, inputs); unmergedErr == nil {
@@ -147,6 +151,14 @@ func (s *Shipper) setBuilding(state *sourceState, w Window) {
 
 func (s *Shipper) isOwnWaiting(in input) bool {
 	return in.node == s.cfg.Node && !in.Shipped && !in.voteOnly
+}
+
+// hasLateBlock reports whether this node has a waiting block with fewer samples than a block that it has
+// shipped for the same window.
+func (s *Shipper) hasLateBlock(inputs []input) bool {
+	return slices.ContainsFunc(inputs, func(late input) bool {
+		return s.isOwnWaiting(late) && slices.ContainsFunc(inputs, func(in input) bool { return in.node == late.node && in.Shipped && in.Samples > late.Samples })
+	})
 }
 
 // listInputs returns the window's blocks on all members that use the given bucket, and whether another

@@ -12,7 +12,12 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/prometheus/common/promslog"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
@@ -213,4 +218,21 @@ func TestManyBlocksOfOneWindowAreShippedInSeveralMerges(t *testing.T) {
 	}
 	require.Equal(t, (maxHeld+1)*samples, samplesIn(t, c.root()))
 	require.Len(t, blocksOf(t, c.root()), 2)
+}
+
+func TestALateBlockRepeatsItsSeriesOnAFullDisk(t *testing.T) {
+	c := newCluster(t, t.TempDir(), 1)
+	n := c.nodes[0]
+	for _, times := range [][]int64{{10, 30, 40}, {20}} {
+		var all []chunks.Sample
+		for _, at := range times {
+			all = append(all, chunks.GenerateSamples(int(at), 1)...)
+		}
+		_, err := promtsdb.CreateBlock([]storage.Series{storage.NewListSeries(labels.FromStrings("__name__", "up"), all)}, n.src.Dir, 0, promslog.NewNopLogger())
+		require.NoError(t, err)
+		n.cfg.CheckSpace = func(int64) error { return errors.New("disk is full") }
+		_, err = n.Sync(t.Context())
+		require.NoError(t, err)
+	}
+	require.Equal(t, 3+4, samplesIn(t, c.root()))
 }
