@@ -36,6 +36,7 @@ type DB struct {
 
 	failed sync.Map // maps each *tenant that failed to open to its error, so that heartbeats can report failures without visiting every tenant
 
+	shipped         atomic.Pointer[UploadProgress]
 	unshippedExpiry atomic.Int64                // value that the UnshippedExpiry method returns
 	keptFree        atomic.Pointer[freeRequest] // last request of Space.KeepFree
 

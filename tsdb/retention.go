@@ -238,20 +238,30 @@ const unshippedLookahead = time.Hour
 // retention round.
 func (d *DB) UnshippedExpiry() int64 { return d.unshippedExpiry.Load() }
 
+// UploadProgress describes samples that are in the bucket: all that were written before Written with a
+// timestamp before Before. Times are Unix milliseconds.
+type UploadProgress struct{ Written, Before int64 }
+
+// UploadProgress returns the progress as of the last update of UnshippedExpiry, or nil.
+func (d *DB) UploadProgress() *UploadProgress { return d.shipped.Load() }
+
 func (d *DB) updateUnshippedExpiry() {
 	if !d.cfg.Ship {
 		return
 	}
-	limit := d.cfg.Now().Add(unshippedLookahead).UnixMilli()
-	first := limit
+	now := d.cfg.Now().UnixMilli()
+	limit := now + unshippedLookahead.Milliseconds()
+	first, before := limit, now
 	for _, t := range d.all() {
 		t.mu.Lock()
 		keep := t.settings.Retention.Milliseconds()
 		t.mu.Unlock()
-		if keep > 0 {
-			first = t.oldestUnshipped(first-keep) + keep
+		oldest := t.oldestUnshipped(max(before, first-keep))
+		if before = min(before, oldest); keep > 0 {
+			first = min(first, oldest+keep)
 		}
 	}
+	d.shipped.Store(&UploadProgress{now, before})
 	if first == limit {
 		first = 0
 	}

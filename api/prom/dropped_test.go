@@ -101,3 +101,19 @@ func TestALateSampleInDroppedTimesStillNeedsItsReplicas(t *testing.T) {
 		b.members[0].query("a", "m offset 5d").requireIncomplete(t)
 	})
 }
+
+func TestSamplesThatNeverReachedTheBucketCauseAWarningAfterTheRetention(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		g := apitest.NewGateway(t, blockOf("a", ownCluster, seriesAt("", 20*oneDay)))
+		b := gatewayCluster(t, 3, g)
+		b.bucket.record(b.AddTenant("a"), g.Blocks()...)
+		b.Apply(&clusterpb.RecordUploads{Tenants: []*clusterpb.TenantBucketLosses{{
+			Tenant: "a", Incarnation: b.State().Tenant("a").GetIncarnation(), Losses: []*clusterpb.BucketLoss{{BeginMs: ms(31 * oneDay), EndMs: ms(30 * oneDay)}},
+		}}})
+		b.dropBlocks("a", &clusterpb.Drops{BeforeMs: ms(50 * oneDay), DiscardedBeforeMs: ms(50 * oneDay)})
+		m := b.members[0]
+		requireValue(t, m, "a", "sum(count_over_time(m[29d]))", 1)
+		m.query("a", "m[40d]").requireWarning(t, "nodes lost data or power before the upload")
+		m.query("a", "m offset 60d").requireWarning(t, "a node without a bucket has deleted")
+	})
+}

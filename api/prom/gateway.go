@@ -201,7 +201,7 @@ func (i *tenantRead) bucketCopy(st *state.State, s ring.Store) []coverage.Copy {
 
 // checkBucket records in v whether the gateways failed, and which unresponsive members may have
 // samples that are past the retention but not in the bucket yet. Stores that are gone or have lost
-// samples do not count for these times, because they are not repaired.
+// samples cause at most a warning for these times, because they are not repaired.
 func (i *tenantRead) checkBucket(v *completeness, view coverage.View, t *clusterpb.Tenant) {
 	if i.bucket == nil {
 		return
@@ -211,6 +211,7 @@ func (i *tenantRead) checkBucket(v *completeness, view coverage.View, t *cluster
 		v.missing = append(v.missing, missingPart{note: fmt.Sprintf("samples up to %s must be read from the bucket, but %v", timeText(i.bucket.until), err)})
 	}
 	i.checkOnMembers(v, view, t)
+	i.checkBucketLosses(v, view, t)
 	retention := v.state.TenantConfig(t).Retention
 	if retention == 0 || i.period.Begin >= view.Now-retention {
 		return
@@ -219,6 +220,31 @@ func (i *tenantRead) checkBucket(v *completeness, view coverage.View, t *cluster
 	for _, source := range coverage.UnexpiredSources(v.state, t, expired, view.Now, -coverage.FarTime) {
 		if source.Kind == coverage.Epochs {
 			i.addFaults(v, source, slices.DeleteFunc(view.Faults(source), func(p coverage.Part) bool { return p.Verdict != coverage.Unavailable }))
+		}
+	}
+}
+
+// checkBucketLosses warns if samples that have expired on the members may have been destroyed before their
+// upload.
+func (i *tenantRead) checkBucketLosses(v *completeness, view coverage.View, t *clusterpb.Tenant) {
+	expired := ring.Period{Begin: i.period.Begin, End: min(i.period.End, v.state.ExpiredBefore(t, view.Now)-1)}
+	add := func(p ring.Period) {
+		if common, _ := coverage.Intersect(p, expired); common.Begin <= common.End {
+			v.bucketLosses = state.MergeBucketLosses(v.bucketLosses, &clusterpb.BucketLoss{BeginMs: p.Begin, EndMs: p.End})
+		}
+	}
+	for _, l := range t.GetBucketLosses() {
+		add(ring.Period{Begin: l.GetBeginMs(), End: l.GetEndMs()})
+	}
+	if expired.Begin > expired.End {
+		return
+	}
+	unrecorded := ring.Period{Begin: max(expired.Begin, state.UnshippedFrom(v.state, t, view.Now)), End: expired.End}
+	for _, source := range coverage.UnexpiredSources(v.state, t, unrecorded, view.Now, -coverage.FarTime) {
+		for _, p := range view.UploadFaults(source) {
+			if p.Verdict != coverage.Unavailable || source.Kind != coverage.Epochs { // checkBucket reports the others
+				add(p.Period)
+			}
 		}
 	}
 }

@@ -177,6 +177,7 @@ type completeness struct {
 	damaged       map[ring.Store]bool // stores that responded but have lost samples in the queried range
 	accepted      acceptedLoss
 	dropped       droppedSamples
+	bucketLosses  []*clusterpb.BucketLoss
 	lost          bool     // whether some samples would be unreadable even if every member responded
 	silent        []string // nodes that did not respond
 	memberBusy    bool     // whether other reads kept a member from responding, so that a later retry may help

@@ -141,7 +141,7 @@ func (i *tenantRead) checkDrops(v *completeness, t *clusterpb.Tenant, now int64)
 		return before > 0 && retained.Begin < before && retained.Begin <= retained.End
 	}
 	switch b := i.bucket; {
-	case retains(drops.GetDiscardedBeforeMs()):
+	case retains(drops.GetDiscardedBeforeMs()), b != nil && max(i.period.Begin, 0) < drops.GetDiscardedBeforeMs():
 		v.dropped.add(discarded, i.tenant, drops.GetDiscardedBeforeMs())
 	case b == nil && !retains(drops.GetBeforeMs()):
 	case b == nil || b.border <= min(i.period.End, drops.GetBeforeMs()-1):

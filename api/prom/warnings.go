@@ -97,6 +97,13 @@ func (v completeness) warnings() (texts []string) {
 		texts = append(texts, fmt.Sprintf("samples from %s to %s may be missing: an operator has accepted their loss at %s",
 			timeText(l.period.Begin), timeText(l.period.End), storeNames(v.state, l.stores)))
 	}
+	if len(v.bucketLosses) > 0 {
+		var periods []string
+		for _, l := range v.bucketLosses {
+			periods = append(periods, fmt.Sprintf("from %s to %s", timeText(l.GetBeginMs()), timeText(l.GetEndMs())))
+		}
+		texts = append(texts, "samples may be missing from the bucket, because nodes lost data or power before the upload: "+state.ShortList(periods))
+	}
 	if v.undecided {
 		texts = append(texts, undecidedText(v.tiedSeries...))
 	}

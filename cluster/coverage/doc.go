@@ -17,6 +17,7 @@
 //
 //	source.go     which stores may have a tenant's samples
 //	judge.go      the verdict for each part of a source
+//	bucket.go     which samples may never reach the bucket
 //	refill.go     whether a replica has repaired a gap or its missed writes
 //	voters.go     how many replicas are absent from a vote on conflicting values
 //	recovery.go   sources and verdicts for the time that a cluster recovery lost

@@ -26,8 +26,8 @@ func ShortName(tenant string) uint32 { return uint32(ring.TenantHash(tenant) & m
 
 // Report summarises, for a heartbeat, the time ranges in which a store is missing samples. If there
 // are too many, it merges ranges or attributes them to all tenants of a ring, so the summary may
-// overstate what is missing but never understates it. It omits ranges past their retention, and
-// ranges at level Fetched, which cannot be repaired any further. The gapsOf callback is also called
+// overstate what is missing but never understates it. Ranges past their retention or at level
+// Fetched need no repair, and are omitted once the upload progress has passed them. The gapsOf callback is also called
 // for deleted tenants that can be restored.
 func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
 	return ReportPart(st, now, 1, gapsOf)
@@ -37,7 +37,8 @@ func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []Gap) []
 // summaries fit in one heartbeat.
 func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
 	type key struct {
-		ring uint64
+		ring    uint64
+		expired bool
 		Gap
 	}
 	var out []*clusterpb.Gap
@@ -47,12 +48,14 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 		for _, id := range ringsOf(t) {
 			tenantsOfRing[id]++
 			for _, g := range gaps {
-				if g.Level == Fetched || retention > 0 && reach(g.Period).End < now-retention {
+				end := reach(g.Period).End
+				k := key{id, retention > 0 && end < now-retention, g}
+				if (k.expired || g.Level == Fetched) && (end < state.UnshippedFrom(st, t, now) || !st.Supports(state.BucketLosses)) {
 					continue
 				}
-				k := key{id, g}
 				if known[k] == nil {
 					known[k] = &clusterpb.Gap{Ring: id, BeginMs: g.Begin, EndMs: g.End, PowerCut: g.Level == Cut, Salvaged: g.Level == Salvaged, Refetched: g.Refetched, NoticedMs: g.Noticed}
+					known[k].Expired, known[k].Fetched = k.expired, g.Level == Fetched
 					out = append(out, known[k])
 				}
 				known[k].Tenants = append(known[k].Tenants, ShortName(t.GetId()))
@@ -73,20 +76,26 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 // ReportedGap converts a time range that a heartbeat reports as incomplete to a Gap that covers all
 // timestamps the missing samples may have.
 func ReportedGap(g *clusterpb.Gap, reach ring.Reach) Gap {
-	return Gap{reach(PeriodOf(g.GetBeginMs(), g.GetEndMs())), reportedLevel(g), g.GetRefetched(), g.GetNoticedMs(), 0}
+	return Gap{reach(PeriodOf(g.GetBeginMs(), g.GetEndMs())), reportedLevel(g), g.GetRefetched(), g.GetNoticedMs(), g.GetBeginMs()}
 }
 
 // mergeKey classifies a reported range of missing samples by its cause. Two ranges of one ring may
 // be merged only if their keys are equal.
 func mergeKey(g *clusterpb.Gap) int {
+	key := 2 * int(reportedLevel(g))
 	if g.GetRefetched() {
-		return -1
+		key = -2
 	}
-	return int(reportedLevel(g))
+	if g.GetExpired() {
+		key++
+	}
+	return key
 }
 
 func reportedLevel(g *clusterpb.Gap) Level {
 	switch {
+	case g.GetFetched():
+		return Fetched
 	case g.GetPowerCut():
 		return Cut
 	case g.GetSalvaged():

@@ -21,6 +21,8 @@ type allCopies struct {
 	named map[uint32]bool
 	// byWindows maps encoded window periods to the first unnamed tenant that has them.
 	byWindows map[string]string
+	// forBucket includes the gaps that need no repair.
+	forBucket bool
 }
 
 type reportedCopy struct {
@@ -173,12 +175,12 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 		}
 		for _, one := range c.byStore[of] {
 			closed := one.closed.truncated || one.closed.has(tenant)
-			next := coverage.Copy{Node: one.node, Silent: one.silent || closed, Gaps: gapsOf(one.gaps, tenant, ringID, reach)}
+			next := coverage.Copy{Node: one.node, Silent: one.silent || closed, Gaps: c.gapsOf(one.gaps, tenant, ringID, reach)}
 			if len(one.watermarks) > 0 {
 				next.Backfills = map[uint64][]coverage.Gap{}
 			}
 			for _, w := range one.watermarks {
-				gaps := gapsOf(w.GetGaps(), tenant, ringID, ring.FixedReach(0))
+				gaps := c.gapsOf(w.GetGaps(), tenant, ringID, ring.FixedReach(0))
 				if w.FromMs != nil {
 					gaps = append(gaps, coverage.Gap{Period: coverage.PeriodOf(-coverage.FarTime, w.GetFromMs()-1)})
 				}
@@ -192,8 +194,11 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 }
 
 // gapsOf returns the reported time ranges with missing samples that apply to a tenant in a ring.
-func gapsOf(all []*clusterpb.Gap, tenant string, ringID uint64, reach ring.Reach) (gaps []coverage.Gap) {
+func (c *allCopies) gapsOf(all []*clusterpb.Gap, tenant string, ringID uint64, reach ring.Reach) (gaps []coverage.Gap) {
 	for _, g := range all {
+		if !c.forBucket && (g.GetExpired() || g.GetFetched()) {
+			continue
+		}
 		otherRing := g.GetRing() != ringID && g.GetRing() != anyRing && ringID != anyRing
 		if !otherRing && (len(g.GetTenants()) == 0 || tenant != "" && slices.Contains(g.GetTenants(), coverage.ShortName(tenant))) {
 			gaps = append(gaps, coverage.ReportedGap(g, reach))

@@ -100,12 +100,20 @@ func (l *Term) endDeletions(ctx context.Context) error {
 	return l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_EndDeletionDelays{EndDeletionDelays: &clusterpb.EndDeletionDelays{}}})
 }
 
-// Expire drops expired tombstones, epochs and tokens from the control state.
+// Expire drops expired tombstones, epochs and tokens from the control state. It first records the losses
+// that these epochs show.
 func (l *Term) Expire(ctx context.Context) error {
 	if !l.clock.IsSure() {
 		return nil
 	}
-	return l.commit(ctx, expireCommand(l.gather(), l.clock.Now().UnixMilli()))
+	f, now := l.gather(), l.clock.Now().UnixMilli()
+	expire := expireCommand(f, now)
+	if uploads := health.Uploads(f.st, f.Healths(), now, expire.GetExpire().GetEpochsBeforeMs()); uploads != nil {
+		if err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_RecordUploads{RecordUploads: uploads}}); err != nil {
+			return err
+		}
+	}
+	return l.commit(ctx, expire)
 }
 
 func expireCommand(f *Facts, now int64) *clusterpb.Command {

@@ -89,6 +89,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return assignTargets(e, c.AssignTargets)
 	case *clusterpb.Command_FitShards:
 		return fitShards(e, c.FitShards)
+	case *clusterpb.Command_RecordUploads:
+		return recordUploads(e, c.RecordUploads)
 	case *clusterpb.Command_DropBlocks:
 		return dropBlocks(e, c.DropBlocks)
 	case *clusterpb.Command_ConfirmFsync:

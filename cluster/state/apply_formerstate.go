@@ -205,6 +205,7 @@ func correctTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 	if was.GetDrops() != nil {
 		next.Drops = MergeDrops(t.GetDrops(), was.GetDrops())
 	}
+	next.BucketLosses = MergeBucketLosses(t.GetBucketLosses(), was.GetBucketLosses()...)
 	next.ExpiredBeforeMs = max(t.GetExpiredBeforeMs(), was.GetExpiredBeforeMs())
 	one.Restart = t.GetVersion() < l.GetBefore() && raiseRetentions(e, next, was.GetSpec()) || one.Restart
 	one.Restart = addLostWindows(e, l, next, was) || one.Restart

@@ -96,6 +96,8 @@ const (
 	// ExactNames lets blocks in the bucket record the written names of renamed labels, in a reserved
 	// label. An older node would return that label to tenants.
 	ExactNames Feature = 6
+	// BucketLosses records the times at which samples were destroyed before their upload.
+	BucketLosses Feature = 6
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -168,6 +170,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(Backfill, "targets", true)
 	case *clusterpb.Command_ConfirmFsync:
 		needs(Durability, "durability", true)
+	case *clusterpb.Command_RecordUploads:
+		needs(BucketLosses, "recording uploads", true)
 	case *clusterpb.Command_DropBlocks:
 		needs(DroppedBlocks, "dropping blocks", true)
 	case *clusterpb.Command_FitShards:

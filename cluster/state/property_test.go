@@ -340,6 +340,10 @@ func everyChange() []proto.Message {
 		&clusterpb.AcceptLate{LatenessMs: 4 * hour, ForMs: Day},
 		&clusterpb.AssignTargets{Ring: 11, Epochs: []*clusterpb.Assignment{{Slot: 1, To: 20, Stores: []uint32{2}}}},
 		&clusterpb.AcceptLoss{Losses: []*clusterpb.AcceptedLoss{{Store: 1, EndMs: Day}}},
+		&clusterpb.RecordUploads{
+			Progress: &clusterpb.UploadProgress{WrittenMs: Day, BeforeMs: hour},
+			Tenants:  []*clusterpb.TenantBucketLosses{{Tenant: "a", Incarnation: 20, Losses: []*clusterpb.BucketLoss{{BeginMs: 1, EndMs: Day}}}},
+		},
 		&clusterpb.DropBlocks{Tenants: []*clusterpb.TenantDrops{{Tenant: "a", Incarnation: 20, Drops: &clusterpb.Drops{BeforeMs: Day}}}},
 		&clusterpb.ConfirmFsync{Through: 20},
 		&clusterpb.FitShards{Tenants: []*clusterpb.ShardCount{{Tenant: "a", Route: 20, Shards: 2}}},

@@ -92,6 +92,7 @@ type Command struct {
 	//	*Command_AssignTargets
 	//	*Command_FitShards
 	//	*Command_DropBlocks
+	//	*Command_RecordUploads
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -615,6 +616,15 @@ func (x *Command) GetDropBlocks() *DropBlocks {
 	return nil
 }
 
+func (x *Command) GetRecordUploads() *RecordUploads {
+	if x != nil {
+		if x, ok := x.Change.(*Command_RecordUploads); ok {
+			return x.RecordUploads
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -811,6 +821,10 @@ type Command_DropBlocks struct {
 	DropBlocks *DropBlocks `protobuf:"bytes,77,opt,name=drop_blocks,json=dropBlocks,proto3,oneof"`
 }
 
+type Command_RecordUploads struct {
+	RecordUploads *RecordUploads `protobuf:"bytes,79,opt,name=record_uploads,json=recordUploads,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -906,6 +920,8 @@ func (*Command_AssignTargets) isCommand_Change() {}
 func (*Command_FitShards) isCommand_Change() {}
 
 func (*Command_DropBlocks) isCommand_Change() {}
+
+func (*Command_RecordUploads) isCommand_Change() {}
 
 // InitCluster creates the cluster with one active member and the ring `default`, which accepts
 // every tenant.
@@ -4193,6 +4209,121 @@ func (x *ConfirmFsync) GetThrough() uint64 {
 	return 0
 }
 
+// RecordUploads records which samples are in the bucket, and which never will be. Requires cluster version 6.
+type RecordUploads struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Omitted if the progress is unknown.
+	Progress      *UploadProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	Tenants       []*TenantBucketLosses `protobuf:"bytes,2,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordUploads) Reset() {
+	*x = RecordUploads{}
+	mi := &file_clusterpb_command_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordUploads) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordUploads) ProtoMessage() {}
+
+func (x *RecordUploads) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordUploads.ProtoReflect.Descriptor instead.
+func (*RecordUploads) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *RecordUploads) GetProgress() *UploadProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *RecordUploads) GetTenants() []*TenantBucketLosses {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// TenantBucketLosses adds to a tenant's bucket_losses.
+type TenantBucketLosses struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Losses        []*BucketLoss          `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantBucketLosses) Reset() {
+	*x = TenantBucketLosses{}
+	mi := &file_clusterpb_command_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantBucketLosses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantBucketLosses) ProtoMessage() {}
+
+func (x *TenantBucketLosses) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantBucketLosses.ProtoReflect.Descriptor instead.
+func (*TenantBucketLosses) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *TenantBucketLosses) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *TenantBucketLosses) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *TenantBucketLosses) GetLosses() []*BucketLoss {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
 // DropBlocks announces that a node is about to delete blocks for disk space. Requires cluster
 // version 6.
 type DropBlocks struct {
@@ -4204,7 +4335,7 @@ type DropBlocks struct {
 
 func (x *DropBlocks) Reset() {
 	*x = DropBlocks{}
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4216,7 +4347,7 @@ func (x *DropBlocks) String() string {
 func (*DropBlocks) ProtoMessage() {}
 
 func (x *DropBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4229,7 +4360,7 @@ func (x *DropBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropBlocks.ProtoReflect.Descriptor instead.
 func (*DropBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DropBlocks) GetTenants() []*TenantDrops {
@@ -4251,7 +4382,7 @@ type TenantDrops struct {
 
 func (x *TenantDrops) Reset() {
 	*x = TenantDrops{}
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4263,7 +4394,7 @@ func (x *TenantDrops) String() string {
 func (*TenantDrops) ProtoMessage() {}
 
 func (x *TenantDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4276,7 +4407,7 @@ func (x *TenantDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDrops.ProtoReflect.Descriptor instead.
 func (*TenantDrops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TenantDrops) GetTenant() string {
@@ -4313,7 +4444,7 @@ type ShardCount struct {
 
 func (x *ShardCount) Reset() {
 	*x = ShardCount{}
-	mi := &file_clusterpb_command_proto_msgTypes[55]
+	mi := &file_clusterpb_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +4456,7 @@ func (x *ShardCount) String() string {
 func (*ShardCount) ProtoMessage() {}
 
 func (x *ShardCount) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[55]
+	mi := &file_clusterpb_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +4469,7 @@ func (x *ShardCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardCount.ProtoReflect.Descriptor instead.
 func (*ShardCount) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ShardCount) GetTenant() string {
@@ -4373,7 +4504,7 @@ type AssignTargets struct {
 
 func (x *AssignTargets) Reset() {
 	*x = AssignTargets{}
-	mi := &file_clusterpb_command_proto_msgTypes[56]
+	mi := &file_clusterpb_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4385,7 +4516,7 @@ func (x *AssignTargets) String() string {
 func (*AssignTargets) ProtoMessage() {}
 
 func (x *AssignTargets) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[56]
+	mi := &file_clusterpb_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4398,7 +4529,7 @@ func (x *AssignTargets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignTargets.ProtoReflect.Descriptor instead.
 func (*AssignTargets) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AssignTargets) GetRing() uint64 {
@@ -4427,7 +4558,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_clusterpb_command_proto_msgTypes[57]
+	mi := &file_clusterpb_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4439,7 +4570,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[57]
+	mi := &file_clusterpb_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4452,7 +4583,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Assignment) GetSlot() uint32 {
@@ -4480,7 +4611,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xb1\x1c\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xfc\x1c\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -4551,7 +4682,8 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
 	"fit_shards\x18L \x01(\v2\x1c.muster.cluster.v1.FitShardsH\x00R\tfitShards\x12@\n" +
 	"\vdrop_blocks\x18M \x01(\v2\x1d.muster.cluster.v1.DropBlocksH\x00R\n" +
-	"dropBlocksB\b\n" +
+	"dropBlocks\x12I\n" +
+	"\x0erecord_uploads\x18O \x01(\v2 .muster.cluster.v1.RecordUploadsH\x00R\rrecordUploadsB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\xa2\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -4786,7 +4918,14 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\tFitShards\x127\n" +
 	"\atenants\x18\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\atenants\"(\n" +
 	"\fConfirmFsync\x12\x18\n" +
-	"\athrough\x18\x01 \x01(\x04R\athrough\"F\n" +
+	"\athrough\x18\x01 \x01(\x04R\athrough\"\x8f\x01\n" +
+	"\rRecordUploads\x12=\n" +
+	"\bprogress\x18\x01 \x01(\v2!.muster.cluster.v1.UploadProgressR\bprogress\x12?\n" +
+	"\atenants\x18\x02 \x03(\v2%.muster.cluster.v1.TenantBucketLossesR\atenants\"\x85\x01\n" +
+	"\x12TenantBucketLosses\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x125\n" +
+	"\x06losses\x18\x03 \x03(\v2\x1d.muster.cluster.v1.BucketLossR\x06losses\"F\n" +
 	"\n" +
 	"DropBlocks\x128\n" +
 	"\atenants\x18\x01 \x03(\v2\x1e.muster.cluster.v1.TenantDropsR\atenants\"w\n" +
@@ -4820,81 +4959,85 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_clusterpb_command_proto_goTypes = []any{
-	(*Command)(nil),           // 0: muster.cluster.v1.Command
-	(*InitCluster)(nil),       // 1: muster.cluster.v1.InitCluster
-	(*AddMember)(nil),         // 2: muster.cluster.v1.AddMember
-	(*ActivateMember)(nil),    // 3: muster.cluster.v1.ActivateMember
-	(*UpdateMember)(nil),      // 4: muster.cluster.v1.UpdateMember
-	(*RemoveMember)(nil),      // 5: muster.cluster.v1.RemoveMember
-	(*DrainMember)(nil),       // 6: muster.cluster.v1.DrainMember
-	(*BeginRemoval)(nil),      // 7: muster.cluster.v1.BeginRemoval
-	(*CreateToken)(nil),       // 8: muster.cluster.v1.CreateToken
-	(*BindToken)(nil),         // 9: muster.cluster.v1.BindToken
-	(*RevokeToken)(nil),       // 10: muster.cluster.v1.RevokeToken
-	(*RotateCA)(nil),          // 11: muster.cluster.v1.RotateCA
-	(*RetireCA)(nil),          // 12: muster.cluster.v1.RetireCA
-	(*IssueCertificate)(nil),  // 13: muster.cluster.v1.IssueCertificate
-	(*RevokeCertificate)(nil), // 14: muster.cluster.v1.RevokeCertificate
-	(*PutRing)(nil),           // 15: muster.cluster.v1.PutRing
-	(*DeleteRing)(nil),        // 16: muster.cluster.v1.DeleteRing
-	(*MoveTenant)(nil),        // 17: muster.cluster.v1.MoveTenant
-	(*PutRings)(nil),          // 18: muster.cluster.v1.PutRings
-	(*MoveSlots)(nil),         // 19: muster.cluster.v1.MoveSlots
-	(*RebalanceRing)(nil),     // 20: muster.cluster.v1.RebalanceRing
-	(*BeginMove)(nil),         // 21: muster.cluster.v1.BeginMove
-	(*EndMove)(nil),           // 22: muster.cluster.v1.EndMove
-	(*SlotStep)(nil),          // 23: muster.cluster.v1.SlotStep
-	(*CloseEpochs)(nil),       // 24: muster.cluster.v1.CloseEpochs
-	(*CloseRoutes)(nil),       // 25: muster.cluster.v1.CloseRoutes
-	(*EpochKey)(nil),          // 26: muster.cluster.v1.EpochKey
-	(*Expire)(nil),            // 27: muster.cluster.v1.Expire
-	(*PutTenant)(nil),         // 28: muster.cluster.v1.PutTenant
-	(*DeleteTenant)(nil),      // 29: muster.cluster.v1.DeleteTenant
-	(*UndeleteTenant)(nil),    // 30: muster.cluster.v1.UndeleteTenant
-	(*EndDeletionDelays)(nil), // 31: muster.cluster.v1.EndDeletionDelays
-	(*ReportPurge)(nil),       // 32: muster.cluster.v1.ReportPurge
-	(*CreateTenantToken)(nil), // 33: muster.cluster.v1.CreateTenantToken
-	(*RevokeTenantToken)(nil), // 34: muster.cluster.v1.RevokeTenantToken
-	(*PutSettings)(nil),       // 35: muster.cluster.v1.PutSettings
-	(*SetCustodians)(nil),     // 36: muster.cluster.v1.SetCustodians
-	(*EmptyStore)(nil),        // 37: muster.cluster.v1.EmptyStore
-	(*RestoreState)(nil),      // 38: muster.cluster.v1.RestoreState
-	(*RestoredRing)(nil),      // 39: muster.cluster.v1.RestoredRing
-	(*RestoredTenant)(nil),    // 40: muster.cluster.v1.RestoredTenant
-	(*RecoverCluster)(nil),    // 41: muster.cluster.v1.RecoverCluster
-	(*RefoundCluster)(nil),    // 42: muster.cluster.v1.RefoundCluster
-	(*ReportFormerState)(nil), // 43: muster.cluster.v1.ReportFormerState
-	(*FormerTenant)(nil),      // 44: muster.cluster.v1.FormerTenant
-	(*CheckState)(nil),        // 45: muster.cluster.v1.CheckState
-	(*RaiseVersion)(nil),      // 46: muster.cluster.v1.RaiseVersion
-	(*ChooseSenders)(nil),     // 47: muster.cluster.v1.ChooseSenders
-	(*SenderChoice)(nil),      // 48: muster.cluster.v1.SenderChoice
-	(*AcceptLate)(nil),        // 49: muster.cluster.v1.AcceptLate
-	(*AcceptLoss)(nil),        // 50: muster.cluster.v1.AcceptLoss
-	(*FitShards)(nil),         // 51: muster.cluster.v1.FitShards
-	(*ConfirmFsync)(nil),      // 52: muster.cluster.v1.ConfirmFsync
-	(*DropBlocks)(nil),        // 53: muster.cluster.v1.DropBlocks
-	(*TenantDrops)(nil),       // 54: muster.cluster.v1.TenantDrops
-	(*ShardCount)(nil),        // 55: muster.cluster.v1.ShardCount
-	(*AssignTargets)(nil),     // 56: muster.cluster.v1.AssignTargets
-	(*Assignment)(nil),        // 57: muster.cluster.v1.Assignment
-	(*Member)(nil),            // 58: muster.cluster.v1.Member
-	(*Settings)(nil),          // 59: muster.cluster.v1.Settings
-	(*Token)(nil),             // 60: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil), // 61: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),          // 62: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),            // 63: muster.cluster.v1.MoveCause
-	(TenantState)(0),          // 64: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),        // 65: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),       // 66: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),       // 67: muster.cluster.v1.TenantToken
-	(*Store)(nil),             // 68: muster.cluster.v1.Store
-	(*Tenant)(nil),            // 69: muster.cluster.v1.Tenant
-	(ChoiceReason)(0),         // 70: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),      // 71: muster.cluster.v1.AcceptedLoss
-	(*Drops)(nil),             // 72: muster.cluster.v1.Drops
+	(*Command)(nil),            // 0: muster.cluster.v1.Command
+	(*InitCluster)(nil),        // 1: muster.cluster.v1.InitCluster
+	(*AddMember)(nil),          // 2: muster.cluster.v1.AddMember
+	(*ActivateMember)(nil),     // 3: muster.cluster.v1.ActivateMember
+	(*UpdateMember)(nil),       // 4: muster.cluster.v1.UpdateMember
+	(*RemoveMember)(nil),       // 5: muster.cluster.v1.RemoveMember
+	(*DrainMember)(nil),        // 6: muster.cluster.v1.DrainMember
+	(*BeginRemoval)(nil),       // 7: muster.cluster.v1.BeginRemoval
+	(*CreateToken)(nil),        // 8: muster.cluster.v1.CreateToken
+	(*BindToken)(nil),          // 9: muster.cluster.v1.BindToken
+	(*RevokeToken)(nil),        // 10: muster.cluster.v1.RevokeToken
+	(*RotateCA)(nil),           // 11: muster.cluster.v1.RotateCA
+	(*RetireCA)(nil),           // 12: muster.cluster.v1.RetireCA
+	(*IssueCertificate)(nil),   // 13: muster.cluster.v1.IssueCertificate
+	(*RevokeCertificate)(nil),  // 14: muster.cluster.v1.RevokeCertificate
+	(*PutRing)(nil),            // 15: muster.cluster.v1.PutRing
+	(*DeleteRing)(nil),         // 16: muster.cluster.v1.DeleteRing
+	(*MoveTenant)(nil),         // 17: muster.cluster.v1.MoveTenant
+	(*PutRings)(nil),           // 18: muster.cluster.v1.PutRings
+	(*MoveSlots)(nil),          // 19: muster.cluster.v1.MoveSlots
+	(*RebalanceRing)(nil),      // 20: muster.cluster.v1.RebalanceRing
+	(*BeginMove)(nil),          // 21: muster.cluster.v1.BeginMove
+	(*EndMove)(nil),            // 22: muster.cluster.v1.EndMove
+	(*SlotStep)(nil),           // 23: muster.cluster.v1.SlotStep
+	(*CloseEpochs)(nil),        // 24: muster.cluster.v1.CloseEpochs
+	(*CloseRoutes)(nil),        // 25: muster.cluster.v1.CloseRoutes
+	(*EpochKey)(nil),           // 26: muster.cluster.v1.EpochKey
+	(*Expire)(nil),             // 27: muster.cluster.v1.Expire
+	(*PutTenant)(nil),          // 28: muster.cluster.v1.PutTenant
+	(*DeleteTenant)(nil),       // 29: muster.cluster.v1.DeleteTenant
+	(*UndeleteTenant)(nil),     // 30: muster.cluster.v1.UndeleteTenant
+	(*EndDeletionDelays)(nil),  // 31: muster.cluster.v1.EndDeletionDelays
+	(*ReportPurge)(nil),        // 32: muster.cluster.v1.ReportPurge
+	(*CreateTenantToken)(nil),  // 33: muster.cluster.v1.CreateTenantToken
+	(*RevokeTenantToken)(nil),  // 34: muster.cluster.v1.RevokeTenantToken
+	(*PutSettings)(nil),        // 35: muster.cluster.v1.PutSettings
+	(*SetCustodians)(nil),      // 36: muster.cluster.v1.SetCustodians
+	(*EmptyStore)(nil),         // 37: muster.cluster.v1.EmptyStore
+	(*RestoreState)(nil),       // 38: muster.cluster.v1.RestoreState
+	(*RestoredRing)(nil),       // 39: muster.cluster.v1.RestoredRing
+	(*RestoredTenant)(nil),     // 40: muster.cluster.v1.RestoredTenant
+	(*RecoverCluster)(nil),     // 41: muster.cluster.v1.RecoverCluster
+	(*RefoundCluster)(nil),     // 42: muster.cluster.v1.RefoundCluster
+	(*ReportFormerState)(nil),  // 43: muster.cluster.v1.ReportFormerState
+	(*FormerTenant)(nil),       // 44: muster.cluster.v1.FormerTenant
+	(*CheckState)(nil),         // 45: muster.cluster.v1.CheckState
+	(*RaiseVersion)(nil),       // 46: muster.cluster.v1.RaiseVersion
+	(*ChooseSenders)(nil),      // 47: muster.cluster.v1.ChooseSenders
+	(*SenderChoice)(nil),       // 48: muster.cluster.v1.SenderChoice
+	(*AcceptLate)(nil),         // 49: muster.cluster.v1.AcceptLate
+	(*AcceptLoss)(nil),         // 50: muster.cluster.v1.AcceptLoss
+	(*FitShards)(nil),          // 51: muster.cluster.v1.FitShards
+	(*ConfirmFsync)(nil),       // 52: muster.cluster.v1.ConfirmFsync
+	(*RecordUploads)(nil),      // 53: muster.cluster.v1.RecordUploads
+	(*TenantBucketLosses)(nil), // 54: muster.cluster.v1.TenantBucketLosses
+	(*DropBlocks)(nil),         // 55: muster.cluster.v1.DropBlocks
+	(*TenantDrops)(nil),        // 56: muster.cluster.v1.TenantDrops
+	(*ShardCount)(nil),         // 57: muster.cluster.v1.ShardCount
+	(*AssignTargets)(nil),      // 58: muster.cluster.v1.AssignTargets
+	(*Assignment)(nil),         // 59: muster.cluster.v1.Assignment
+	(*Member)(nil),             // 60: muster.cluster.v1.Member
+	(*Settings)(nil),           // 61: muster.cluster.v1.Settings
+	(*Token)(nil),              // 62: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil),  // 63: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),           // 64: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),             // 65: muster.cluster.v1.MoveCause
+	(TenantState)(0),           // 66: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),         // 67: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),        // 68: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),        // 69: muster.cluster.v1.TenantToken
+	(*Store)(nil),              // 70: muster.cluster.v1.Store
+	(*Tenant)(nil),             // 71: muster.cluster.v1.Tenant
+	(ChoiceReason)(0),          // 72: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),       // 73: muster.cluster.v1.AcceptedLoss
+	(*UploadProgress)(nil),     // 74: muster.cluster.v1.UploadProgress
+	(*BucketLoss)(nil),         // 75: muster.cluster.v1.BucketLoss
+	(*Drops)(nil),              // 76: muster.cluster.v1.Drops
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -4942,52 +5085,56 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	47, // 42: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
 	52, // 43: muster.cluster.v1.Command.confirm_fsync:type_name -> muster.cluster.v1.ConfirmFsync
 	50, // 44: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
-	56, // 45: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
+	58, // 45: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
 	51, // 46: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
-	53, // 47: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
-	58, // 48: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	59, // 49: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	60, // 50: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	58, // 51: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	60, // 52: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	61, // 53: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	62, // 54: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 55: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 56: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 57: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	63, // 58: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 59: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	64, // 60: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	65, // 61: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	66, // 62: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	67, // 63: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	59, // 64: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	59, // 65: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 66: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 67: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	60, // 68: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 69: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	64, // 70: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	65, // 71: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	67, // 72: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	58, // 73: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	60, // 74: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	68, // 75: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
-	68, // 76: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
-	44, // 77: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
-	69, // 78: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
-	48, // 79: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	70, // 80: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	71, // 81: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	55, // 82: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	54, // 83: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
-	72, // 84: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
-	57, // 85: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	86, // [86:86] is the sub-list for method output_type
-	86, // [86:86] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	55, // 47: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
+	53, // 48: muster.cluster.v1.Command.record_uploads:type_name -> muster.cluster.v1.RecordUploads
+	60, // 49: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	61, // 50: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	62, // 51: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	60, // 52: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	62, // 53: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	63, // 54: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	64, // 55: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	23, // 56: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	39, // 57: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	23, // 58: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	65, // 59: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	26, // 60: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	66, // 61: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	67, // 62: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	68, // 63: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	69, // 64: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	61, // 65: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	61, // 66: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	39, // 67: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	40, // 68: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	62, // 69: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	15, // 70: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	66, // 71: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	67, // 72: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	69, // 73: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	60, // 74: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	62, // 75: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	70, // 76: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
+	70, // 77: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
+	44, // 78: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
+	71, // 79: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
+	48, // 80: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	72, // 81: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	73, // 82: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	57, // 83: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	74, // 84: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
+	54, // 85: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
+	75, // 86: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
+	56, // 87: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	76, // 88: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	59, // 89: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	90, // [90:90] is the sub-list for method output_type
+	90, // [90:90] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -5045,6 +5192,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_AssignTargets)(nil),
 		(*Command_FitShards)(nil),
 		(*Command_DropBlocks)(nil),
+		(*Command_RecordUploads)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -5054,7 +5202,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   58,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

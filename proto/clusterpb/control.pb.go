@@ -573,6 +573,8 @@ type Report struct {
 	// When the oldest sample not yet uploaded passes, or passed, its tenant's retention, in Unix
 	// milliseconds. 0 if that is more than an hour away or no bucket is configured.
 	UnshippedExpiryMs int64 `protobuf:"varint,125,opt,name=unshipped_expiry_ms,json=unshippedExpiryMs,proto3" json:"unshipped_expiry_ms,omitempty"`
+	// The node's own progress; omitted if it has no bucket or has not checked yet.
+	Uploads *UploadProgress `protobuf:"bytes,126,opt,name=uploads,proto3" json:"uploads,omitempty"`
 	// Stores of departed nodes that this node serves as custodian.
 	KeptStores []*KeptStore `protobuf:"bytes,130,rep,name=kept_stores,json=keptStores,proto3" json:"kept_stores,omitempty"`
 	// Progress in fetching missing samples from other replicas; unset if none are known to be
@@ -995,6 +997,13 @@ func (x *Report) GetUnshippedExpiryMs() int64 {
 		return x.UnshippedExpiryMs
 	}
 	return 0
+}
+
+func (x *Report) GetUploads() *UploadProgress {
+	if x != nil {
+		return x.Uploads
+	}
+	return nil
 }
 
 func (x *Report) GetKeptStores() []*KeptStore {
@@ -1688,7 +1697,11 @@ type Gap struct {
 	Refetched bool `protobuf:"varint,7,opt,name=refetched,proto3" json:"refetched,omitempty"`
 	// When the store detected the latest loss in this gap, by its own clock; 0 if unknown or after a
 	// power failure.
-	NoticedMs     int64 `protobuf:"varint,8,opt,name=noticed_ms,json=noticedMs,proto3" json:"noticed_ms,omitempty"`
+	NoticedMs int64 `protobuf:"varint,8,opt,name=noticed_ms,json=noticedMs,proto3" json:"noticed_ms,omitempty"`
+	// The gap needs no repair, and is reported only for Tenant.bucket_losses: its samples are past their
+	// retention, or the store has fetched all that survived a power cut. Both require cluster version 6.
+	Expired       bool `protobuf:"varint,9,opt,name=expired,proto3" json:"expired,omitempty"`
+	Fetched       bool `protobuf:"varint,10,opt,name=fetched,proto3" json:"fetched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1777,6 +1790,20 @@ func (x *Gap) GetNoticedMs() int64 {
 		return x.NoticedMs
 	}
 	return 0
+}
+
+func (x *Gap) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
+func (x *Gap) GetFetched() bool {
+	if x != nil {
+		return x.Fetched
+	}
+	return false
 }
 
 // Watermark is a backfill target's progress on the epochs of one assignment.
@@ -4197,7 +4224,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xfe\x15\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xbb\x16\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
@@ -4261,7 +4288,8 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x0eclosed_tenants\x18z \x03(\v2\x1f.muster.cluster.v1.ClosedTenantR\rclosedTenants\x12,\n" +
 	"\x12closed_short_names\x18{ \x03(\aR\x10closedShortNames\x120\n" +
 	"\x14closed_tenants_total\x18| \x01(\x03R\x12closedTenantsTotal\x12.\n" +
-	"\x13unshipped_expiry_ms\x18} \x01(\x03R\x11unshippedExpiryMs\x12>\n" +
+	"\x13unshipped_expiry_ms\x18} \x01(\x03R\x11unshippedExpiryMs\x12;\n" +
+	"\auploads\x18~ \x01(\v2!.muster.cluster.v1.UploadProgressR\auploads\x12>\n" +
 	"\vkept_stores\x18\x82\x01 \x03(\v2\x1c.muster.cluster.v1.KeptStoreR\n" +
 	"keptStores\x122\n" +
 	"\x06repair\x18\x8c\x01 \x01(\v2\x19.muster.cluster.v1.RepairR\x06repair\x12D\n" +
@@ -4334,7 +4362,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\aleft_ms\x18\x05 \x01(\x03R\x06leftMs\x12\x1c\n" +
 	"\n" +
 	"held_up_by\x18\x06 \x01(\tR\bheldUpBy\x12\x1a\n" +
-	"\bbackfill\x18\a \x01(\bR\bbackfill\"\xdb\x01\n" +
+	"\bbackfill\x18\a \x01(\bR\bbackfill\"\x8f\x02\n" +
 	"\x03Gap\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x19\n" +
 	"\bbegin_ms\x18\x02 \x01(\x03R\abeginMs\x12\x15\n" +
@@ -4344,7 +4372,10 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\bsalvaged\x18\x06 \x01(\bR\bsalvaged\x12\x1c\n" +
 	"\trefetched\x18\a \x01(\bR\trefetched\x12\x1d\n" +
 	"\n" +
-	"noticed_ms\x18\b \x01(\x03R\tnoticedMs\"}\n" +
+	"noticed_ms\x18\b \x01(\x03R\tnoticedMs\x12\x18\n" +
+	"\aexpired\x18\t \x01(\bR\aexpired\x12\x18\n" +
+	"\afetched\x18\n" +
+	" \x01(\bR\afetched\"}\n" +
 	"\tWatermark\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
 	"\afrom_ms\x18\x02 \x01(\x03H\x00R\x06fromMs\x88\x01\x01\x12*\n" +
@@ -4624,8 +4655,9 @@ var file_clusterpb_control_proto_goTypes = []any{
 	nil,                            // 50: muster.cluster.v1.CatalogueStatus.ImportsEntry
 	nil,                            // 51: muster.cluster.v1.BucketSummary.TenantBytesEntry
 	(*Command)(nil),                // 52: muster.cluster.v1.Command
-	(*ShardCount)(nil),             // 53: muster.cluster.v1.ShardCount
-	(*Member)(nil),                 // 54: muster.cluster.v1.Member
+	(*UploadProgress)(nil),         // 53: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),             // 54: muster.cluster.v1.ShardCount
+	(*Member)(nil),                 // 55: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
 	52, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
@@ -4635,75 +4667,76 @@ var file_clusterpb_control_proto_depIdxs = []int32{
 	24, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
 	20, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
 	21, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	23, // 7: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	16, // 8: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	19, // 9: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	17, // 10: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	18, // 11: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	15, // 12: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	13, // 13: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	14, // 14: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	12, // 15: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	53, // 16: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
-	9,  // 17: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
-	50, // 18: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	10, // 19: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	51, // 20: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	11, // 21: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	11, // 22: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	11, // 23: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	1,  // 24: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	17, // 25: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	17, // 26: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 27: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	22, // 28: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	33, // 29: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	49, // 30: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	25, // 31: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	22, // 32: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 33: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	5,  // 34: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 35: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	54, // 36: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	54, // 37: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 38: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	46, // 39: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	46, // 40: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	46, // 41: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	46, // 42: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	49, // 43: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 44: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 45: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 46: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 47: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	31, // 48: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	34, // 49: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	36, // 50: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	38, // 51: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	40, // 52: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	29, // 53: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	27, // 54: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	44, // 55: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	47, // 56: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	42, // 57: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 58: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 59: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 60: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	32, // 61: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	35, // 62: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	37, // 63: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	39, // 64: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	41, // 65: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	30, // 66: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	28, // 67: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	45, // 68: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	48, // 69: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	43, // 70: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	58, // [58:71] is the sub-list for method output_type
-	45, // [45:58] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	53, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	23, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	16, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	19, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	17, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	18, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	15, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	13, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	14, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
+	12, // 16: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	54, // 17: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	9,  // 18: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
+	50, // 19: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	10, // 20: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	51, // 21: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	11, // 22: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	11, // 23: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	11, // 24: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	1,  // 25: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	17, // 26: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	17, // 27: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 28: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	22, // 29: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	33, // 30: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	49, // 31: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	25, // 32: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	22, // 33: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 34: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	5,  // 35: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 36: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	55, // 37: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	55, // 38: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 39: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	46, // 40: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	46, // 41: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	46, // 42: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	46, // 43: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	49, // 44: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 45: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 46: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 47: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 48: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	31, // 49: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	34, // 50: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	36, // 51: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	38, // 52: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	40, // 53: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	29, // 54: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	27, // 55: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	44, // 56: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	47, // 57: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	42, // 58: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 59: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 60: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 61: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	32, // 62: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	35, // 63: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	37, // 64: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	39, // 65: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	41, // 66: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	30, // 67: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	28, // 68: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	45, // 69: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	48, // 70: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	43, // 71: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	59, // [59:72] is the sub-list for method output_type
+	46, // [46:59] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }

@@ -1658,7 +1658,9 @@ type Tenant struct {
 	FormerRetention       *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
 	FormerBucketRetention *FormerRetention `protobuf:"bytes,80,opt,name=former_bucket_retention,json=formerBucketRetention,proto3" json:"former_bucket_retention,omitempty"`
 	// The periods in which the tenant had wider windows than the defaults. Requires cluster version 6.
-	Windows       []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
+	Windows []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
+	// Sorted and disjoint. Requires cluster version 6.
+	BucketLosses  []*BucketLoss `protobuf:"bytes,121,rep,name=bucket_losses,json=bucketLosses,proto3" json:"bucket_losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1847,6 +1849,121 @@ func (x *Tenant) GetWindows() []*WindowPeriod {
 	return nil
 }
 
+func (x *Tenant) GetBucketLosses() []*BucketLoss {
+	if x != nil {
+		return x.BucketLosses
+	}
+	return nil
+}
+
+// BucketLoss is an inclusive range of timestamps, in Unix milliseconds, in which samples may have been
+// destroyed before their upload.
+type BucketLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BeginMs       int64                  `protobuf:"varint,1,opt,name=begin_ms,json=beginMs,proto3" json:"begin_ms,omitempty"`
+	EndMs         int64                  `protobuf:"varint,2,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BucketLoss) Reset() {
+	*x = BucketLoss{}
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BucketLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BucketLoss) ProtoMessage() {}
+
+func (x *BucketLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BucketLoss.ProtoReflect.Descriptor instead.
+func (*BucketLoss) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *BucketLoss) GetBeginMs() int64 {
+	if x != nil {
+		return x.BeginMs
+	}
+	return 0
+}
+
+func (x *BucketLoss) GetEndMs() int64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
+// UploadProgress describes samples that are in the bucket: all that were written before written_ms with a
+// timestamp before before_ms. Times are Unix milliseconds.
+type UploadProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WrittenMs     int64                  `protobuf:"varint,1,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"`
+	BeforeMs      int64                  `protobuf:"varint,2,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UploadProgress) Reset() {
+	*x = UploadProgress{}
+	mi := &file_clusterpb_state_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UploadProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UploadProgress) ProtoMessage() {}
+
+func (x *UploadProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UploadProgress.ProtoReflect.Descriptor instead.
+func (*UploadProgress) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *UploadProgress) GetWrittenMs() int64 {
+	if x != nil {
+		return x.WrittenMs
+	}
+	return 0
+}
+
+func (x *UploadProgress) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
 // WindowPeriod bounds the timestamps of the samples that were written in a period.
 type WindowPeriod struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1865,7 +1982,7 @@ type WindowPeriod struct {
 
 func (x *WindowPeriod) Reset() {
 	*x = WindowPeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +1994,7 @@ func (x *WindowPeriod) String() string {
 func (*WindowPeriod) ProtoMessage() {}
 
 func (x *WindowPeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +2007,7 @@ func (x *WindowPeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowPeriod.ProtoReflect.Descriptor instead.
 func (*WindowPeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WindowPeriod) GetPastMs() int64 {
@@ -1944,7 +2061,7 @@ type Drops struct {
 
 func (x *Drops) Reset() {
 	*x = Drops{}
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2073,7 @@ func (x *Drops) String() string {
 func (*Drops) ProtoMessage() {}
 
 func (x *Drops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2086,7 @@ func (x *Drops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drops.ProtoReflect.Descriptor instead.
 func (*Drops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Drops) GetBeforeMs() int64 {
@@ -2007,7 +2124,7 @@ type FormerRetention struct {
 
 func (x *FormerRetention) Reset() {
 	*x = FormerRetention{}
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2136,7 @@ func (x *FormerRetention) String() string {
 func (*FormerRetention) ProtoMessage() {}
 
 func (x *FormerRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2149,7 @@ func (x *FormerRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerRetention.ProtoReflect.Descriptor instead.
 func (*FormerRetention) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FormerRetention) GetRetentionMs() int64 {
@@ -2072,7 +2189,7 @@ type SenderGroup struct {
 
 func (x *SenderGroup) Reset() {
 	*x = SenderGroup{}
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +2201,7 @@ func (x *SenderGroup) String() string {
 func (*SenderGroup) ProtoMessage() {}
 
 func (x *SenderGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +2214,7 @@ func (x *SenderGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SenderGroup.ProtoReflect.Descriptor instead.
 func (*SenderGroup) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SenderGroup) GetName() string {
@@ -2176,7 +2293,7 @@ type TenantSpec struct {
 
 func (x *TenantSpec) Reset() {
 	*x = TenantSpec{}
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2188,7 +2305,7 @@ func (x *TenantSpec) String() string {
 func (*TenantSpec) ProtoMessage() {}
 
 func (x *TenantSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2201,7 +2318,7 @@ func (x *TenantSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSpec.ProtoReflect.Descriptor instead.
 func (*TenantSpec) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TenantSpec) GetRetentionMs() int64 {
@@ -2302,7 +2419,7 @@ type Fsync struct {
 
 func (x *Fsync) Reset() {
 	*x = Fsync{}
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2314,7 +2431,7 @@ func (x *Fsync) String() string {
 func (*Fsync) ProtoMessage() {}
 
 func (x *Fsync) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2327,7 +2444,7 @@ func (x *Fsync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fsync.ProtoReflect.Descriptor instead.
 func (*Fsync) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Fsync) GetRevision() uint64 {
@@ -2362,7 +2479,7 @@ type OTLPOptions struct {
 
 func (x *OTLPOptions) Reset() {
 	*x = OTLPOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2491,7 @@ func (x *OTLPOptions) String() string {
 func (*OTLPOptions) ProtoMessage() {}
 
 func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2504,7 @@ func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OTLPOptions.ProtoReflect.Descriptor instead.
 func (*OTLPOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
@@ -2413,7 +2530,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2542,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2555,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -2488,7 +2605,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2500,7 +2617,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2513,7 +2630,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -2534,7 +2651,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2663,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2676,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -2585,7 +2702,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2714,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2727,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -2682,7 +2799,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2694,7 +2811,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2707,7 +2824,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -2808,7 +2925,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +2937,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +2950,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -2909,7 +3026,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3038,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3051,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TenantToken) GetId() string {
@@ -2998,7 +3115,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3127,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3140,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -3101,7 +3218,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3113,7 +3230,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3126,7 +3243,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Purge) GetTenant() string {
@@ -3197,7 +3314,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3326,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3339,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -3273,7 +3390,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3285,7 +3402,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3298,7 +3415,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -3473,7 +3590,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3485,7 +3602,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3498,7 +3615,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Token) GetId() string {
@@ -3589,7 +3706,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3718,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +3731,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TokenUse) GetName() string {
@@ -3650,7 +3767,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +3779,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +3792,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -3746,7 +3863,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +3875,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +3888,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FieldChange) GetField() string {
@@ -3815,7 +3932,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3827,7 +3944,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3840,7 +3957,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Request) GetId() []byte {
@@ -3927,6 +4044,8 @@ type Cluster struct {
 	LatePeriods []*LatePeriod `protobuf:"bytes,67,rep,name=late_periods,json=latePeriods,proto3" json:"late_periods,omitempty"`
 	// Losses that an operator has accepted. Requires cluster version 5.
 	AcceptedLosses []*AcceptedLoss `protobuf:"bytes,74,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
+	// The samples that were either uploaded or are in a tenant's bucket_losses. Requires cluster version 6.
+	Uploads *UploadProgress `protobuf:"bytes,121,opt,name=uploads,proto3" json:"uploads,omitempty"`
 	// The latest increase of the default retention. Requires cluster version 5.
 	DefaultRaise *RetentionRaise `protobuf:"bytes,90,opt,name=default_raise,json=defaultRaise,proto3" json:"default_raise,omitempty"`
 	// IDs of deleted tenants that have left blocks in the bucket, oldest first. Requires cluster
@@ -3943,7 +4062,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3955,7 +4074,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3968,7 +4087,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Cluster) GetName() string {
@@ -4062,6 +4181,13 @@ func (x *Cluster) GetAcceptedLosses() []*AcceptedLoss {
 	return nil
 }
 
+func (x *Cluster) GetUploads() *UploadProgress {
+	if x != nil {
+		return x.Uploads
+	}
+	return nil
+}
+
 func (x *Cluster) GetDefaultRaise() *RetentionRaise {
 	if x != nil {
 		return x.DefaultRaise
@@ -4102,7 +4228,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4114,7 +4240,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4127,7 +4253,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -4166,7 +4292,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4304,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4317,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -4257,7 +4383,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4269,7 +4395,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4282,7 +4408,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -4328,7 +4454,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4340,7 +4466,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4353,7 +4479,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -4419,7 +4545,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4431,7 +4557,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4444,7 +4570,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -4479,7 +4605,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4491,7 +4617,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4504,7 +4630,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LostTenant) GetId() string {
@@ -4535,7 +4661,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4673,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4686,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -4608,7 +4734,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4620,7 +4746,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4633,7 +4759,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -4726,7 +4852,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4738,7 +4864,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4751,7 +4877,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -4986,7 +5112,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4998,7 +5124,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5011,7 +5137,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5039,7 +5165,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5051,7 +5177,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5064,7 +5190,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -5201,7 +5327,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06others\x18\v \x03(\rR\x06others\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xfc\a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc0\b\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -5230,7 +5356,16 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\x12M\n" +
 	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
 	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\x129\n" +
-	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\"\x92\x01\n" +
+	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\x12B\n" +
+	"\rbucket_losses\x18y \x03(\v2\x1d.muster.cluster.v1.BucketLossR\fbucketLosses\">\n" +
+	"\n" +
+	"BucketLoss\x12\x19\n" +
+	"\bbegin_ms\x18\x01 \x01(\x03R\abeginMs\x12\x15\n" +
+	"\x06end_ms\x18\x02 \x01(\x03R\x05endMs\"L\n" +
+	"\x0eUploadProgress\x12\x1d\n" +
+	"\n" +
+	"written_ms\x18\x01 \x01(\x03R\twrittenMs\x12\x1b\n" +
+	"\tbefore_ms\x18\x02 \x01(\x03R\bbeforeMs\"\x92\x01\n" +
 	"\fWindowPeriod\x12\x17\n" +
 	"\apast_ms\x18\x01 \x01(\x03R\x06pastMs\x12\x1b\n" +
 	"\tfuture_ms\x18\x02 \x01(\x03R\bfutureMs\x12\x19\n" +
@@ -5447,7 +5582,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\x93\x06\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\xd0\x06\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -5464,7 +5599,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"caRotation\x12<\n" +
 	"\x06issued\x18) \x03(\v2$.muster.cluster.v1.IssuedCertificateR\x06issued\x12@\n" +
 	"\flate_periods\x18C \x03(\v2\x1d.muster.cluster.v1.LatePeriodR\vlatePeriods\x12H\n" +
-	"\x0faccepted_losses\x18J \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x0eacceptedLosses\x12F\n" +
+	"\x0faccepted_losses\x18J \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x0eacceptedLosses\x12;\n" +
+	"\auploads\x18y \x01(\v2!.muster.cluster.v1.UploadProgressR\auploads\x12F\n" +
 	"\rdefault_raise\x18Z \x01(\v2!.muster.cluster.v1.RetentionRaiseR\fdefaultRaise\x12&\n" +
 	"\x0fnames_in_bucket\x18[ \x03(\tR\rnamesInBucket\x12\x1f\n" +
 	"\vauto_shards\x18\\ \x01(\bR\n" +
@@ -5606,7 +5742,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -5627,41 +5763,43 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*Epoch)(nil),             // 16: muster.cluster.v1.Epoch
 	(*Target)(nil),            // 17: muster.cluster.v1.Target
 	(*Tenant)(nil),            // 18: muster.cluster.v1.Tenant
-	(*WindowPeriod)(nil),      // 19: muster.cluster.v1.WindowPeriod
-	(*Drops)(nil),             // 20: muster.cluster.v1.Drops
-	(*FormerRetention)(nil),   // 21: muster.cluster.v1.FormerRetention
-	(*SenderGroup)(nil),       // 22: muster.cluster.v1.SenderGroup
-	(*TenantSpec)(nil),        // 23: muster.cluster.v1.TenantSpec
-	(*Fsync)(nil),             // 24: muster.cluster.v1.Fsync
-	(*OTLPOptions)(nil),       // 25: muster.cluster.v1.OTLPOptions
-	(*HAOptions)(nil),         // 26: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 27: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 28: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 29: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 30: muster.cluster.v1.Limits
-	(*Route)(nil),             // 31: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 32: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 33: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 34: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 35: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 36: muster.cluster.v1.Settings
-	(*Token)(nil),             // 37: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 38: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 39: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 40: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 41: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 42: muster.cluster.v1.Cluster
-	(*RetentionRaise)(nil),    // 43: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 44: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 45: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 46: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),       // 47: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),        // 48: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),        // 49: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 50: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 51: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 52: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 53: muster.cluster.v1.SnapshotFooter
+	(*BucketLoss)(nil),        // 19: muster.cluster.v1.BucketLoss
+	(*UploadProgress)(nil),    // 20: muster.cluster.v1.UploadProgress
+	(*WindowPeriod)(nil),      // 21: muster.cluster.v1.WindowPeriod
+	(*Drops)(nil),             // 22: muster.cluster.v1.Drops
+	(*FormerRetention)(nil),   // 23: muster.cluster.v1.FormerRetention
+	(*SenderGroup)(nil),       // 24: muster.cluster.v1.SenderGroup
+	(*TenantSpec)(nil),        // 25: muster.cluster.v1.TenantSpec
+	(*Fsync)(nil),             // 26: muster.cluster.v1.Fsync
+	(*OTLPOptions)(nil),       // 27: muster.cluster.v1.OTLPOptions
+	(*HAOptions)(nil),         // 28: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 29: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 30: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 31: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 32: muster.cluster.v1.Limits
+	(*Route)(nil),             // 33: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 34: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 35: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 36: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 37: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 38: muster.cluster.v1.Settings
+	(*Token)(nil),             // 39: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 40: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 41: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 42: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 43: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 44: muster.cluster.v1.Cluster
+	(*RetentionRaise)(nil),    // 45: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 46: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 47: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 48: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),       // 49: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),        // 50: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),        // 51: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 52: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 53: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 54: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 55: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -5673,62 +5811,64 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	16, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
 	17, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
-	23, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	31, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	31, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	32, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	20, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
-	24, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
-	22, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
-	21, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	21, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	19, // 18: muster.cluster.v1.Tenant.windows:type_name -> muster.cluster.v1.WindowPeriod
-	3,  // 19: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	30, // 20: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	28, // 21: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	5,  // 22: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	27, // 23: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	26, // 24: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	25, // 25: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
-	29, // 26: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	6,  // 27: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	18, // 28: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	35, // 29: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 30: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	23, // 31: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	21, // 32: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	21, // 33: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	8,  // 34: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	38, // 35: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	40, // 36: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	46, // 37: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	49, // 38: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	50, // 39: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	45, // 40: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	44, // 41: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	43, // 42: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	19, // 43: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	47, // 44: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	48, // 45: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	52, // 46: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	42, // 47: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	36, // 48: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	9,  // 49: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	11, // 50: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	12, // 51: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	13, // 52: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	18, // 53: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	33, // 54: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	37, // 55: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	39, // 56: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	41, // 57: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	53, // 58: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	34, // 59: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	25, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	33, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	33, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	34, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	22, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
+	26, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
+	24, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	23, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	23, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	21, // 18: muster.cluster.v1.Tenant.windows:type_name -> muster.cluster.v1.WindowPeriod
+	19, // 19: muster.cluster.v1.Tenant.bucket_losses:type_name -> muster.cluster.v1.BucketLoss
+	3,  // 20: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	32, // 21: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	30, // 22: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 23: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	29, // 24: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	28, // 25: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	27, // 26: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
+	31, // 27: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 28: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	18, // 29: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	37, // 30: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 31: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	25, // 32: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	23, // 33: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	23, // 34: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	8,  // 35: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	40, // 36: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	42, // 37: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	48, // 38: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	51, // 39: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	52, // 40: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	47, // 41: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	46, // 42: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	20, // 43: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
+	45, // 44: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	21, // 45: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	49, // 46: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	50, // 47: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	54, // 48: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	44, // 49: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	38, // 50: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	9,  // 51: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	11, // 52: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	12, // 53: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	13, // 54: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	18, // 55: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	35, // 56: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	39, // 57: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	41, // 58: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	43, // 59: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	55, // 60: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	36, // 61: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -5736,13 +5876,13 @@ func file_clusterpb_state_proto_init() {
 	if File_clusterpb_state_proto != nil {
 		return
 	}
-	file_clusterpb_state_proto_msgTypes[14].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[17].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[18].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[16].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[19].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[20].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[21].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[27].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[42].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[22].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[23].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[29].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[44].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -5764,7 +5904,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   45,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -68,9 +68,9 @@
 //     have destroyed; a loss names only tenants that it can affect, and ends within 15 minutes;
 //     only a full disk causes a drop; no valid sample is refused; no node logs more than 2,000
 //     lines per hour.
-//   - on nodes with the gateway: complete results also have the expired and the imported samples, except
-//     for expired samples that a loss or power cut can have destroyed; such results become complete
-//     after the faults; the last four hours can be read while the gateway is down.
+//   - on nodes with the gateway: complete results also have the expired and the imported samples; results
+//     become complete after the faults, except for the times of a loss or power cut; the last four hours
+//     can be read while the gateway is down.
 //   - during space and memory: full nodes drop their uploaded blocks, and each sample stays on a
 //     node or in the bucket; a node whose series fill its memory frees them.
 //   - after most actions: the cluster becomes HEALTHY and cluster verify passes; each sample that

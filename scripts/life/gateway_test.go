@@ -162,11 +162,11 @@ func (c *cluster) awaitHistory(tenants ...*tenant) {
 }
 
 // checkHistory returns an error unless a node with the gateway returns all samples of the tenant. After a
-// loss or a power cut, only the result for the times beyond the retention must be free of warnings.
+// loss or a power cut, the result must warn, but the imported times before the first write must be complete.
 func (t *tenant) checkHistory(n *node) error {
 	err := t.queryHistory(n, firstTime, time.Now())
 	if errors.Is(err, errWarned) {
-		return t.queryHistory(n, firstTime, time.Now().Add(-longestRetention-time.Minute))
+		return t.queryHistory(n, firstTime, testkit.Epoch.Add(-day-time.Hour))
 	}
 	return err
 }

@@ -37,10 +37,8 @@ type expectation struct {
 	// replicated requires each sample to be on as many nodes as its ring's replication
 	// factor.
 	replicated bool
-	// complete also requires the samples that are at risk, except up to the time in the expired field: the
-	// warning about a loss ends with the retention.
+	// complete also requires the samples that are at risk.
 	complete bool
-	expired  int64
 	// imported also requires the imported samples.
 	imported bool
 }
@@ -53,7 +51,7 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 	lacking, example, last := 0, "", int64(0)
 	for _, s := range slices.Concat(t.ledger, t.imported) {
 		due := s.acked != 0 && s.acked < want.ackedBefore && s.at > want.from && s.at <= want.to &&
-			(want.complete && s.at > want.expired || !s.atRisk) && (want.imported || !s.imported)
+			(want.complete || !s.atRisk) && (want.imported || !s.imported)
 		copies := 1
 		if want.replicated {
 			copies = int(s.copies)

@@ -113,9 +113,9 @@ func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
 	if !complete && len(answer.Warnings) == 0 {
 		return incomplete
 	}
-	want := expectation{from: begin.UnixMilli(), to: end.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true, expired: t.horizon()}
+	want, expired := expectation{from: begin.UnixMilli(), to: end.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true}, t.horizon()
 	if want.imported = readsBucket && n.hasGateway.Load(); !want.imported { // The node may have restarted.
-		want.from = max(want.from, want.expired)
+		want.from = max(want.from, expired)
 	}
 	var unproven error
 	for _, warning := range answer.Warnings {
@@ -126,7 +126,7 @@ func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
 				unproven = incomplete
 			}
 		case bucketWarning.MatchString(warning):
-			want.from, want.imported, unproven = max(want.from, want.expired, t.droppedBefore()-1), false, incomplete
+			want.from, want.imported, unproven = max(want.from, expired, t.droppedBefore()-1), false, incomplete
 		case t.justifies(warning, begin):
 			want.complete = false
 		default:
@@ -153,6 +153,9 @@ func (t *tenant) justifies(warning string, begin time.Time) bool {
 	defer t.mu.Unlock()
 	if strings.Contains(warning, "before a power cut") {
 		return begin.Before(t.cutUntil)
+	}
+	if strings.Contains(warning, "lost data or power before the upload") {
+		return begin.Before(t.cutUntil) || begin.Before(t.lostUntil)
 	}
 	return strings.Contains(warning, "accepted their loss") && begin.Before(t.lostUntil) && !t.cluster.accepting.Load()
 }
