@@ -153,12 +153,9 @@ func (s *Shipper) isOwnWaiting(in input) bool {
 	return in.node == s.cfg.Node && !in.Shipped && !in.voteOnly
 }
 
-// hasLateBlock reports whether this node has a waiting block with fewer samples than a block that it has
-// shipped for the same window.
+// hasLateBlock reports whether this node has already shipped one of its blocks of the window.
 func (s *Shipper) hasLateBlock(inputs []input) bool {
-	return slices.ContainsFunc(inputs, func(late input) bool {
-		return s.isOwnWaiting(late) && slices.ContainsFunc(inputs, func(in input) bool { return in.node == late.node && in.Shipped && in.Samples > late.Samples })
-	})
+	return slices.ContainsFunc(inputs, func(in input) bool { return in.node == s.cfg.Node && in.Shipped })
 }
 
 // listInputs returns the window's blocks on all members that use the given bucket, and whether another

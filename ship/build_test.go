@@ -160,7 +160,7 @@ func TestAnotherNodeBuildsIfTheBuilderHangsForAnHour(t *testing.T) {
 // Only uploads let retention free a full disk, so they must not need free space.
 func TestNodesWithFullDisksUploadTheirBlocksUnmerged(t *testing.T) {
 	withClusters(t, func(t *testing.T, c *cluster, mint int64) {
-		writeBlock(t, c.nodes[0].src.Dir, mint, 2) // unlike the others, this block needs no renamed labels
+		writeBlock(t, c.nodes[0].src.Dir, mint-2*hour, 2) // unlike the others, this block needs no renamed labels
 		for _, n := range c.nodes {
 			n.cfg.CheckSpace = func(int64) error { return errors.New("disk is full") }
 		}

@@ -5,22 +5,21 @@ import (
 )
 
 // UploadFaults is like Faults, but returns the parts whose samples may never reach the bucket. A store that
-// uploaded all its blocks before it left counts as complete.
+// uploaded all its blocks before it left counts as complete, unless it is known to have lost samples.
 func (v View) UploadFaults(s Source) []Part {
 	parts := v.Faults(s)
 	for i, p := range parts {
-		if p.Verdict == PowerCut {
+		if p.Verdict == PowerCut || len(p.Stores(Salvaged)) > 0 {
 			continue
 		}
-		parts[i].Verdict = p.verdict(func(r Replica) Level {
-			if store := v.State.Store(r.Store); store.GetInBucket() && store.GetLost() == 0 && v.State.Holder(r.Store) == nil {
-				return Whole
+		for k, r := range p.Replicas {
+			if store := v.State.Store(r.Store); r.Level != Waived && store.GetInBucket() && store.GetLost() == 0 && v.State.Holder(r.Store) == nil {
+				p.Replicas[k].Level = Whole
 			}
-			return r.Level
-		})
-		if parts[i].Verdict == Unavailable {
-			parts[i].Verdict = p.Verdict
+		}
+		if verdict := p.verdict(func(r Replica) Level { return r.Level }); verdict != Unavailable {
+			parts[i].Verdict = verdict
 		}
 	}
-	return slices.DeleteFunc(parts, func(p Part) bool { return p.Verdict == Complete })
+	return slices.DeleteFunc(parts, func(p Part) bool { return p.Verdict == Complete || v.survivedPowerCuts(p) })
 }

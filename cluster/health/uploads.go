@@ -9,27 +9,25 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// maxLossTenants limits the size of a RecordUploads command. The next command has the other tenants.
-const maxLossTenants = 5000
-
 // Uploads returns the command that records the members' upload progress and the new losses, or nil if there
 // is nothing to record. Epochs that were closed before forgetBefore are about to expire.
 //
 // The progress stays unchanged while it is undecided whether samples are lost: an absent node may return
-// until its epochs expire, and lost samples may be restored until their loss is accepted or they expire.
+// until its epochs expire, and missing samples may be restored until they expire, their loss is accepted, or a
+// repair has found that a power cut destroyed them.
 func Uploads(s *state.State, healths []*clusterpb.Health, now, forgetBefore int64) *clusterpb.RecordUploads {
 	if !s.Supports(state.BucketLosses) || !slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return h.GetReport().GetHasBucket() }) {
 		return nil
 	}
-	absent := NotHeardFor(healths, ContactTimeout(healths...))
+	absent, forgotten := NotHeardFor(healths, ContactTimeout(healths...)), s.Reach()(ring.Period{End: forgetBefore})
 	out, expiry := &clusterpb.RecordUploads{Progress: uploadProgress(s, healths, absent, now)}, ExpiryTime(healths, now)
 	walkUploadFaults(reportedCopies(s, healths, absent), now, func(t *clusterpb.Tenant, parts []coverage.Part) {
 		var losses []*clusterpb.BucketLoss
 		for _, p := range parts {
 			final := p.Period
 			switch retention := s.TenantConfig(t).Retention; {
-			case p.Verdict < coverage.Unavailable:
-			case retention == 0, p.Verdict == coverage.Unavailable && p.Span != nil && p.Span.Written.End >= forgetBefore:
+			case p.Verdict == coverage.Accepted, p.Verdict == coverage.PowerCut && len(p.Stores(coverage.Fetched)) > 0:
+			case retention == 0, p.Verdict == coverage.Unavailable && p.Period.End >= forgotten.End:
 				final.End = -coverage.FarTime
 			default:
 				final.End = min(final.End, expiry-retention)
@@ -46,9 +44,6 @@ func Uploads(s *state.State, healths []*clusterpb.Health, now, forgetBefore int6
 			out.Tenants = append(out.Tenants, &clusterpb.TenantBucketLosses{Tenant: t.GetId(), Incarnation: t.GetIncarnation(), Losses: state.MergeBucketLosses(losses)})
 		}
 	})
-	if len(out.GetTenants()) > maxLossTenants {
-		out.Progress, out.Tenants = nil, out.Tenants[:maxLossTenants]
-	}
 	if out.GetProgress() == nil && len(out.GetTenants()) == 0 {
 		return nil
 	}
@@ -67,6 +62,9 @@ func uploadProgress(s *state.State, healths []*clusterpb.Health, absent state.Ab
 	}
 	if reported < len(s.Members()) {
 		return nil
+	}
+	if s.Cluster().GetUploads() != nil { // older blocks that await their upload are copies
+		all.BeforeMs = max(all.GetBeforeMs(), state.UnshippedFrom(s, nil, now))
 	}
 	return all
 }

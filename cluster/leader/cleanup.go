@@ -100,6 +100,9 @@ func (l *Term) endDeletions(ctx context.Context) error {
 	return l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_EndDeletionDelays{EndDeletionDelays: &clusterpb.EndDeletionDelays{}}})
 }
 
+// maxLossTenants limits the size of a RecordUploads command.
+const maxLossTenants = 2000
+
 // Expire drops expired tombstones, epochs and tokens from the control state. It first records the losses
 // that these epochs show.
 func (l *Term) Expire(ctx context.Context) error {
@@ -108,7 +111,13 @@ func (l *Term) Expire(ctx context.Context) error {
 	}
 	f, now := l.gather(), l.clock.Now().UnixMilli()
 	expire := expireCommand(f, now)
-	if uploads := health.Uploads(f.st, f.Healths(), now, expire.GetExpire().GetEpochsBeforeMs()); uploads != nil {
+	for rest := health.Uploads(f.st, f.Healths(), now, expire.GetExpire().GetEpochsBeforeMs()); rest != nil; {
+		uploads := rest
+		if len(rest.GetTenants()) > maxLossTenants {
+			uploads, rest.Tenants = &clusterpb.RecordUploads{Tenants: rest.Tenants[:maxLossTenants]}, rest.Tenants[maxLossTenants:]
+		} else {
+			rest = nil
+		}
 		if err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_RecordUploads{RecordUploads: uploads}}); err != nil {
 			return err
 		}
