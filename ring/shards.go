@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"math"
 	"slices"
 )
 
@@ -16,6 +17,41 @@ func ShardsFor(series float64, slots int) int {
 		n *= 2
 	}
 	return n
+}
+
+// A tenant's load is even if no store differs from its share by more than this fraction, or by this number of
+// series if that is more.
+const unevenFraction, unevenSeries = 0.05, 500
+
+// EvenShards returns the number of all slots if the given number of shards would already put a tenant on
+// every store, but load them unevenly. Otherwise it returns count. Any step in between would move series
+// again without keeping the tenant off a store.
+func (t *Table) EvenShards(tenant string, count int, series float64) int {
+	if count <= 0 || count >= len(t.slots) {
+		return count
+	}
+	shards := ShardsOf(tenant, count, len(t.slots))
+	own, all := countByStore(t.slots[shards.First:shards.First+count]), t.slotCounts()
+	if len(own) < len(all) {
+		return count
+	}
+	for store, slots := range all {
+		share := series * float64(slots) / float64(len(t.slots))
+		if math.Abs(series*float64(own[store])/float64(count)-share) > max(unevenFraction*share, unevenSeries) {
+			return len(t.slots)
+		}
+	}
+	return count
+}
+
+func countByStore(slots []Slot) map[Store]int {
+	counts := map[Store]int{}
+	for i := range slots {
+		for j := range slots[i].Replicas.Len() {
+			counts[slots[i].Replicas.At(j)]++
+		}
+	}
+	return counts
 }
 
 // Shards is the range of consecutive slots that a tenant's series use. Count is a power of two, and

@@ -44,6 +44,8 @@ type Table struct {
 	spans func() []Span
 	// closings returns the distinct values of Span.Closed in ascending order, starting with 0.
 	closings func() []uint64
+	// slotCounts returns the number of slots that each store holds.
+	slotCounts func() map[Store]int
 	// parts caches the results of For and Since by partKey.
 	parts sync.Map
 	// Only results of For and Since have the following fields.
@@ -72,6 +74,7 @@ func New(slots []Slot, ended []Epoch) (*Table, error) {
 func newTable(slots []Slot, p past, sum uint64) *Table {
 	t := &Table{slots: slots, past: p, sum: sum}
 	t.spans = sync.OnceValue(func() []Span { return spansOf(t) })
+	t.slotCounts = sync.OnceValue(func() map[Store]int { return countByStore(slots) })
 	t.closings = sync.OnceValue(func() (all []uint64) {
 		for s := range t.Spans() {
 			all = append(all, s.Closed)

@@ -48,8 +48,12 @@ func (in Input) shardings(before, after placed) (out []Sharding, err error) {
 	if in.Shards != AllShards {
 		settings = append(settings, AllShards)
 	}
+	table, err := in.tableOf(before)
+	if err != nil {
+		return nil, err
+	}
 	for _, shards := range settings {
-		s, tenants := Sharding{Shards: shardsText(shards)}, in.tenantLoads(shards)
+		s, tenants := Sharding{Shards: shardsText(shards)}, in.tenantLoads(table, shards)
 		if s.Before, err = in.spread(before, tenants); err != nil {
 			return nil, err
 		}
@@ -73,24 +77,28 @@ func shardsText(shards int) string {
 }
 
 // tenantLoads returns the tenants' slots and sizes. The seed determines their names, and so their slots.
-func (in Input) tenantLoads(shards int) []ring.TenantLoad {
+func (in Input) tenantLoads(table *ring.Table, shards int) []ring.TenantLoad {
 	out := make([]ring.TenantLoad, in.Tenants)
 	for k, series := range Zipf(in.Tenants, in.Zipf, in.Series) {
-		count := shards
+		name, count := fmt.Sprintf("tenant-%d-%d", in.Seed, k), shards
 		if shards == AutoShards {
-			count = ring.ShardsFor(series, in.Slots)
+			count = table.EvenShards(name, ring.ShardsFor(series, in.Slots), series)
 		}
-		out[k] = ring.TenantLoad{Shards: ring.ShardsOf(fmt.Sprintf("tenant-%d-%d", in.Seed, k), count, in.Slots), Series: series}
+		out[k] = ring.TenantLoad{Shards: ring.ShardsOf(name, count, in.Slots), Series: series}
 	}
 	return out
 }
 
-func (in Input) spread(p placed, tenants []ring.TenantLoad) (Spread, error) {
+func (in Input) tableOf(p placed) (*ring.Table, error) {
 	slots := make([]ring.Slot, len(p.sets))
 	for i, set := range p.sets {
 		slots[i] = ring.Slot{Replicas: set, Quorum: in.Quorum}
 	}
-	table, err := ring.New(slots, nil)
+	return ring.New(slots, nil)
+}
+
+func (in Input) spread(p placed, tenants []ring.TenantLoad) (Spread, error) {
+	table, err := in.tableOf(p)
 	if err != nil {
 		return Spread{}, fmt.Errorf("place tenants: %w", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -82,13 +83,20 @@ func (c *comparison) run(ctx context.Context, nodes int) (err error) {
 		}
 		defer c.loads[side].Close()
 	}
+	if c.baselineShards != "" {
+		if _, err := c.clusters[1].Nodes[0].CLI(ctx, "settings", "set", "tenant_defaults.shards="+c.baselineShards); err != nil {
+			return err
+		}
+	}
 	if err := c.fill(ctx); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.table, "work\tCPU time\tbaseline\tchange\t%.0f %% confidence interval\n", 100*confidence)
 	queries := reads[1:]
-	if c.fsync > 0 {
+	if c.fsync > 0 || !c.queries {
 		queries = nil
+	}
+	if c.fsync > 0 {
 		if _, err := c.clusters[0].Nodes[0].CLI(ctx, "settings", "set", "tenant_defaults.durability=fsync"); err != nil {
 			return err
 		}
@@ -99,6 +107,9 @@ func (c *comparison) run(ctx context.Context, nodes int) (err error) {
 		}
 	}
 	if err := c.compareWrites(ctx, burstRounds); err != nil {
+		return err
+	}
+	if err := c.compareNodes(ctx); err != nil {
 		return err
 	}
 	o := c.options
@@ -172,6 +183,22 @@ func (c *comparison) compareWrites(ctx context.Context, rounds int) error {
 		}
 		return nil
 	})
+}
+
+// compareNodes prints the clusters' memory, and how evenly their nodes are loaded.
+func (c *comparison) compareNodes(ctx context.Context) error {
+	memory, balance := "RSS of all nodes, MiB", "series per node, % of the mean"
+	for _, f := range c.clusters {
+		series, err := metricOfEach(ctx, f, "muster_tsdb_head_series")
+		if err != nil {
+			return err
+		}
+		percent := sumOf(series) / float64(100*len(series))
+		memory += fmt.Sprintf("\t%d", musterOf(f).usage().RSS>>20)
+		balance += fmt.Sprintf("\t%.0f to %.0f", slices.Min(series)/percent, slices.Max(series)/percent)
+	}
+	_, err := fmt.Fprintf(c.table, "%s\n%s\n", memory, balance)
+	return err
 }
 
 // write sends a cluster the rounds [from, to), one after another. Overlapping rounds would store a

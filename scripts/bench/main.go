@@ -64,6 +64,8 @@ type options struct {
 	fsync           int
 	bursts          string
 	baseline        string
+	baselineShards  string
+	queries         bool
 	times           int
 	prometheus      string
 	thanos          string
@@ -92,6 +94,8 @@ func main() {
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
 	flag.IntVar(&o.fsync, "fsync", 0, "compare the writes of this many tenants with and without durability: fsync, by alternating bursts")
 	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts or --scaling")
+	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
+	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")

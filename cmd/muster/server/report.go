@@ -101,7 +101,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	for store, minutes := range r.missed.Stores() {
 		out.MissedStores = append(out.MissedStores, &clusterpb.MissedStore{Store: r.state().Store(store).GetId(), Minutes: int64(minutes)})
 	}
-	out.NeededShards = r.shards.Needed(r.state())
+	out.NeededShards = r.shards.Needed(r.state(), time.Now())
 	r.reportLimits(out)
 	r.reportGateways(out)
 	lines := r.ready.Failed()
