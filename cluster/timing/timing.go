@@ -21,7 +21,8 @@ type Timing struct {
 	// Heartbeat and Election are Raft's timeouts. They default to 2s because Raft heartbeats wait
 	// for the disk in muster. Lease is Raft's leader lease timeout. Default 1s.
 	Heartbeat, Election, Lease time.Duration
-	// Commit is how often an idle leader sends its commit index to the followers. Default 50ms.
+	// Commit is how often an idle leader sends its commit index to the followers. A change does not wait
+	// for it, and each message wakes up a node. Default 200ms.
 	Commit time.Duration
 	// SnapshotInterval (default 30s), SnapshotThreshold (1024 entries) and TrailingLogs (2048
 	// entries) control the compaction of the Raft log.
@@ -99,7 +100,7 @@ func (t Timing) WithDefaults() Timing {
 		{&t.Heartbeat, 2 * time.Second},
 		{&t.Election, defaultElection},
 		{&t.Lease, time.Second},
-		{&t.Commit, 50 * time.Millisecond},
+		{&t.Commit, 200 * time.Millisecond},
 		{&t.SnapshotInterval, 30 * time.Second},
 		{&t.Report, time.Second},
 		{&t.Round, time.Second},
