@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/view"
@@ -115,9 +116,17 @@ func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which [
 		slot := slotOf(n)
 		return slot.Replicas.Len(), slot.Quorum
 	}}
+	// A table with all slots is rarely in the CPU cache. In this loop, the misses overlap.
+	pooled := slotLists.Get().(*[]ring.Slot)
+	defer slotLists.Put(pooled)
+	slots := slices.Grow((*pooled)[:0], len(which))[:len(which)]
+	for i, n := range which {
+		slots[i] = *slotOf(n)
+	}
+	*pooled = slots
 	var to targets
-	for _, n := range which {
-		slot := slotOf(n)
+	for i, n := range which {
+		slot := &slots[i]
 		if isShort(slot) {
 			p.short = append(p.short, n)
 			continue
@@ -129,8 +138,8 @@ func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which [
 		}
 	}
 	p.shares = make([]share, 0, len(to.all))
-	for _, n := range which {
-		if slot := slotOf(n); !isShort(slot) {
+	for i, n := range which {
+		if slot := &slots[i]; !isShort(slot) {
 			for j := range slot.Replicas.Len() {
 				p.add(to.find(slot.Replicas.At(j)), max(need, slot.Changed), b, n)
 			}
@@ -138,6 +147,8 @@ func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which [
 	}
 	return p
 }
+
+var slotLists = sync.Pool{New: func() any { return new([]ring.Slot) }}
 
 // isShort reports whether a slot has too few replicas to acknowledge a sample.
 func isShort(slot *ring.Slot) bool { return slot.Replicas.Len() < max(slot.Quorum, 1) }

@@ -63,6 +63,9 @@ func WellFormed(labels []byte) bool {
 // ascii reports whether all bytes are ASCII.
 func ascii(b []byte) bool {
 	var or uint64
+	for le := binary.LittleEndian; len(b) >= 32; b = b[32:] {
+		or |= le.Uint64(b) | le.Uint64(b[8:]) | le.Uint64(b[16:]) | le.Uint64(b[24:])
+	}
 	for len(b) >= 8 {
 		or |= binary.LittleEndian.Uint64(b)
 		b = b[8:]

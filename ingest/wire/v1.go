@@ -218,7 +218,7 @@ func (w *walker) fastLabels(ts []byte) (int, bool) {
 			return 0, false
 		}
 		name, tail := m[2:2+n], m[2+n:]
-		if tail[0] != 0x12 || bytes.Compare(prev, name) >= 0 {
+		if tail[0] != 0x12 || prev != nil && prev[0] >= name[0] && bytes.Compare(prev, name) >= 0 {
 			return 0, false
 		}
 		prev = name
