@@ -20,16 +20,38 @@ func TestAThousandTenantsOfMixedSizesLoadThirtyNodesEvenly(t *testing.T) {
 				nodes = in.next(nodes, step)
 			}
 		}
-		all, err := in.spread(p, in.tenantLoads(AllShards))
+		table, err := in.tableOf(p)
+		require.NoError(t, err)
+		all, err := in.spread(p, in.tenantLoads(table, AllShards))
 		require.NoError(t, err)
 		require.InDelta(t, 1000, all.MeanTenants, 0)
 		for in.Seed = range 10 {
-			auto, err := in.spread(p, in.tenantLoads(AutoShards))
+			auto, err := in.spread(p, in.tenantLoads(table, AutoShards))
 			require.NoError(t, err)
 			require.InDelta(t, 1, auto.Balance.Least, 0.2, "seed %d", in.Seed)
 			require.InDelta(t, 1, auto.Balance.Most, 0.2, "seed %d", in.Seed)
 			require.Less(t, auto.MeanTenants, 300.0)
 			require.Less(t, auto.Stopped, all.Stopped/10)
+		}
+	}
+}
+
+func TestALargeTenantLoadsItsNodesEvenlyAndASmallTenantStaysOnThree(t *testing.T) {
+	for _, nodes := range []int{3, 5, 9} {
+		in := Input{Nodes: make([]Node, nodes), RF: 3, Quorum: 2, Slots: 4096, Tenants: 1, Zipf: 1}
+		sets, err := Slots(nil, in.Nodes, in.RF, in.Slots)
+		require.NoError(t, err)
+		p := placed{in.Nodes, sets}
+		table, err := in.tableOf(p)
+		require.NoError(t, err)
+		for in.Seed = range 20 {
+			in.Series = 100_000
+			large, err := in.spread(p, in.tenantLoads(table, AutoShards))
+			require.NoError(t, err)
+			require.InDelta(t, 1, large.Balance.Least, 0.06, "%d nodes, seed %d", nodes, in.Seed)
+			require.InDelta(t, 1, large.Balance.Most, 0.06, "%d nodes, seed %d", nodes, in.Seed)
+			in.Series = 2500
+			require.Equal(t, 1, in.tenantLoads(table, AutoShards)[0].Shards.Count)
 		}
 	}
 }
