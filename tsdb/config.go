@@ -3,7 +3,6 @@ package tsdb
 import (
 	"log/slog"
 	"path/filepath"
-	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -100,11 +99,6 @@ type Config struct {
 
 	series *atomic.Int64 // number of head series across all tenants
 	late   *atomic.Int64 // number of out-of-order samples appended across all tenants
-	// largeHeads counts the open TSDBs that were prepared for many series before their size was
-	// known (see engine.chooseStripes).
-	largeHeads *atomic.Int64
-	// memoryLimit returns the Go runtime's memory limit in bytes. Tests replace it.
-	memoryLimit func() int64
 	// blockTurn is a semaphore that lets only one engine write blocks at a time (see
 	// engine.compact).
 	blockTurn   chan struct{}
@@ -177,9 +171,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.maxReadWait == 0 {
 		c.maxReadWait = maxReadWait
-	}
-	if c.memoryLimit == nil {
-		c.memoryLimit = func() int64 { return debug.SetMemoryLimit(-1) }
 	}
 	if c.BootID == "" {
 		c.BootID = kernelBootID()

@@ -59,7 +59,6 @@ func New(cfg Config) *DB {
 	own := cfg.Blocks == nil
 	cfg = cfg.withDefaults()
 	cfg.series, cfg.late, cfg.blockTurn = new(atomic.Int64), new(atomic.Int64), make(chan struct{}, 1)
-	cfg.largeHeads = new(atomic.Int64)
 	d := &DB{
 		cfg:        cfg,
 		tenants:    map[string]*tenant{},
@@ -197,6 +196,13 @@ func (t *tenant) appendAndUnlock(ctx context.Context, e *engine, f func(context.
 	// An append is never canceled once started, because the caller needs the outcome of every
 	// sample.
 	err := e.recoverWrite(func() error { return f(context.WithoutCancel(ctx), e) })
+	if e.needsLargerIndex() {
+		t.mu.Lock()
+		if e.users == 1+int(e.queued.Load()) {
+			e.growIndex()
+		}
+		t.mu.Unlock()
+	}
 	if e.zeroSamples > 0 {
 		t.d.met.zeroSamples.Add(float64(e.zeroSamples))
 	}
@@ -214,24 +220,34 @@ func (d *DB) lockEngine(ctx context.Context, key Key) (*tenant, *engine, error) 
 	if err != nil {
 		return nil, nil, err
 	}
-	select {
-	case e.writing <- struct{}{}:
-	default:
-		select {
-		case e.writing <- struct{}{}:
-		case <-e.loss.done:
-			t.release(e)
-			return nil, nil, e.loss.err()
-		case <-ctx.Done():
-			t.release(e)
-			return nil, nil, fmt.Errorf("wait for the tenant's other writes: %w", ctx.Err())
-		}
+	if err := e.lockWriting(ctx); err != nil {
+		t.release(e)
+		return nil, nil, err
 	}
 	if err := t.checkEngine(e); err != nil {
 		t.unlockEngine(e)
 		return nil, nil, err
 	}
 	return t, e, nil
+}
+
+// lockWriting acquires the write lock. If that is free, it ignores ctx.
+func (e *engine) lockWriting(ctx context.Context) error {
+	select {
+	case e.writing <- struct{}{}:
+		return nil
+	default:
+	}
+	e.queued.Add(1)
+	defer e.queued.Add(-1)
+	select {
+	case e.writing <- struct{}{}:
+		return nil
+	case <-e.loss.done:
+		return e.loss.err()
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the tenant's other writes: %w", ctx.Err())
+	}
 }
 
 // checkEngine returns an error if the engine cannot accept samples now. The caller holds the

@@ -35,14 +35,13 @@ type engine struct {
 	loss    loss
 	owner   atomic.Pointer[tenant] // tenant that owns this TSDB; nil while the TSDB is being opened
 
-	users int // reference count; guarded by tenant.mu
+	users  int          // reference count; guarded by tenant.mu
+	queued atomic.Int32 // number of users that wait for the write lock
 
 	settings atomic.Pointer[Settings]
 	counter  *seriesCounter // counts the head series
 	// creations tracks the creation times of the head series.
 	creations creations
-	// releaseStripes lets another TSDB start with a large head (see chooseStripes).
-	releaseStripes func()
 
 	// writing is the lock that serializes appends. Appenders see only committed
 	// samples, so concurrent appends to one series can silently lose samples. The lock is a channel
@@ -51,6 +50,7 @@ type engine struct {
 	ooo         outOfOrder
 	late        *lateCounter
 	refs        refTable
+	stripes     int // size of the series index
 	exemplars   exemplarRing
 	catalog     *catalog.Catalog
 	torn        bool // set after a failed WAL write; further appends are refused
@@ -154,7 +154,8 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 
 func (e *engine) openDB(windowed bool) error {
 	o := engineOptions(e.cfg)
-	o.StripeSize, e.releaseStripes = e.chooseStripes()
+	e.stripes = e.firstStripes()
+	o.StripeSize = e.stripes
 	o.NewCompactorFunc = e.newCompactor
 	o.BlocksToDelete = e.blocksWritten
 	o.BlockChunkQuerierFunc = e.reads.openPart
@@ -199,12 +200,8 @@ func (e *engine) restoreMinValidTime() error {
 	return nil
 }
 
-// release returns the head's part of the node-wide counts of series and large heads. It may be
-// called more than once.
-func (e *engine) release() {
-	e.counter.close()
-	e.releaseStripes()
-}
+// release subtracts the head's series from the node's total. It may be called more than once.
+func (e *engine) release() { e.counter.close() }
 
 // close flushes and closes the TSDB. The engine must not be used afterwards, because its files are
 // unmapped.

@@ -2,8 +2,6 @@ package tsdb
 
 import (
 	"hash/maphash"
-	"math"
-	"sync"
 
 	"github.com/prometheus/prometheus/storage"
 )
@@ -54,6 +52,13 @@ func (r *refTable) find(id seriesID) storage.SeriesRef {
 
 // findAll appends the cached reference of each series to dst, with 0 for uncached series.
 func (r *refTable) findAll(ids []seriesID, dst []storage.SeriesRef) []storage.SeriesRef {
+	// The first loop does not branch on the entries that it loads, so their cache misses overlap.
+	first, mask := len(dst), uint64(len(r.slots)-1)
+	for i := 0; i < len(ids) && len(r.slots) > 0; i++ {
+		s := &r.slots[ids[i].keyed&mask]
+		dst = append(dst, s.ref^storage.SeriesRef(s.id.hash))
+	}
+	dst = dst[:first]
 	for i := range ids {
 		dst = append(dst, r.find(ids[i]))
 	}
@@ -98,43 +103,4 @@ func (r *refTable) bound(series uint64) {
 	if uint64(r.used) > 2*series+spareRefs {
 		r.slots, r.used = nil, 0
 	}
-}
-
-// The head spreads its series over maps, called stripes, by reference. Series that are created
-// together have consecutive references and are usually written together. With few series per
-// stripe, an append therefore reads memory in order; with hundreds, every sample misses the CPU
-// cache. A stripe takes 256 bytes, and their number cannot change while the TSDB is open.
-const (
-	minStripes   = 1 << 9  // an empty TSDB takes 0.36 MiB
-	largeStripes = 1 << 14 // Prometheus' default; an empty TSDB takes 4.2 MiB
-	maxStripes   = 1 << 17
-	// walPerStripe is the size in bytes of the WAL of about eight series: two hours of samples every
-	// 30 seconds.
-	walPerStripe = 8 << 10
-	// One TSDB for each memoryPerLargeHead bytes of the memory limit gets largeStripes regardless of
-	// its WAL, which takes less than 1% of the limit. At most maxLargeHeads do.
-	memoryPerLargeHead = 512 << 20
-	maxLargeHeads      = 2
-)
-
-// chooseStripes returns the number of stripes for the head that is about to be opened. The size of
-// the WAL indicates how many series the head will have. A new tenant has no WAL yet, so the first
-// few TSDBs get at least largeStripes if the memory limit is known to allow it; on a node with few
-// tenants, that is every TSDB. Call release when the TSDB is closed.
-func (e *engine) chooseStripes() (stripes int, release func()) {
-	stripes, release = largeStripes, sync.OnceFunc(func() { e.cfg.largeHeads.Add(-1) })
-	limit := e.cfg.memoryLimit()
-	if e.cfg.largeHeads.Add(1) > min(limit/memoryPerLargeHead, maxLargeHeads) || limit == math.MaxInt64 {
-		stripes = minStripes
-		release()
-	}
-	files, _ := logFiles(e.dir, walName) // opening the TSDB reports an unreadable WAL
-	var wal int64
-	for _, size := range files {
-		wal += max(size, 0)
-	}
-	for stripes < maxStripes && int64(stripes)*walPerStripe < wal {
-		stripes *= 2
-	}
-	return stripes, release
 }

@@ -3,10 +3,6 @@ package tsdb
 import (
 	"fmt"
 	"hash/maphash"
-	"math"
-	"os"
-	"path/filepath"
-	"sync/atomic"
 	"testing"
 
 	"github.com/prometheus/prometheus/storage"
@@ -76,43 +72,4 @@ func TestRefTableIsEmptiedWhenMostSeriesAreGone(t *testing.T) {
 	r.bound(10)
 	require.Zero(t, r.used)
 	require.Zero(t, r.find(r.id(1, nil)))
-}
-
-func TestOnlyTheFirstOpenTSDBsGetALargeHead(t *testing.T) {
-	for limit, want := range map[int64]int{256 << 20: 0, 600 << 20: 1, 64 << 30: maxLargeHeads, math.MaxInt64: 0} {
-		e := &engine{dir: t.TempDir(), cfg: &Config{largeHeads: new(atomic.Int64), memoryLimit: func() int64 { return limit }}}
-		for range 2 { // the second pass finds the places of the first pass free again
-			var releases []func()
-			for i := range maxLargeHeads + 1 {
-				stripes, release := e.chooseStripes()
-				require.Equal(t, i < want, stripes == largeStripes, "limit %d, TSDB %d: %d stripes", limit, i, stripes)
-				releases = append(releases, release, release)
-			}
-			for _, release := range releases {
-				release()
-			}
-		}
-	}
-}
-
-func TestAClosedTSDBFreesItsLargeHead(t *testing.T) {
-	db := openDB(t, func(c *Config) { c.memoryLimit = func() int64 { return memoryPerLargeHead } })
-	mustStore(t, db, series{metric("up"), []sample{{start.UnixMilli(), 1}}})
-	require.EqualValues(t, 1, db.cfg.largeHeads.Load())
-	tenant, err := db.find(acme)
-	require.NoError(t, err)
-	require.NoError(t, tenant.drain(t.Context()))
-	require.Zero(t, db.cfg.largeHeads.Load())
-}
-
-func TestStripesGrowWithTheWAL(t *testing.T) {
-	e := &engine{dir: t.TempDir(), cfg: &Config{largeHeads: new(atomic.Int64), memoryLimit: func() int64 { return 0 }}}
-	segment := filepath.Join(e.dir, walName, "00000000")
-	require.NoError(t, os.Mkdir(filepath.Dir(segment), 0o700))
-	require.NoError(t, os.WriteFile(segment, nil, 0o600))
-	for size, want := range map[int64]int{0: minStripes, 4 << 20: minStripes, 20 << 20: 4096} {
-		require.NoError(t, os.Truncate(segment, size))
-		stripes, _ := e.chooseStripes()
-		require.Equal(t, want, stripes, "WAL of %d bytes", size)
-	}
 }
