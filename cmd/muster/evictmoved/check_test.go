@@ -43,7 +43,7 @@ func (f *fixture) Keys() []tsdb.Key { return []tsdb.Key{f.key} }
 
 func (f *fixture) EvictMoved(_ context.Context, key tsdb.Key, minSeries int, moved func(uint64) bool) (tsdb.Evicted, error) {
 	require.Equal(f.t, f.key, key)
-	require.Equal(f.t, 5000, minSeries)
+	require.Equal(f.t, 2000, minSeries)
 	slots := []int{}
 	for slot := range 4 {
 		var hash uint64

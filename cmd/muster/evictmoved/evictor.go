@@ -20,7 +20,7 @@ import (
 type Schedule struct {
 	// MinSeries is the minimum number of a tenant's series that must have moved to other nodes for
 	// an eviction to run. Fewer series stay in memory until the next head compaction. The default
-	// is 5000; a negative value means no minimum.
+	// is 2000; a negative value means no minimum.
 	MinSeries int
 	// Interval is the time between two checks for slots that have moved away. Default 5s.
 	Interval time.Duration
@@ -32,7 +32,7 @@ type Schedule struct {
 }
 
 func (c Schedule) withDefaults() Schedule {
-	c.MinSeries = cmp.Or(c.MinSeries, 5000)
+	c.MinSeries = cmp.Or(c.MinSeries, 2000)
 	c.Interval = cmp.Or(c.Interval, 5*time.Second)
 	c.QuietTime = cmp.Or(c.QuietTime, 30*time.Second)
 	c.MaxDelay = cmp.Or(c.MaxDelay, 10*time.Minute)
