@@ -44,6 +44,9 @@ func (t *Table) EvenShards(tenant string, count int, series float64) int {
 	return count
 }
 
+// StoreCount returns the number of stores that hold a slot.
+func (t *Table) StoreCount() int { return len(t.slotCounts()) }
+
 func countByStore(slots []Slot) map[Store]int {
 	counts := map[Store]int{}
 	for i := range slots {

@@ -1,10 +1,13 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/klauspost/compress/s2"
 
 	"github.com/muster-metrics/muster/ingest/pool"
 )
@@ -27,13 +30,26 @@ const tenantPart = 4
 // pendingShare is a share that is waiting for its response.
 type pendingShare struct {
 	Request
-	packed   *pool.Buffer // Frames in compressed form; nil if they are sent uncompressed
-	since    time.Time    // when the share was queued or sent
-	reserved bool         // whether the share counts against the peer's limit
+	packedFrom int       // original size of Frames if they are compressed, and 0 otherwise
+	since      time.Time // when the share was queued or sent
+	reserved   bool      // whether the share counts against the peer's limit
 }
 
 // size returns the number of bytes that the share counts against the peer's limit.
-func (p *pendingShare) size() int64 { return int64(len(p.Frames) + len(p.Share.Uncounted)) }
+func (p *pendingShare) size() int64 {
+	return int64(cmp.Or(p.packedFrom, len(p.Frames)) + len(p.Share.Uncounted))
+}
+
+// unpacked decompresses the share's series if necessary, and returns them.
+func (p *pendingShare) unpacked() []byte {
+	if p.packedFrom > 0 {
+		buf := pool.Get(p.packedFrom)
+		buf.B, _ = s2.Decode(buf.B[:p.packedFrom], p.Frames) // this process has encoded them
+		p.Buffer.Release()
+		p.Frames, p.Buffer, p.packedFrom = buf.B, buf, 0
+	}
+	return p.Frames
+}
 
 // reserve counts a share against the limits of the peer and the tenant. It returns false if the
 // share would exceed either limit. A single share always fits.
@@ -54,11 +70,9 @@ func (p *peer) reserve(limit int64, share *pendingShare) bool {
 // end delivers the result of a share, and releases its buffer and its bytes of the
 // peer's limit. Shares that were waiting for that capacity may then be queued.
 func (p *peer) end(share *pendingShare, a Answer) {
+	a.share = share
 	share.Done(a)
 	share.Buffer.Release()
-	if share.packed != nil {
-		share.packed.Release()
-	}
 	if !share.reserved {
 		return
 	}

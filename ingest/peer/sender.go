@@ -66,7 +66,7 @@ type Request struct {
 	Node  string        // name of the member that owns the store
 	Share *peerpb.Share // the protobuf message without its encoded series
 	// Frames holds the encoded series of the share. It points into Buffer, which the Sender
-	// releases after calling Done.
+	// releases once it has compressed them, or after calling Done.
 	Frames []byte
 	Buffer *pool.Buffer
 	// Packer compresses Frames during the call to Send. It may be nil.
@@ -80,14 +80,18 @@ type Request struct {
 type Answer struct {
 	Result *peerpb.ShareResult
 	Err    error
+	share  *pendingShare
 }
+
+// Frames returns the encoded series of the share. They are valid until Request.Done returns.
+func (a Answer) Frames() []byte { return a.share.unpacked() }
 
 // Send queues a share for its store. The caller must call the returned function when it stops
 // waiting for the response.
 func (s *Sender) Send(r Request) (abandon func()) {
 	p := s.peer(r.Store, r.Node)
 	if p == nil {
-		r.Done(Answer{Err: ErrClosed})
+		r.Done(Answer{Err: ErrClosed, share: &pendingShare{Request: r}})
 		r.Buffer.Release()
 		return func() {}
 	}
@@ -96,7 +100,11 @@ func (s *Sender) Send(r Request) (abandon func()) {
 		packer = &Packer{}
 		defer packer.Release()
 	}
-	share := &pendingShare{Request: r, packed: packer.pack(r.Frames, r.Buffer)}
+	share := &pendingShare{Request: r}
+	if packed := packer.pack(r.Frames, r.Buffer); packed != nil {
+		share.Frames, share.Buffer, share.packedFrom = packed.B, packed, len(r.Frames)
+		r.Buffer.Release()
+	}
 	// A tenant always uses the same stream. Its shares arrive in the order in which they were sent,
 	// so the samples of a series are rarely out of order.
 	st := p.streams[ring.TenantHash(r.Share.Tenant)%uint64(len(p.streams))]

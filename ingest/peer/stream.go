@@ -178,10 +178,10 @@ func (s *stream) next(packs bool) (*outgoing, bool) {
 	share.Share.Id = s.lastID
 	share.since = time.Now()
 	s.sent[s.lastID] = share
-	if packs && share.packed != nil {
-		return &outgoing{share: share.Share, frames: share.packed.B, packed: true, buf: share.packed.Retain()}, true
+	if !packs {
+		share.unpacked()
 	}
-	return &outgoing{share: share.Share, frames: share.Frames, buf: share.Buffer.Retain()}, true
+	return &outgoing{share: share.Share, frames: share.Frames, packed: share.packedFrom > 0, buf: share.Buffer.Retain()}, true
 }
 
 // answered handles a response from the peer.

@@ -209,8 +209,8 @@ func TestSharesOfAHangingPeerAreBoundedAndFail(t *testing.T) {
 		for range shares {
 			buf := bufferOf(frames)
 			p.sender.Send(Request{Store: 2, Node: "n2", Share: &peerpb.Share{Tenant: "team-a"}, Frames: buf.B, Buffer: buf, Done: func(a Answer) {
-				if a.Err == nil || !slices.Equal(buf.B, frames) {
-					t.Errorf("answered %v, with %d bytes of frames", a, len(buf.B))
+				if a.Err == nil || !slices.Equal(a.Frames(), frames) {
+					t.Errorf("answered %v, with %d bytes of frames", a, len(a.Frames()))
 				}
 				failed.Add(1)
 			}})()

@@ -22,21 +22,13 @@ func (w *write) sendInParts(ctx context.Context, r shareReply) {
 	table, hash := s.view.RingOf(w.ID, s.tenant).Table, ring.TenantHash(w.ID)
 	var p plan
 	stayed, moved := target{store: s.store, open: -1}, target{store: s.store, open: -1}
-	each := func(f func(to *target, n uint32, changed uint64)) {
-		s.each(func(n uint32) {
-			changed := max(need, table.At(ring.KeyOf(hash, w.Batch.Series[n].Hash).Slot(table.Slots())).Changed)
-			if changed > r.res.Revision {
-				f(&moved, n, changed)
-			} else {
-				f(&stayed, n, changed)
-			}
-		})
-	}
-	each(func(to *target, n uint32, _ uint64) {
-		to.bytes += int(w.Batch.Series[n].End - w.Batch.Series[n].Start)
-		to.count++
+	s.each(func(n uint32) {
+		to, changed := &stayed, max(need, table.At(ring.KeyOf(hash, w.Batch.Series[n].Hash).Slot(table.Slots())).Changed)
+		if changed > r.res.Revision {
+			to = &moved
+		}
+		p.add(to, changed, w.Batch, n)
 	})
-	each(func(to *target, n uint32, changed uint64) { p.add(to, changed, w.Batch, n) })
 	for k := range p.shares {
 		p.shares[k].round = s.round
 	}

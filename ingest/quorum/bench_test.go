@@ -24,7 +24,7 @@ func BenchmarkRoute(b *testing.B) {
 			for b.Loop() {
 				p := route(r, 99, 7, batch, nil, frames)
 				for i := range p.shares {
-					p.shares[i].buf.Release()
+					p.shares[i].gather(batch).buf.Release()
 				}
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2000, "ns/series")

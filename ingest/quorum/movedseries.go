@@ -140,12 +140,6 @@ func (w *write) findActiveSeries(ctx context.Context, v *view.View, t view.Tenan
 	var to targets
 	for _, n := range series {
 		for _, store := range votes[n].stores {
-			one := to.find(store)
-			one.bytes, one.count = one.bytes+len(w.Batch.Frame(w.Batch.Series[n])), one.count+1
-		}
-	}
-	for _, n := range series {
-		for _, store := range votes[n].stores {
 			p.add(to.find(store), 0, w.Batch, n)
 		}
 	}

@@ -25,7 +25,7 @@ type share struct {
 	view   *view.View
 	tenant view.Tenant
 	// frames holds the encoded series and points into buf. The share holds a reference to
-	// buf until it has been sent.
+	// buf until it has been sent. If series is set, both are nil until gather.
 	frames []byte
 	buf    *pool.Buffer
 	// series holds the batch indexes of the share's series, in the order in which they
@@ -33,6 +33,7 @@ type share struct {
 	series  []uint32
 	lo, hi  int
 	samples int
+	bytes   int   // size of the encoded series that are listed in series
 	round   uint8 // routing attempt to which the share belongs, starting at 0
 }
 
@@ -48,9 +49,25 @@ func (s *share) each(f func(series uint32)) {
 
 func (s *share) count() int { return s.hi - s.lo + len(s.series) }
 
+// gather copies the share's series out of the batch, unless it references them. That happens just before it is
+// compressed, so that all shares of a write pass through one buffer, which stays in the CPU cache.
+func (s *share) gather(b *wire.Batch) *share {
+	if s.buf == nil {
+		s.buf = pool.Get(s.bytes)
+		frames := s.buf.B
+		for _, n := range s.series {
+			frames = append(frames, b.Frame(b.Series[n])...)
+		}
+		s.frames, s.buf.B = frames, frames
+	}
+	return s
+}
+
 // plan is the result of routing a write: the shares to send to each store.
 type plan struct {
 	shares []share
+	// perShare is the expected number of series in a share, or 0.
+	perShare int
 	// short lists the series that are not sent because their slots have fewer replicas
 	// than the quorum.
 	short []uint32
@@ -99,12 +116,10 @@ func routeWhole(r *view.Ring, need uint64, b *wire.Batch, frames *pool.Buffer) p
 // target tracks one destination store while its shares are being built.
 type target struct {
 	store ring.Store
-	bytes int // size of the encoded series that are still to be added to the store's shares
-	count int // number of series that are still to be added to the store's shares
 	open  int // index in plan.shares of the share that is being filled; -1 if there is none
 }
 
-// routeSlots copies each series into a share for each replica of its slot.
+// routeSlots adds each series to a share for each replica of its slot.
 func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which []uint32) plan {
 	if which == nil {
 		which = seriesNumbers(len(b.Series))
@@ -125,6 +140,7 @@ func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which [
 	}
 	*pooled = slots
 	var to targets
+	p.perShare = min(len(which), 16+len(which)*r.Table.At(0).Replicas.Len()*9/(8*max(r.Table.StoreCount(), 1)))
 	for i, n := range which {
 		slot := &slots[i]
 		if isShort(slot) {
@@ -132,17 +148,7 @@ func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which [
 			continue
 		}
 		for j := range slot.Replicas.Len() {
-			t := to.find(slot.Replicas.At(j))
-			t.bytes += int(b.Series[n].End - b.Series[n].Start)
-			t.count++
-		}
-	}
-	p.shares = make([]share, 0, len(to.all))
-	for i, n := range which {
-		if slot := &slots[i]; !isShort(slot) {
-			for j := range slot.Replicas.Len() {
-				p.add(to.find(slot.Replicas.At(j)), max(need, slot.Changed), b, n)
-			}
+			p.add(to.find(slot.Replicas.At(j)), max(need, slot.Changed), b, n)
 		}
 	}
 	return p
@@ -179,20 +185,15 @@ func (ts *targets) find(store ring.Store) *target {
 func (p *plan) add(t *target, need uint64, b *wire.Batch, n uint32) {
 	s := b.Series[n]
 	size := int(s.End - s.Start)
-	if t.open < 0 || len(p.shares[t.open].frames)+size > shareBytes {
-		room := min(t.bytes, max(shareBytes, size))
+	if t.open < 0 || p.shares[t.open].bytes+size > shareBytes {
 		t.open = len(p.shares)
-		p.shares = append(p.shares, share{store: t.store, buf: pool.Get(room), series: make([]uint32, 0, t.count)})
-		p.shares[t.open].frames = p.shares[t.open].buf.B
+		p.shares = append(p.shares, share{store: t.store, series: make([]uint32, 0, min(p.perShare, shareBytes/size))})
 	}
 	sh := &p.shares[t.open]
-	sh.frames = append(sh.frames, b.Frame(s)...)
-	sh.buf.B = sh.frames
 	sh.series = append(sh.series, n)
+	sh.bytes += size
 	sh.samples += int(s.Samples)
 	sh.need = max(sh.need, need)
-	t.bytes -= size
-	t.count--
 }
 
 // seriesNumbers returns the numbers from 0 to n-1.

@@ -57,7 +57,7 @@ func TestRouteSendsEachSeriesOnceToEachReplica(t *testing.T) {
 		p := route(r, ring.TenantHash(tenantID), 7, b, which, frames)
 		checkPlan(t, r, &p, b, which)
 		for i := range p.shares {
-			p.shares[i].buf.Release()
+			p.shares[i].gather(b).buf.Release()
 		}
 		frames.Release()
 	}
@@ -72,7 +72,7 @@ func checkPlan(t *testing.T, r *view.Ring, p *plan, b *wire.Batch, which []uint3
 	got := map[hop]int{}
 	for i := range p.shares {
 		s := &p.shares[i]
-		reader, samples, need := wire.NewReader(s.frames), 0, uint64(7)
+		reader, samples, need := wire.NewReader(s.gather(b).frames), 0, uint64(7)
 		s.each(func(n uint32) {
 			got[hop{n, s.store}]++
 			if !reader.Next() || reader.Hash() != b.Series[n].Hash {
@@ -133,10 +133,10 @@ func TestRouteCutsSharesAtAMegabyte(t *testing.T) {
 		p := route(r, ring.TenantHash(tenantID), 7, b, nil, frames)
 		checkPlan(t, r, &p, b, nil)
 		for i := range p.shares {
-			if n := len(p.shares[i].frames); n > shareBytes {
+			if n := len(p.shares[i].gather(b).frames); n > shareBytes {
 				t.Errorf("%s: a share of %d bytes", name, n)
 			}
-			p.shares[i].buf.Release()
+			p.shares[i].gather(b).buf.Release()
 		}
 		frames.Release()
 		if len(p.shares) <= nodes {

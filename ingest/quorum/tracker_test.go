@@ -51,7 +51,7 @@ func TestQuorumTrackerAgreesWithTheRule(t *testing.T) {
 				tl.countOutcomes(s, func(i int) peerpb.Outcome { return outcome[i] })
 			}
 			checkTally(t, tl, r, b.Samples, votes)
-			s.buf.Release()
+			s.gather(b).buf.Release()
 		}
 		frames.Release()
 		if tl.undecided != 0 {
@@ -165,7 +165,7 @@ func TestQuorumTrackerReportsTheMostFrequentReason(t *testing.T) {
 		t.Errorf("%+v", sum)
 	}
 	for i := range p.shares {
-		p.shares[i].buf.Release()
+		p.shares[i].gather(b).buf.Release()
 	}
 }
 
@@ -197,7 +197,7 @@ func TestReroutedSeriesStartsWithoutVotes(t *testing.T) {
 		t.Fatalf("%+v", sum)
 	}
 	for _, s := range append(p.shares, p2.shares...) {
-		s.buf.Release()
+		s.gather(b).buf.Release()
 	}
 }
 
@@ -226,7 +226,7 @@ func TestReplicaThatAnswersTwiceCountsOnce(t *testing.T) {
 		t.Errorf("%d open; two of three replicas have answered, all have it: %t", tl.undecided, tl.onAllReplicas(0))
 	}
 	for _, s := range append(p.shares, p2.shares...) {
-		s.buf.Release()
+		s.gather(b).buf.Release()
 	}
 }
 
@@ -260,7 +260,7 @@ func TestOutcomesBelongToTheirSamples(t *testing.T) {
 				at++
 			})
 			w.countSome(shareReply{share: s, who: "n1", res: res})
-			s.buf.Release()
+			s.gather(b).buf.Release()
 		}
 		frames.Release()
 		for n := range b.Series {

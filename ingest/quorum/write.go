@@ -170,7 +170,10 @@ func (w *write) sendShares(ctx context.Context, v *view.View, t view.Tenant, all
 }
 
 func (w *write) sendShare(ctx context.Context, v *view.View, s *share, m *peerpb.Share, done func(shareReply) bool) {
-	if abandon := w.writer.sendShare(ctx, v, s, m, &w.packer, done); abandon != nil {
+	if s.buf == nil {
+		w.packer.Release() // frees the buffer of the previous share
+	}
+	if abandon := w.writer.sendShare(ctx, v, s.gather(w.Batch), m, &w.packer, done); abandon != nil {
 		w.abandon = append(w.abandon, abandon)
 	}
 }

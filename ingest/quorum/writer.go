@@ -117,9 +117,9 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 	}
 	m.Store = who.ID[:]
 	ctx, end := q.cfg.Tracer.Share(ctx, who.Node, m)
-	answered := func(a peer.Answer) {
+	answered := func(a peer.Answer, frames func() []byte) {
 		if !wellFormed(a.Result, s.samples) {
-			a = peer.Answer{Err: fmt.Errorf("%s: malformed response", who.Node)}
+			a.Result, a.Err = nil, fmt.Errorf("%s: malformed response", who.Node)
 		}
 		if end != nil {
 			end(a.Result, a.Err)
@@ -130,16 +130,18 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 			return // no samples to repair: the write resends the share to a lagging replica, or this is only a query for HA duplicates
 		}
 		if q.metrics.missed(r) > 0 {
-			q.cfg.Missed.note(s.store, s.frames)
+			q.cfg.Missed.note(s.store, frames())
 		}
 	}
 	if s.store != v.Self {
 		q.metrics.sentShares.Inc()
+		frames, buf := s.frames, s.buf
+		s.frames, s.buf = nil, nil
 		return q.peers.Send(peer.Request{
-			Store: s.store, Node: who.Node, Share: m, Frames: s.frames, Buffer: s.buf, Packer: packer,
+			Store: s.store, Node: who.Node, Share: m, Frames: frames, Buffer: buf, Packer: packer,
 			Done: func(a peer.Answer) {
 				q.metrics.forwarded(a)
-				answered(a)
+				answered(a, a.Frames)
 			},
 		})
 	}
@@ -150,7 +152,7 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 	finish := func(a peer.Answer) {
 		stopCancel()
 		cancel()
-		answered(a)
+		answered(a, func() []byte { return s.frames })
 		s.buf.Release()
 	}
 	if !q.goBackground(func() { finish(peer.Answer{Result: q.cfg.Store(ctx, m, true)}) }) {
@@ -201,7 +203,7 @@ type metrics struct {
 	reroutedSeries  prometheus.Counter
 	limitConflicts  prometheus.Counter
 	uncountedSeries prometheus.Counter
-	missedSamples   *prometheus.CounterVec
+	missedSamples   prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -223,7 +225,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	})
 	m.missedSamples = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ingest_peer_missed_samples_total", Help: "Samples that did not reach a replica, by outcome: dropped (the replica has to fetch them from other replicas).",
-	}, []string{"outcome"})
+	}, []string{"outcome"}).WithLabelValues("dropped")
 	return m
 }
 
@@ -251,6 +253,6 @@ func (m *metrics) missed(r shareReply) (lost int) {
 			}
 		}
 	}
-	m.missedSamples.WithLabelValues("dropped").Add(float64(lost))
+	m.missedSamples.Add(float64(lost))
 	return lost
 }
