@@ -196,13 +196,7 @@ func (t *tenant) appendAndUnlock(ctx context.Context, e *engine, f func(context.
 	// An append is never canceled once started, because the caller needs the outcome of every
 	// sample.
 	err := e.recoverWrite(func() error { return f(context.WithoutCancel(ctx), e) })
-	if e.needsLargerIndex() {
-		t.mu.Lock()
-		if e.users == 1+int(e.queued.Load()) {
-			e.growIndex()
-		}
-		t.mu.Unlock()
-	}
+	t.growIndex(e)
 	if e.zeroSamples > 0 {
 		t.d.met.zeroSamples.Add(float64(e.zeroSamples))
 	}

@@ -154,7 +154,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 
 func (e *engine) openDB(windowed bool) error {
 	o := engineOptions(e.cfg)
-	e.stripes = e.firstStripes()
+	e.stripes = firstStripes(e.dir)
 	o.StripeSize = e.stripes
 	o.NewCompactorFunc = e.newCompactor
 	o.BlocksToDelete = e.blocksWritten

@@ -243,7 +243,7 @@ func (d *DB) UnshippedExpiry() int64 { return d.unshippedExpiry.Load() }
 type UploadProgress struct{ Written, Before int64 }
 
 // UploadProgress returns the progress as of the last update of UnshippedExpiry, or nil.
-func (d *DB) UploadProgress() *UploadProgress { return d.shipped.Load() }
+func (u Usage) UploadProgress() *UploadProgress { return u.d.shipped.Load() }
 
 func (d *DB) updateUnshippedExpiry() {
 	if !d.cfg.Ship {

@@ -30,8 +30,8 @@ func stripesFor(series uint64) int {
 }
 
 // firstStripes returns the number of stripes for the head that is about to be opened, from the size of its WAL.
-func (e *engine) firstStripes() int {
-	files, _ := logFiles(e.dir, walName) // opening the TSDB reports an unreadable WAL
+func firstStripes(dir string) int {
+	files, _ := logFiles(dir, walName) // opening the TSDB reports an unreadable WAL
 	var wal int64
 	for _, size := range files {
 		wal += max(size, 0)
@@ -39,16 +39,19 @@ func (e *engine) firstStripes() int {
 	return stripesFor(uint64(wal) / walPerSeries)
 }
 
-// needsLargerIndex reports whether the head has outgrown its series index. The caller holds the write lock.
-func (e *engine) needsLargerIndex() bool {
-	return stripesFor(e.db.Head().NumSeries()) > e.stripes && e.loss.err() == nil
-}
-
-// growIndex resizes the series index, which changes only memory. The caller holds the write lock, for which all
-// other users wait, and the tenant's mutex, so that the engine gets no more users.
-func (e *engine) growIndex() {
+// growIndex resizes the series index if the head has outgrown it, which changes only memory. The caller holds the
+// write lock. Unless all other users wait for that lock, a later append tries again.
+func (t *tenant) growIndex(e *engine) {
 	head := e.db.Head()
 	want := stripesFor(head.NumSeries())
+	if want <= e.stripes || e.loss.err() != nil {
+		return
+	}
+	t.mu.Lock() // the engine gets no more users
+	defer t.mu.Unlock()
+	if e.users != 1+int(e.queued.Load()) {
+		return
+	}
 	e.stripes = want
 	began := time.Now()
 	if err := restripe(head, want); err != nil {

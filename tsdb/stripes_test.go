@@ -22,7 +22,7 @@ func TestStripesGrowWithTheWAL(t *testing.T) {
 	require.NoError(t, os.WriteFile(segment, nil, 0o600))
 	for size, want := range map[int64]int{0: minStripes, 4 << 20: minStripes, 20 << 20: 4096} {
 		require.NoError(t, os.Truncate(segment, size))
-		require.Equal(t, want, e.firstStripes(), "WAL of %d bytes", size)
+		require.Equal(t, want, firstStripes(e.dir), "WAL of %d bytes", size)
 	}
 }
 

@@ -75,7 +75,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	if r.shipper != nil {
 		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, r.bucket.ID(), int64(r.shipper.Pending())
 		out.UnshippedExpiryMs, out.Catalogue = r.db.UnshippedExpiry(), r.catalogue.Status()
-		if p := r.db.UploadProgress(); p != nil {
+		if p := r.db.Usage().UploadProgress(); p != nil {
 			out.Uploads = &clusterpb.UploadProgress{WrittenMs: p.Written, BeforeMs: p.Before}
 		}
 		if since, err := r.bucket.Failing(); err != nil {
