@@ -9,6 +9,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
@@ -79,6 +80,8 @@ type Config struct {
 	// Quota returns a tenant's series limit. It is called for each share that has new series, so it
 	// must be fast. If Quota is nil, there is no limit.
 	Quota func(Key) Quota
+	// Deletions returns a tenant's deleted series. It is called for each read. If it is nil, there are none.
+	Deletions func(Key) deleted.Set
 	// SlotKey returns a tenant's function that maps the xxhash64 of a series' canonical labels to
 	// its ring key. The lowest bits of the key are the slot. By default the key is the hash itself.
 	SlotKey func(tenant string) func(hash uint64) uint64
@@ -155,6 +158,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.DeletionTime == nil {
 		c.DeletionTime = c.Now
+	}
+	if c.Deletions == nil {
+		c.Deletions = func(Key) deleted.Set { return nil }
 	}
 	if c.Quota == nil {
 		c.Quota = func(Key) Quota { return Quota{} }

@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 // ChunkQuerier returns a querier over the tenant's samples in the inclusive range [mint, maxt], in
@@ -21,11 +23,15 @@ func (d *DB) ChunkQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, erro
 	if _, err := d.find(key); err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	}
-	return d.RepairQuerier(key, mint, maxt)
+	return d.querierWithout(d.cfg.Deletions(key), key, mint, maxt)
 }
 
-// RepairQuerier is like ChunkQuerier, but also reads a deleted tenant that can still be restored.
+// RepairQuerier is like ChunkQuerier, but also reads deleted tenants and series that can still be restored.
 func (d *DB) RepairQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	return d.querierWithout(d.cfg.Deletions(key).Final(), key, mint, maxt)
+}
+
+func (d *DB) querierWithout(hidden deleted.Set, key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	t, err := d.findAny(key)
 	if err != nil {
 		return nil, fmt.Errorf("query: %w", err)
@@ -33,7 +39,7 @@ func (d *DB) RepairQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, err
 	if q, idle, err := t.readIdle(mint, maxt); err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	} else if idle {
-		return q, nil
+		return hidden.Querier(q, mint, maxt), nil
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, readWait)
 	defer cancel()
@@ -51,7 +57,7 @@ func (d *DB) RepairQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, err
 		t.release(e)
 		return nil, fmt.Errorf("query: %w", err)
 	}
-	return newQuerier(q, func() { t.release(e) }), nil
+	return newQuerier(hidden.Querier(q, mint, maxt), func() { t.release(e) }), nil
 }
 
 // openQuerier opens a merged querier over the head and all blocks. The caller holds the readers

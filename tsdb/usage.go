@@ -127,6 +127,10 @@ func (u Usage) Cardinality(ctx context.Context, key Key, part Part, limit int) (
 }
 
 func (e *engine) cardinality(ctx context.Context, part Part, limit int) (*census.Cardinality, error) {
+	ended, err := e.endedSeries(ctx, e.cfg.Deletions(e.key))
+	if err != nil {
+		return nil, err
+	}
 	head := e.db.Head()
 	ix, err := head.Index()
 	if err != nil {
@@ -139,7 +143,7 @@ func (e *engine) cardinality(ctx context.Context, part Part, limit int) (*census
 	var throttle pace.Throttle
 	err = walkHead(ctx, ix, 0, func(ref storage.SeriesRef, hash uint64) {
 		throttle.Wait()
-		if key := e.counter.keyOf(hash); e.counter.counts(ref, key, part.Slots) && ix.Series(ref, &builder, &metas) == nil {
+		if key := e.counter.keyOf(hash); !ended[hash] && e.counter.counts(ref, key, part.Slots) && ix.Series(ref, &builder, &metas) == nil {
 			counted.Add(ref, len(metas), since.isNew(ref, part.arrived(key)))
 		}
 	})

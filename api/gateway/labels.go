@@ -51,7 +51,7 @@ func (c *Client) Labels(ctx context.Context, s Selection, name string) ([]string
 }
 
 // collect adds the label names or values to w. Where uploads may have renamed a label, it lists the
-// series, because only their other labels reveal the original name.
+// series, because only their other labels reveal the original name. It does the same for deleted series.
 func (r request) collect(ctx context.Context, name string, w *stringSet) error {
 	fromSeries := func(inBlock ...*labels.Matcher) error {
 		return r.eachSeries(ctx, inBlock, true, func(ls labels.Labels, _ []Chunk) error {
@@ -67,6 +67,11 @@ func (r request) collect(ctx context.Context, name string, w *stringSet) error {
 		r.Matchers = slices.Concat(r.Matchers, exported.Having(name))
 	}
 	if slices.ContainsFunc(r.Matchers, func(m *labels.Matcher) bool { return r.Tenant.mayBeRenamed(m.Name) }) {
+		return fromSeries()
+	}
+	if some, err := r.selectsDeleted(ctx); err != nil {
+		return err
+	} else if some {
 		return fromSeries()
 	}
 	found, err := r.list(ctx, name)
@@ -87,7 +92,7 @@ func (r request) collect(ctx context.Context, name string, w *stringSet) error {
 // list returns the label names or values that the gateway lists. A warning is an error.
 func (r request) list(ctx context.Context, name string) (found []string, _ error) {
 	ms, limit := r.Matchers, grpc.MaxCallRecvMsgSize(r.maxBytes)
-	if len(ms) > 0 || r.hides {
+	if len(ms) > 0 || r.hides || len(r.Deleted) > 0 {
 		ms = withName(ms)
 	}
 	var warnings []string

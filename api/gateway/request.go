@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/proto/field"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/ring"
@@ -24,6 +25,7 @@ type request struct {
 	Selection
 	blocks map[ulid.ULID]bool
 	period ring.Period // chunks may reach beyond it
+	span   ring.Period // time range of the blocks
 	// hides is true if the samples before Tenant.NotBefore must be dropped.
 	hides bool
 	// exactNames is true if the blocks record the names with which their labels were written.
@@ -46,9 +48,12 @@ func (s Selection) requests(views []view, needs []need) [][]request {
 		for _, v := range from {
 			i := slices.IndexFunc(all[v], func(r request) bool { return r.hides == hides && r.exactNames == n.ExactNames })
 			if i < 0 {
-				i, all[v] = len(all[v]), append(all[v], request{Selection: s, blocks: map[ulid.ULID]bool{}, period: n.period, hides: hides, exactNames: n.ExactNames})
+				i, all[v] = len(all[v]), append(all[v], request{Selection: s, blocks: map[ulid.ULID]bool{}, period: n.period, span: n.period, hides: hides, exactNames: n.ExactNames})
 			}
 			r := &all[v][i]
+			if r.span = hull(r.span, n.Period()); n.MaxTime == 0 { // the catalogue does not have the block
+				r.span = coverage.Always
+			}
 			r.blocks[n.ID], r.period = true, hull(r.period, n.period)
 		}
 	}
@@ -100,6 +105,7 @@ func (r request) run(ctx context.Context, e *endpoint, method string, send func(
 	if r.period.Begin > r.period.End {
 		return nil
 	}
+	r.Deleted = r.Deleted.Overlapping(r.span.Begin, r.span.End)
 	var reserved int64
 	defer func() { _ = r.Charge(-reserved) }()
 	return e.call(ctx, method, func(ctx context.Context, received func(int)) error {

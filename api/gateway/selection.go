@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 // Tenant identifies a tenant's blocks in the bucket.
@@ -28,6 +29,8 @@ type Selection struct {
 	*Plan
 	// Matchers apply to the labels as the tenant wrote them.
 	Matchers []*labels.Matcher
+	// Deleted holds the samples to leave out.
+	Deleted deleted.Set
 	// Limit, if positive, is the number of results that the caller needs, in sort order. A read may
 	// return more.
 	Limit int

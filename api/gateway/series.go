@@ -7,19 +7,21 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/chunks"
 	"google.golang.org/grpc"
+
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 // Series is a series with the labels that the tenant wrote.
@@ -90,6 +92,7 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 // calls may repeat a series.
 func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skipChunks bool, take func(labels.Labels, []Chunk) error) error {
 	parts, later := r.Tenant.split(r.Matchers)
+	hidden, needsChunks := r.Deleted.For(r.Matchers), false
 	for _, ms := range parts {
 		req := r.seriesRequest(withName(slices.Concat(ms, inBlock)), skipChunks)
 		err := r.stream(ctx, req, func(resp *storepb.SeriesResponse) error {
@@ -99,6 +102,13 @@ func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skip
 			}
 			for _, one := range batch {
 				ls, all, err := r.decode(one)
+				if times := hidden.Times(ls); times != nil && err == nil {
+					if skipChunks {
+						needsChunks = needsChunks || !deleted.Covers(times, r.period.Begin, r.period.End)
+						continue
+					}
+					all, err = r.withoutTimes(all, times)
+				}
 				if err != nil {
 					return err
 				}
@@ -114,6 +124,9 @@ func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skip
 		if err != nil {
 			return err
 		}
+	}
+	if needsChunks {
+		return r.eachPartlyDeleted(ctx, inBlock, take)
 	}
 	return nil
 }
@@ -172,7 +185,7 @@ func (r request) decode(in *storepb.Series) (labels.Labels, []Chunk, error) {
 		switch {
 		case err != nil:
 		case r.hides && one.MinTime < r.Tenant.NotBefore:
-			out, err = appendSince(out, one, r.Tenant.NotBefore)
+			out, err = appendKept(out, one, tombstones.Intervals{{Mint: math.MinInt64, Maxt: r.Tenant.NotBefore - 1}})
 		default:
 			out = append(out, one)
 		}
@@ -226,33 +239,4 @@ func (c Chunk) firstTime() (int64, bool) {
 	it := data.Iterator(nil)
 	ok := it.Next() != chunkenc.ValNone
 	return it.AtT(), ok
-}
-
-// appendSince appends chunks with the samples of c at or after the given time.
-func appendSince(out []Chunk, c Chunk, since int64) ([]Chunk, error) {
-	data, err := chunkenc.FromData(c.Encoding, c.Data)
-	if err != nil {
-		return nil, err
-	}
-	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return sinceIterator{data.Iterator(nil), since} }}
-	var kept []chunks.Meta
-	kept, err = storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
-	for _, m := range kept {
-		out = append(out, Chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), m.Chunk.Bytes()})
-	}
-	return out, err
-}
-
-// sinceIterator is an iterator whose Next method skips the samples before a time.
-type sinceIterator struct {
-	chunkenc.Iterator
-	since int64
-}
-
-func (it sinceIterator) Next() chunkenc.ValueType {
-	for {
-		if kind := it.Iterator.Next(); kind == chunkenc.ValNone || it.AtT() >= it.since {
-			return kind
-		}
-	}
 }

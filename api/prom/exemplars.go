@@ -57,7 +57,7 @@ func (a *API) exemplars(ctx context.Context, q *query, r *http.Request) (*respon
 	err = q.eachTenant(ctx, nil, func(ctx context.Context, t *clusterpb.Tenant) {
 		req := &peerpb.ExemplarsRequest{
 			Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: start.UnixMilli(), MaxTime: end.UnixMilli(),
-			Selectors: q.selectorsFor(t, selectors),
+			Selectors: q.selectorsFor(t, selectors), DeletionsRevision: t.GetDeletions().GetRevision(),
 		}
 		if len(req.Selectors) > 0 && q.state.Supports(state.Exemplars) {
 			q.fetchExemplars(ctx, t, req, &found)

@@ -73,7 +73,7 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, tracke
 		return gateway.Selection{}, false
 	}
 	return gateway.Selection{
-		Plan: plan, Charge: q.account.Adjust, Failures: &q.bucket.failures,
+		Plan: plan, Charge: q.account.Adjust, Failures: &q.bucket.failures, Deleted: read.Deletions(t.GetDeletions()),
 		WroteAs: func(original, name string, ls labels.Labels) bool { return q.wroteAs(ctx, t, original, name, ls) },
 	}, true
 }

@@ -92,6 +92,7 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
 		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit, MarkCopies: q.votes.Mode == dedup.CountVotes,
+		DeletionsRevision: t.GetDeletions().GetRevision(),
 	}
 	tracked, nodes := q.startRead(t, req.MinTime, req.MaxTime)
 	set := &replicaSet{ctx: ctx, read: tracked, query: q.query, limit: int(req.Limit), kept: dedup.ChunkStore{Account: q.account}}
@@ -181,7 +182,7 @@ func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.
 func (q *querier) tenantLabels(ctx context.Context, t *clusterpb.Tenant, template *peerpb.LabelsRequest) []string {
 	req := &peerpb.LabelsRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
-		Matchers: template.Matchers, Name: template.Name, Limit: template.Limit,
+		Matchers: template.Matchers, Name: template.Name, Limit: template.Limit, DeletionsRevision: t.GetDeletions().GetRevision(),
 	}
 	w := &stringSet{}
 	tracked := q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {

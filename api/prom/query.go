@@ -127,6 +127,7 @@ func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, [
 	read := &tenantRead{
 		tenant: t.GetId(), incarnation: t.GetIncarnation(), period: coverage.PeriodOf(mint, maxt),
 		asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{}, droppedBefore: t.GetDrops().GetBeforeMs(),
+		deletions: t.GetDeletions().GetRevision(),
 	}
 	nodes := nodesOf(q.state, coverage.Stores(q.state, t, read.period))
 	for _, n := range nodes {

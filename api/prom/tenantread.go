@@ -20,6 +20,8 @@ type tenantRead struct {
 	asked       map[string]bool // members that were contacted, by node name
 	// droppedBefore is the tenant's Drops.BeforeMs when the read started.
 	droppedBefore int64
+	// deletions is the revision of the tenant's deletions when the read started.
+	deletions uint64
 
 	mu       sync.Mutex
 	used     bool // whether the read contributed to the query result
@@ -107,6 +109,9 @@ func (i *tenantRead) check(v *completeness, now int64) {
 	if t.GetIncarnation() != i.incarnation {
 		v.outdated = true
 		return
+	}
+	if t.GetDeletions().GetRevision() != i.deletions {
+		v.outdated, v.missing = true, append(v.missing, missingPart{note: fmt.Sprintf("series of tenant %q were deleted or undeleted during the query: try again", i.tenant)})
 	}
 	reach, known := st.ReachOf(t), map[ring.Store][]coverage.Copy{}
 	view := coverage.View{State: st, Now: now, Tenant: i.tenant, Copies: func(s ring.Store) []coverage.Copy {

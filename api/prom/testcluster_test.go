@@ -24,6 +24,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -117,7 +118,7 @@ func newTestClusterAt(t testing.TB, clock time.Time, n, rf int, change ...func(*
 
 // start runs a member with an empty store.
 func (b *testCluster) start(name string, change ...func(*Config)) *member {
-	m := &member{Node: b.Start(name, tsdb.Config{}), cluster: b}
+	m := &member{Node: b.Start(name, tsdb.Config{Deletions: func(key tsdb.Key) deleted.Set { return read.DeletionsOf(b.State(), key) }}), cluster: b}
 	b.members = append(b.members, m)
 	m.reader = read.NewReader(m.ID, m.see, m, nil)
 	m.serve(m.reader)

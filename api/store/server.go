@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/infopb"
 	"github.com/muster-metrics/muster/proto/statuspb"
@@ -24,6 +25,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 // Data is the node's own storage. It is implemented by *tsdb.DB.
@@ -133,12 +135,17 @@ type tenantView struct {
 // keptStore is this node's copy of the store of a node that has left the cluster.
 type keptStore struct {
 	AdoptedStores
-	id adopted.StoreID
+	id     adopted.StoreID
+	hidden deleted.Set
 }
 
 func (v tenantView) querier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	if v.kept != nil {
-		return v.kept.ChunkQuerier(v.kept.id, v.key, mint, maxt)
+		q, err := v.kept.ChunkQuerier(v.kept.id, v.key, mint, maxt)
+		if err != nil {
+			return nil, err
+		}
+		return v.kept.hidden.Querier(q, mint, maxt), nil
 	}
 	return v.data.ChunkQuerier(v.key, mint, maxt)
 }
@@ -188,7 +195,7 @@ func (s *Server) visibleTenants(ctx context.Context) ([]tenantView, error) {
 		node := st.StoreByID(keep.Store[:]).GetNode()
 		for _, key := range s.cfg.Adopted.Keys(keep.Store) {
 			if node != "" && visible(key) {
-				out = append(out, tenantView{key: key, external: external(key, node), kept: &keptStore{s.cfg.Adopted, keep.Store}})
+				out = append(out, tenantView{key: key, external: external(key, node), kept: &keptStore{s.cfg.Adopted, keep.Store, read.DeletionsOf(s.cfg.State(), key)}})
 			}
 		}
 	}

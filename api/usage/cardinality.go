@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/read"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb/census"
 )
@@ -40,6 +42,17 @@ type cardinalityQuery struct {
 	// than the client wants, because a metric may rank higher on another member. Only a few
 	// distinct limits are used, so that requests can share cached results.
 	Most int
+	// Deletions is the revision of the last deletion or undo of series that the response must include.
+	Deletions uint64
+}
+
+// lastDeletion returns the value of cardinalityQuery.Deletions.
+func lastDeletion(st *state.State, tenant string) (revision uint64) {
+	if tenant != "" {
+		return st.Tenant(tenant).GetDeletions().GetRevision()
+	}
+	st.WalkTenantsWithData(func(t *clusterpb.Tenant) { revision = max(revision, t.GetDeletions().GetRevision()) })
+	return revision
 }
 
 // cardinality holds cardinality statistics, summed over several tenants or several nodes.
@@ -53,6 +66,10 @@ func (r *Reporter) localCardinality(ctx context.Context, q cardinalityQuery) (*c
 	if q.Own {
 		cache = &r.tenantCache
 	}
+	if err := read.AwaitDeletions(ctx, r.cfg.State, q.Deletions); err != nil {
+		return nil, err
+	}
+	q.Deletions = lastDeletion(r.cfg.State(), q.Tenant)
 	return cache.get(ctx, q, r.cfg.Now, func() (*cardinality, error) {
 		st := r.cfg.State()
 		p, sum := newParts(st, r.cfg.Self, q.moment), newCardinalitySum()
@@ -96,7 +113,7 @@ func (c *cardinalityCache) get(ctx context.Context, q cardinalityQuery, now func
 	at := now()
 	c.kept = slices.DeleteFunc(c.kept, func(k keptCardinality) bool { return at.Sub(k.at).Abs() >= cardinalityAge })
 	for _, k := range c.kept {
-		if k.Tenant == q.Tenant && k.Most == q.Most && q.samePart(k.moment) {
+		if k.Tenant == q.Tenant && k.Most == q.Most && k.Deletions == q.Deletions && q.samePart(k.moment) {
 			return k.value, nil
 		}
 	}

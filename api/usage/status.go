@@ -151,7 +151,7 @@ func (r *Reporter) status(ctx context.Context, tenant string, limit int, own boo
 		question = r.ownCardinality
 	}
 	answers, missing := question.DoSomeTogether(ctx, func(answering []string) cardinalityQuery {
-		return cardinalityQuery{moment: r.moment(answering), Tenant: tenant, Own: own, Most: most}
+		return cardinalityQuery{moment: r.moment(answering), Tenant: tenant, Own: own, Most: most, Deletions: lastDeletion(r.cfg.State(), tenant)}
 	}, r.holdersOf(tenant))
 	if len(answers) == 0 {
 		return nil, missing, errors.New("no member responded")

@@ -92,7 +92,7 @@ func (l *Term) endDeletions(ctx context.Context) error {
 	now := l.clock.Now().UnixMilli()
 	due := st.HasExpiredDeletion(now)
 	if !due && time.Since(l.retentionSearched) >= retentionRounds*l.Timing.Round {
-		l.retentionSearched, due = time.Now(), st.HasExpiredRetentionDelay(now)
+		l.retentionSearched, due = time.Now(), st.HasExpiredRetentionDelay(now) || state.HasDueSeriesDeletion(st, now)
 	}
 	if !due {
 		return nil

@@ -1,6 +1,7 @@
 package read
 
 import (
+	"context"
 	"errors"
 
 	"github.com/prometheus/prometheus/storage"
@@ -23,11 +24,14 @@ type AdoptedStores interface {
 // withAdopted returns a querier that merges q with the stores of departed nodes. On failure it
 // closes q. Chunks of the same series from different stores are concatenated, because the
 // requesting node merges replicas anyway.
-func (r *Reader) withAdopted(q storage.ChunkQuerier, keptStores []adopted.SealedStore, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+func (r *Reader) withAdopted(ctx context.Context, q storage.ChunkQuerier, keptStores []adopted.SealedStore, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	if len(keptStores) == 0 {
 		return q, nil
 	}
-	all := []storage.ChunkQuerier{q}
+	all, hidden := []storage.ChunkQuerier{q}, DeletionsOf(r.state(), key)
+	if ctx.Value(forRepair{}) != nil {
+		hidden = hidden.Final()
+	}
 	for _, store := range keptStores {
 		kept, err := r.kept.ChunkQuerier(store.Store, key, mint, maxt)
 		if err != nil {
@@ -36,7 +40,7 @@ func (r *Reader) withAdopted(q storage.ChunkQuerier, keptStores []adopted.Sealed
 			}
 			return nil, err
 		}
-		all = append(all, kept)
+		all = append(all, hidden.Querier(kept, mint, maxt))
 	}
 	return storage.NewMergeChunkQuerier(all, nil, storage.NewConcatenatingChunkSeriesMerger()), nil
 }

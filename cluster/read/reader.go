@@ -135,7 +135,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 		ctx = context.WithValue(ctx, forRepair{}, true)
 	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
+	provenance, err := r.withTenant(ctx, key, req.DeletionsRevision, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
 		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit, known: req.Known, lastSent: time.Now()}
 		return b.sendAll(ctx, filter(lookups.Querier(q).Select(ctx, true, SelectHints(req), ms...)))
 	})
@@ -161,10 +161,13 @@ func SelectHints(req *peerpb.SelectRequest) *storage.SelectHints {
 
 // withTenant opens a querier for a tenant and calls f with it. It returns the stores that were
 // read, with the time ranges in which they may have lost samples.
-func (r *Reader) withTenant(ctx context.Context, key tsdb.Key, mint, maxt int64, f func(q storage.ChunkQuerier) error) (*peerpb.Provenance, error) {
+func (r *Reader) withTenant(ctx context.Context, key tsdb.Key, deletions uint64, mint, maxt int64, f func(q storage.ChunkQuerier) error) (*peerpb.Provenance, error) {
 	// Sending the header signals to the requesting member that this node is alive, however long the
 	// read takes. It fails for local queries, which do not need it.
 	_ = grpc.SendHeader(ctx, nil)
+	if err := AwaitDeletions(ctx, r.state, deletions); err != nil {
+		return nil, err
+	}
 	q, stores, err := r.Open(ctx, key, mint, maxt)
 	if err != nil {
 		return nil, err
@@ -205,7 +208,7 @@ func (r *Reader) Open(ctx context.Context, key tsdb.Key, mint, maxt int64) (stor
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
 	}
 	st := r.data.Status(key).WithGapsOf(before) // combine the time ranges of lost samples from before and after opening the tenant: opening may reveal one loss while another is being repaired
-	q, err = r.withAdopted(q, keptStores, key, mint, maxt)
+	q, err = r.withAdopted(ctx, q, keptStores, key, mint, maxt)
 	if err != nil {
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
 	}
@@ -276,7 +279,7 @@ func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest, account 
 	if oldest := r.data.Status(key).MinTime; oldest != math.MinInt64 {
 		out.OldestMs = &oldest // members of release 0.4.0 need it to decide whether to read the bucket
 	}
-	out.Provenance, err = r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) (err error) {
+	out.Provenance, err = r.withTenant(ctx, key, req.DeletionsRevision, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) (err error) {
 		var found []string
 		if q = account.Querier(q); req.Name == "" {
 			found, _, err = q.LabelNames(ctx, nil, ms...)

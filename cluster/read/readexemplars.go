@@ -38,7 +38,7 @@ func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	// The querier is unused. The call to withTenant only serves to report the time ranges in which
 	// the store may have lost samples.
-	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(storage.ChunkQuerier) error {
+	provenance, err := r.withTenant(ctx, key, req.DeletionsRevision, req.MinTime, req.MaxTime, func(storage.ChunkQuerier) error {
 		found, err := r.data.Exemplars(ctx, key, req.MinTime, req.MaxTime, selectors...)
 		if err != nil {
 			return err
@@ -82,7 +82,7 @@ func (r *Reader) Metadata(ctx context.Context, req *peerpb.MetadataRequest) (*pe
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	out := &peerpb.MetadataResponse{}
 	var err error
-	out.Provenance, err = r.withTenant(ctx, key, 0, 0, func(storage.ChunkQuerier) error {
+	out.Provenance, err = r.withTenant(ctx, key, 0, 0, 0, func(storage.ChunkQuerier) error {
 		known, err := r.data.Metadata(ctx, key)
 		for _, m := range known {
 			if req.Family == "" || req.Family == m.Family {

@@ -89,6 +89,10 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return assignTargets(e, c.AssignTargets)
 	case *clusterpb.Command_FitShards:
 		return fitShards(e, c.FitShards)
+	case *clusterpb.Command_DeleteSeries:
+		return deleteSeries(e, c.DeleteSeries)
+	case *clusterpb.Command_ChangeDeletion:
+		return changeDeletion(e, c.ChangeDeletion)
 	case *clusterpb.Command_RecordUploads:
 		return recordUploads(e, c.RecordUploads)
 	case *clusterpb.Command_DropBlocks:

@@ -83,9 +83,10 @@ func endDeletionDelay(e *edit, ts *clusterpb.Tombstone) {
 	e.changed.touch(ts.GetTenant())
 }
 
-// endDeletionDelays finalises the tenant deletions and retention changes whose delay has passed.
+// endDeletionDelays finalises the deletions and retention changes whose delay has passed.
 func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
 	endRetentionDelays(e)
+	finalizeSeriesDeletions(e)
 	var names []string
 	for _, ts := range e.next.expiredDeletions(e.timeMs) {
 		endDeletionDelay(e, ts)

@@ -80,6 +80,7 @@ func reportFormerState(e *edit, c *clusterpb.ReportFormerState) (uint64, *cluste
 			recovered = append(recovered, id)
 		}
 		correctTenant(e, l, former, corrections)
+		recoverSeriesDeletions(e, l, former.GetTenant())
 	}
 	_, need := Unreported(all[i])
 	for _, r := range e.next.AllRings() {
@@ -143,8 +144,8 @@ func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 	if t.Version, t.Windows = e.rev, nil; during != to {
 		t = e.withRoute(t, ringID(to))
 	}
-	t, _ = e.applyShardsSetting(t) // it refuses only a tenant with many past routes
-	t.Windows = e.recordWindows(t)
+	t, _ = e.applyShardsSetting(t)                   // it refuses only a tenant with many past routes
+	t.Windows, t.Deletions = e.recordWindows(t), nil // see recoverSeriesDeletions
 	t.Tokens = slices.DeleteFunc(t.Tokens, func(tok *clusterpb.TenantToken) bool {
 		_, taken := e.next.tenantHashes.Get(tok.GetHash())
 		return taken
@@ -156,10 +157,13 @@ func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 	return true
 }
 
-// restartDeletionDelays keeps the data of deleted tenants for another deletion delay, so that a returning
+// restartDeletionDelays keeps the data of deleted tenants and series for another deletion delay, so that a returning
 // node can report that they were undeleted.
 func restartDeletionDelays(e *edit) {
 	until := min(e.timeMs+e.next.DeletionDelay(), maxTime)
+	e.replaceTenants(func(t *clusterpb.Tenant) *clusterpb.Tenant {
+		return withDueDeletions(t, until, func(d *clusterpb.SeriesDeletion) { d.FinalMs = until })
+	})
 	for _, ts := range e.next.expiredDeletions(until) {
 		next := copyOf(ts)
 		next.UntilMs = until

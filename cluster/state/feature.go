@@ -98,6 +98,8 @@ const (
 	ExactNames Feature = 6
 	// BucketLosses records the times at which samples were destroyed before their upload.
 	BucketLosses Feature = 6
+	// DeletedSeries lets operators delete series. An older node would return their samples.
+	DeletedSeries Feature = 6
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -170,6 +172,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(Backfill, "targets", true)
 	case *clusterpb.Command_ConfirmFsync:
 		needs(Durability, "durability", true)
+	case *clusterpb.Command_DeleteSeries, *clusterpb.Command_ChangeDeletion:
+		needs(DeletedSeries, "deleting series", true)
 	case *clusterpb.Command_RecordUploads:
 		needs(BucketLosses, "recording uploads", true)
 	case *clusterpb.Command_DropBlocks:

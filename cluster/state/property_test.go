@@ -340,6 +340,8 @@ func everyChange() []proto.Message {
 		&clusterpb.AcceptLate{LatenessMs: 4 * hour, ForMs: Day},
 		&clusterpb.AssignTargets{Ring: 11, Epochs: []*clusterpb.Assignment{{Slot: 1, To: 20, Stores: []uint32{2}}}},
 		&clusterpb.AcceptLoss{Losses: []*clusterpb.AcceptedLoss{{Store: 1, EndMs: Day}}},
+		&clusterpb.DeleteSeries{Tenant: "a", EndMs: Day, Selectors: []*clusterpb.SeriesSelector{{Matchers: []*clusterpb.SeriesMatcher{{Name: "job", Value: "x"}}}}},
+		&clusterpb.ChangeDeletion{Tenant: "a", Id: 21, Action: clusterpb.ChangeDeletion_UNDO},
 		&clusterpb.RecordUploads{
 			Progress: &clusterpb.UploadProgress{WrittenMs: Day, BeforeMs: hour},
 			Tenants:  []*clusterpb.TenantBucketLosses{{Tenant: "a", Incarnation: 20, Losses: []*clusterpb.BucketLoss{{BeginMs: 1, EndMs: Day}}}},

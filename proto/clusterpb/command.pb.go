@@ -24,6 +24,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ChangeDeletion_Action int32
+
+const (
+	ChangeDeletion_NONE ChangeDeletion_Action = 0
+	// Removes a record that is not final.
+	ChangeDeletion_UNDO ChangeDeletion_Action = 1
+	// Removes a final record.
+	ChangeDeletion_FORGET        ChangeDeletion_Action = 2
+	ChangeDeletion_NODES_ERASED  ChangeDeletion_Action = 3
+	ChangeDeletion_BUCKET_ERASED ChangeDeletion_Action = 4
+)
+
+// Enum value maps for ChangeDeletion_Action.
+var (
+	ChangeDeletion_Action_name = map[int32]string{
+		0: "NONE",
+		1: "UNDO",
+		2: "FORGET",
+		3: "NODES_ERASED",
+		4: "BUCKET_ERASED",
+	}
+	ChangeDeletion_Action_value = map[string]int32{
+		"NONE":          0,
+		"UNDO":          1,
+		"FORGET":        2,
+		"NODES_ERASED":  3,
+		"BUCKET_ERASED": 4,
+	}
+)
+
+func (x ChangeDeletion_Action) Enum() *ChangeDeletion_Action {
+	p := new(ChangeDeletion_Action)
+	*p = x
+	return p
+}
+
+func (x ChangeDeletion_Action) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ChangeDeletion_Action) Descriptor() protoreflect.EnumDescriptor {
+	return file_clusterpb_command_proto_enumTypes[0].Descriptor()
+}
+
+func (ChangeDeletion_Action) Type() protoreflect.EnumType {
+	return &file_clusterpb_command_proto_enumTypes[0]
+}
+
+func (x ChangeDeletion_Action) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ChangeDeletion_Action.Descriptor instead.
+func (ChangeDeletion_Action) EnumDescriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{54, 0}
+}
+
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 16 random bytes chosen by the client. A retry with the same ID within ten minutes gets the
@@ -93,6 +150,8 @@ type Command struct {
 	//	*Command_FitShards
 	//	*Command_DropBlocks
 	//	*Command_RecordUploads
+	//	*Command_DeleteSeries
+	//	*Command_ChangeDeletion
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -625,6 +684,24 @@ func (x *Command) GetRecordUploads() *RecordUploads {
 	return nil
 }
 
+func (x *Command) GetDeleteSeries() *DeleteSeries {
+	if x != nil {
+		if x, ok := x.Change.(*Command_DeleteSeries); ok {
+			return x.DeleteSeries
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetChangeDeletion() *ChangeDeletion {
+	if x != nil {
+		if x, ok := x.Change.(*Command_ChangeDeletion); ok {
+			return x.ChangeDeletion
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -825,6 +902,14 @@ type Command_RecordUploads struct {
 	RecordUploads *RecordUploads `protobuf:"bytes,79,opt,name=record_uploads,json=recordUploads,proto3,oneof"`
 }
 
+type Command_DeleteSeries struct {
+	DeleteSeries *DeleteSeries `protobuf:"bytes,130,opt,name=delete_series,json=deleteSeries,proto3,oneof"`
+}
+
+type Command_ChangeDeletion struct {
+	ChangeDeletion *ChangeDeletion `protobuf:"bytes,131,opt,name=change_deletion,json=changeDeletion,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -922,6 +1007,10 @@ func (*Command_FitShards) isCommand_Change() {}
 func (*Command_DropBlocks) isCommand_Change() {}
 
 func (*Command_RecordUploads) isCommand_Change() {}
+
+func (*Command_DeleteSeries) isCommand_Change() {}
+
+func (*Command_ChangeDeletion) isCommand_Change() {}
 
 // InitCluster creates the cluster with one active member and the ring `default`, which accepts
 // every tenant.
@@ -4209,6 +4298,146 @@ func (x *ConfirmFsync) GetThrough() uint64 {
 	return 0
 }
 
+// DeleteSeries adds a SeriesDeletion, whose ID is the command's revision. Requires cluster version 6.
+type DeleteSeries struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Tenant    string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Selectors []*SeriesSelector      `protobuf:"bytes,2,rep,name=selectors,proto3" json:"selectors,omitempty"`
+	// Inclusive bounds in Unix milliseconds. The end is capped at the command's time.
+	StartMs int64 `protobuf:"varint,3,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	EndMs   int64 `protobuf:"varint,4,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	// The deletion is final at once.
+	Now           bool `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteSeries) Reset() {
+	*x = DeleteSeries{}
+	mi := &file_clusterpb_command_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteSeries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteSeries) ProtoMessage() {}
+
+func (x *DeleteSeries) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteSeries.ProtoReflect.Descriptor instead.
+func (*DeleteSeries) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *DeleteSeries) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *DeleteSeries) GetSelectors() []*SeriesSelector {
+	if x != nil {
+		return x.Selectors
+	}
+	return nil
+}
+
+func (x *DeleteSeries) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *DeleteSeries) GetEndMs() int64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
+func (x *DeleteSeries) GetNow() bool {
+	if x != nil {
+		return x.Now
+	}
+	return false
+}
+
+// ChangeDeletion changes or removes a SeriesDeletion. Requires cluster version 6.
+type ChangeDeletion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Action        ChangeDeletion_Action  `protobuf:"varint,3,opt,name=action,proto3,enum=muster.cluster.v1.ChangeDeletion_Action" json:"action,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeDeletion) Reset() {
+	*x = ChangeDeletion{}
+	mi := &file_clusterpb_command_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeDeletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeDeletion) ProtoMessage() {}
+
+func (x *ChangeDeletion) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeDeletion.ProtoReflect.Descriptor instead.
+func (*ChangeDeletion) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *ChangeDeletion) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ChangeDeletion) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ChangeDeletion) GetAction() ChangeDeletion_Action {
+	if x != nil {
+		return x.Action
+	}
+	return ChangeDeletion_NONE
+}
+
 // RecordUploads records which samples are in the bucket, and which never will be. Requires cluster version 6.
 type RecordUploads struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4221,7 +4450,7 @@ type RecordUploads struct {
 
 func (x *RecordUploads) Reset() {
 	*x = RecordUploads{}
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4233,7 +4462,7 @@ func (x *RecordUploads) String() string {
 func (*RecordUploads) ProtoMessage() {}
 
 func (x *RecordUploads) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4246,7 +4475,7 @@ func (x *RecordUploads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUploads.ProtoReflect.Descriptor instead.
 func (*RecordUploads) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RecordUploads) GetProgress() *UploadProgress {
@@ -4275,7 +4504,7 @@ type TenantBucketLosses struct {
 
 func (x *TenantBucketLosses) Reset() {
 	*x = TenantBucketLosses{}
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4287,7 +4516,7 @@ func (x *TenantBucketLosses) String() string {
 func (*TenantBucketLosses) ProtoMessage() {}
 
 func (x *TenantBucketLosses) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4300,7 +4529,7 @@ func (x *TenantBucketLosses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantBucketLosses.ProtoReflect.Descriptor instead.
 func (*TenantBucketLosses) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TenantBucketLosses) GetTenant() string {
@@ -4335,7 +4564,7 @@ type DropBlocks struct {
 
 func (x *DropBlocks) Reset() {
 	*x = DropBlocks{}
-	mi := &file_clusterpb_command_proto_msgTypes[55]
+	mi := &file_clusterpb_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4347,7 +4576,7 @@ func (x *DropBlocks) String() string {
 func (*DropBlocks) ProtoMessage() {}
 
 func (x *DropBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[55]
+	mi := &file_clusterpb_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4360,7 +4589,7 @@ func (x *DropBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropBlocks.ProtoReflect.Descriptor instead.
 func (*DropBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DropBlocks) GetTenants() []*TenantDrops {
@@ -4382,7 +4611,7 @@ type TenantDrops struct {
 
 func (x *TenantDrops) Reset() {
 	*x = TenantDrops{}
-	mi := &file_clusterpb_command_proto_msgTypes[56]
+	mi := &file_clusterpb_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4394,7 +4623,7 @@ func (x *TenantDrops) String() string {
 func (*TenantDrops) ProtoMessage() {}
 
 func (x *TenantDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[56]
+	mi := &file_clusterpb_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4407,7 +4636,7 @@ func (x *TenantDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDrops.ProtoReflect.Descriptor instead.
 func (*TenantDrops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TenantDrops) GetTenant() string {
@@ -4444,7 +4673,7 @@ type ShardCount struct {
 
 func (x *ShardCount) Reset() {
 	*x = ShardCount{}
-	mi := &file_clusterpb_command_proto_msgTypes[57]
+	mi := &file_clusterpb_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4456,7 +4685,7 @@ func (x *ShardCount) String() string {
 func (*ShardCount) ProtoMessage() {}
 
 func (x *ShardCount) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[57]
+	mi := &file_clusterpb_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4469,7 +4698,7 @@ func (x *ShardCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardCount.ProtoReflect.Descriptor instead.
 func (*ShardCount) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ShardCount) GetTenant() string {
@@ -4504,7 +4733,7 @@ type AssignTargets struct {
 
 func (x *AssignTargets) Reset() {
 	*x = AssignTargets{}
-	mi := &file_clusterpb_command_proto_msgTypes[58]
+	mi := &file_clusterpb_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4516,7 +4745,7 @@ func (x *AssignTargets) String() string {
 func (*AssignTargets) ProtoMessage() {}
 
 func (x *AssignTargets) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[58]
+	mi := &file_clusterpb_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4529,7 +4758,7 @@ func (x *AssignTargets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignTargets.ProtoReflect.Descriptor instead.
 func (*AssignTargets) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AssignTargets) GetRing() uint64 {
@@ -4558,7 +4787,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_clusterpb_command_proto_msgTypes[59]
+	mi := &file_clusterpb_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4799,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[59]
+	mi := &file_clusterpb_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4812,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Assignment) GetSlot() uint32 {
@@ -4611,7 +4840,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xfc\x1c\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x94\x1e\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -4683,7 +4912,9 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"fit_shards\x18L \x01(\v2\x1c.muster.cluster.v1.FitShardsH\x00R\tfitShards\x12@\n" +
 	"\vdrop_blocks\x18M \x01(\v2\x1d.muster.cluster.v1.DropBlocksH\x00R\n" +
 	"dropBlocks\x12I\n" +
-	"\x0erecord_uploads\x18O \x01(\v2 .muster.cluster.v1.RecordUploadsH\x00R\rrecordUploadsB\b\n" +
+	"\x0erecord_uploads\x18O \x01(\v2 .muster.cluster.v1.RecordUploadsH\x00R\rrecordUploads\x12G\n" +
+	"\rdelete_series\x18\x82\x01 \x01(\v2\x1f.muster.cluster.v1.DeleteSeriesH\x00R\fdeleteSeries\x12M\n" +
+	"\x0fchange_deletion\x18\x83\x01 \x01(\v2!.muster.cluster.v1.ChangeDeletionH\x00R\x0echangeDeletionB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\xa2\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -4918,7 +5149,24 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\tFitShards\x127\n" +
 	"\atenants\x18\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\atenants\"(\n" +
 	"\fConfirmFsync\x12\x18\n" +
-	"\athrough\x18\x01 \x01(\x04R\athrough\"\x8f\x01\n" +
+	"\athrough\x18\x01 \x01(\x04R\athrough\"\xab\x01\n" +
+	"\fDeleteSeries\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12?\n" +
+	"\tselectors\x18\x02 \x03(\v2!.muster.cluster.v1.SeriesSelectorR\tselectors\x12\x19\n" +
+	"\bstart_ms\x18\x03 \x01(\x03R\astartMs\x12\x15\n" +
+	"\x06end_ms\x18\x04 \x01(\x03R\x05endMs\x12\x10\n" +
+	"\x03now\x18\x05 \x01(\bR\x03now\"\xc9\x01\n" +
+	"\x0eChangeDeletion\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12@\n" +
+	"\x06action\x18\x03 \x01(\x0e2(.muster.cluster.v1.ChangeDeletion.ActionR\x06action\"M\n" +
+	"\x06Action\x12\b\n" +
+	"\x04NONE\x10\x00\x12\b\n" +
+	"\x04UNDO\x10\x01\x12\n" +
+	"\n" +
+	"\x06FORGET\x10\x02\x12\x10\n" +
+	"\fNODES_ERASED\x10\x03\x12\x11\n" +
+	"\rBUCKET_ERASED\x10\x04\"\x8f\x01\n" +
 	"\rRecordUploads\x12=\n" +
 	"\bprogress\x18\x01 \x01(\v2!.muster.cluster.v1.UploadProgressR\bprogress\x12?\n" +
 	"\atenants\x18\x02 \x03(\v2%.muster.cluster.v1.TenantBucketLossesR\atenants\"\x85\x01\n" +
@@ -4959,182 +5207,191 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_clusterpb_command_proto_goTypes = []any{
-	(*Command)(nil),            // 0: muster.cluster.v1.Command
-	(*InitCluster)(nil),        // 1: muster.cluster.v1.InitCluster
-	(*AddMember)(nil),          // 2: muster.cluster.v1.AddMember
-	(*ActivateMember)(nil),     // 3: muster.cluster.v1.ActivateMember
-	(*UpdateMember)(nil),       // 4: muster.cluster.v1.UpdateMember
-	(*RemoveMember)(nil),       // 5: muster.cluster.v1.RemoveMember
-	(*DrainMember)(nil),        // 6: muster.cluster.v1.DrainMember
-	(*BeginRemoval)(nil),       // 7: muster.cluster.v1.BeginRemoval
-	(*CreateToken)(nil),        // 8: muster.cluster.v1.CreateToken
-	(*BindToken)(nil),          // 9: muster.cluster.v1.BindToken
-	(*RevokeToken)(nil),        // 10: muster.cluster.v1.RevokeToken
-	(*RotateCA)(nil),           // 11: muster.cluster.v1.RotateCA
-	(*RetireCA)(nil),           // 12: muster.cluster.v1.RetireCA
-	(*IssueCertificate)(nil),   // 13: muster.cluster.v1.IssueCertificate
-	(*RevokeCertificate)(nil),  // 14: muster.cluster.v1.RevokeCertificate
-	(*PutRing)(nil),            // 15: muster.cluster.v1.PutRing
-	(*DeleteRing)(nil),         // 16: muster.cluster.v1.DeleteRing
-	(*MoveTenant)(nil),         // 17: muster.cluster.v1.MoveTenant
-	(*PutRings)(nil),           // 18: muster.cluster.v1.PutRings
-	(*MoveSlots)(nil),          // 19: muster.cluster.v1.MoveSlots
-	(*RebalanceRing)(nil),      // 20: muster.cluster.v1.RebalanceRing
-	(*BeginMove)(nil),          // 21: muster.cluster.v1.BeginMove
-	(*EndMove)(nil),            // 22: muster.cluster.v1.EndMove
-	(*SlotStep)(nil),           // 23: muster.cluster.v1.SlotStep
-	(*CloseEpochs)(nil),        // 24: muster.cluster.v1.CloseEpochs
-	(*CloseRoutes)(nil),        // 25: muster.cluster.v1.CloseRoutes
-	(*EpochKey)(nil),           // 26: muster.cluster.v1.EpochKey
-	(*Expire)(nil),             // 27: muster.cluster.v1.Expire
-	(*PutTenant)(nil),          // 28: muster.cluster.v1.PutTenant
-	(*DeleteTenant)(nil),       // 29: muster.cluster.v1.DeleteTenant
-	(*UndeleteTenant)(nil),     // 30: muster.cluster.v1.UndeleteTenant
-	(*EndDeletionDelays)(nil),  // 31: muster.cluster.v1.EndDeletionDelays
-	(*ReportPurge)(nil),        // 32: muster.cluster.v1.ReportPurge
-	(*CreateTenantToken)(nil),  // 33: muster.cluster.v1.CreateTenantToken
-	(*RevokeTenantToken)(nil),  // 34: muster.cluster.v1.RevokeTenantToken
-	(*PutSettings)(nil),        // 35: muster.cluster.v1.PutSettings
-	(*SetCustodians)(nil),      // 36: muster.cluster.v1.SetCustodians
-	(*EmptyStore)(nil),         // 37: muster.cluster.v1.EmptyStore
-	(*RestoreState)(nil),       // 38: muster.cluster.v1.RestoreState
-	(*RestoredRing)(nil),       // 39: muster.cluster.v1.RestoredRing
-	(*RestoredTenant)(nil),     // 40: muster.cluster.v1.RestoredTenant
-	(*RecoverCluster)(nil),     // 41: muster.cluster.v1.RecoverCluster
-	(*RefoundCluster)(nil),     // 42: muster.cluster.v1.RefoundCluster
-	(*ReportFormerState)(nil),  // 43: muster.cluster.v1.ReportFormerState
-	(*FormerTenant)(nil),       // 44: muster.cluster.v1.FormerTenant
-	(*CheckState)(nil),         // 45: muster.cluster.v1.CheckState
-	(*RaiseVersion)(nil),       // 46: muster.cluster.v1.RaiseVersion
-	(*ChooseSenders)(nil),      // 47: muster.cluster.v1.ChooseSenders
-	(*SenderChoice)(nil),       // 48: muster.cluster.v1.SenderChoice
-	(*AcceptLate)(nil),         // 49: muster.cluster.v1.AcceptLate
-	(*AcceptLoss)(nil),         // 50: muster.cluster.v1.AcceptLoss
-	(*FitShards)(nil),          // 51: muster.cluster.v1.FitShards
-	(*ConfirmFsync)(nil),       // 52: muster.cluster.v1.ConfirmFsync
-	(*RecordUploads)(nil),      // 53: muster.cluster.v1.RecordUploads
-	(*TenantBucketLosses)(nil), // 54: muster.cluster.v1.TenantBucketLosses
-	(*DropBlocks)(nil),         // 55: muster.cluster.v1.DropBlocks
-	(*TenantDrops)(nil),        // 56: muster.cluster.v1.TenantDrops
-	(*ShardCount)(nil),         // 57: muster.cluster.v1.ShardCount
-	(*AssignTargets)(nil),      // 58: muster.cluster.v1.AssignTargets
-	(*Assignment)(nil),         // 59: muster.cluster.v1.Assignment
-	(*Member)(nil),             // 60: muster.cluster.v1.Member
-	(*Settings)(nil),           // 61: muster.cluster.v1.Settings
-	(*Token)(nil),              // 62: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil),  // 63: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),           // 64: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),             // 65: muster.cluster.v1.MoveCause
-	(TenantState)(0),           // 66: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),         // 67: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),        // 68: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),        // 69: muster.cluster.v1.TenantToken
-	(*Store)(nil),              // 70: muster.cluster.v1.Store
-	(*Tenant)(nil),             // 71: muster.cluster.v1.Tenant
-	(ChoiceReason)(0),          // 72: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),       // 73: muster.cluster.v1.AcceptedLoss
-	(*UploadProgress)(nil),     // 74: muster.cluster.v1.UploadProgress
-	(*BucketLoss)(nil),         // 75: muster.cluster.v1.BucketLoss
-	(*Drops)(nil),              // 76: muster.cluster.v1.Drops
+	(ChangeDeletion_Action)(0), // 0: muster.cluster.v1.ChangeDeletion.Action
+	(*Command)(nil),            // 1: muster.cluster.v1.Command
+	(*InitCluster)(nil),        // 2: muster.cluster.v1.InitCluster
+	(*AddMember)(nil),          // 3: muster.cluster.v1.AddMember
+	(*ActivateMember)(nil),     // 4: muster.cluster.v1.ActivateMember
+	(*UpdateMember)(nil),       // 5: muster.cluster.v1.UpdateMember
+	(*RemoveMember)(nil),       // 6: muster.cluster.v1.RemoveMember
+	(*DrainMember)(nil),        // 7: muster.cluster.v1.DrainMember
+	(*BeginRemoval)(nil),       // 8: muster.cluster.v1.BeginRemoval
+	(*CreateToken)(nil),        // 9: muster.cluster.v1.CreateToken
+	(*BindToken)(nil),          // 10: muster.cluster.v1.BindToken
+	(*RevokeToken)(nil),        // 11: muster.cluster.v1.RevokeToken
+	(*RotateCA)(nil),           // 12: muster.cluster.v1.RotateCA
+	(*RetireCA)(nil),           // 13: muster.cluster.v1.RetireCA
+	(*IssueCertificate)(nil),   // 14: muster.cluster.v1.IssueCertificate
+	(*RevokeCertificate)(nil),  // 15: muster.cluster.v1.RevokeCertificate
+	(*PutRing)(nil),            // 16: muster.cluster.v1.PutRing
+	(*DeleteRing)(nil),         // 17: muster.cluster.v1.DeleteRing
+	(*MoveTenant)(nil),         // 18: muster.cluster.v1.MoveTenant
+	(*PutRings)(nil),           // 19: muster.cluster.v1.PutRings
+	(*MoveSlots)(nil),          // 20: muster.cluster.v1.MoveSlots
+	(*RebalanceRing)(nil),      // 21: muster.cluster.v1.RebalanceRing
+	(*BeginMove)(nil),          // 22: muster.cluster.v1.BeginMove
+	(*EndMove)(nil),            // 23: muster.cluster.v1.EndMove
+	(*SlotStep)(nil),           // 24: muster.cluster.v1.SlotStep
+	(*CloseEpochs)(nil),        // 25: muster.cluster.v1.CloseEpochs
+	(*CloseRoutes)(nil),        // 26: muster.cluster.v1.CloseRoutes
+	(*EpochKey)(nil),           // 27: muster.cluster.v1.EpochKey
+	(*Expire)(nil),             // 28: muster.cluster.v1.Expire
+	(*PutTenant)(nil),          // 29: muster.cluster.v1.PutTenant
+	(*DeleteTenant)(nil),       // 30: muster.cluster.v1.DeleteTenant
+	(*UndeleteTenant)(nil),     // 31: muster.cluster.v1.UndeleteTenant
+	(*EndDeletionDelays)(nil),  // 32: muster.cluster.v1.EndDeletionDelays
+	(*ReportPurge)(nil),        // 33: muster.cluster.v1.ReportPurge
+	(*CreateTenantToken)(nil),  // 34: muster.cluster.v1.CreateTenantToken
+	(*RevokeTenantToken)(nil),  // 35: muster.cluster.v1.RevokeTenantToken
+	(*PutSettings)(nil),        // 36: muster.cluster.v1.PutSettings
+	(*SetCustodians)(nil),      // 37: muster.cluster.v1.SetCustodians
+	(*EmptyStore)(nil),         // 38: muster.cluster.v1.EmptyStore
+	(*RestoreState)(nil),       // 39: muster.cluster.v1.RestoreState
+	(*RestoredRing)(nil),       // 40: muster.cluster.v1.RestoredRing
+	(*RestoredTenant)(nil),     // 41: muster.cluster.v1.RestoredTenant
+	(*RecoverCluster)(nil),     // 42: muster.cluster.v1.RecoverCluster
+	(*RefoundCluster)(nil),     // 43: muster.cluster.v1.RefoundCluster
+	(*ReportFormerState)(nil),  // 44: muster.cluster.v1.ReportFormerState
+	(*FormerTenant)(nil),       // 45: muster.cluster.v1.FormerTenant
+	(*CheckState)(nil),         // 46: muster.cluster.v1.CheckState
+	(*RaiseVersion)(nil),       // 47: muster.cluster.v1.RaiseVersion
+	(*ChooseSenders)(nil),      // 48: muster.cluster.v1.ChooseSenders
+	(*SenderChoice)(nil),       // 49: muster.cluster.v1.SenderChoice
+	(*AcceptLate)(nil),         // 50: muster.cluster.v1.AcceptLate
+	(*AcceptLoss)(nil),         // 51: muster.cluster.v1.AcceptLoss
+	(*FitShards)(nil),          // 52: muster.cluster.v1.FitShards
+	(*ConfirmFsync)(nil),       // 53: muster.cluster.v1.ConfirmFsync
+	(*DeleteSeries)(nil),       // 54: muster.cluster.v1.DeleteSeries
+	(*ChangeDeletion)(nil),     // 55: muster.cluster.v1.ChangeDeletion
+	(*RecordUploads)(nil),      // 56: muster.cluster.v1.RecordUploads
+	(*TenantBucketLosses)(nil), // 57: muster.cluster.v1.TenantBucketLosses
+	(*DropBlocks)(nil),         // 58: muster.cluster.v1.DropBlocks
+	(*TenantDrops)(nil),        // 59: muster.cluster.v1.TenantDrops
+	(*ShardCount)(nil),         // 60: muster.cluster.v1.ShardCount
+	(*AssignTargets)(nil),      // 61: muster.cluster.v1.AssignTargets
+	(*Assignment)(nil),         // 62: muster.cluster.v1.Assignment
+	(*Member)(nil),             // 63: muster.cluster.v1.Member
+	(*Settings)(nil),           // 64: muster.cluster.v1.Settings
+	(*Token)(nil),              // 65: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil),  // 66: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),           // 67: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),             // 68: muster.cluster.v1.MoveCause
+	(TenantState)(0),           // 69: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),         // 70: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),        // 71: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),        // 72: muster.cluster.v1.TenantToken
+	(*Store)(nil),              // 73: muster.cluster.v1.Store
+	(*Tenant)(nil),             // 74: muster.cluster.v1.Tenant
+	(ChoiceReason)(0),          // 75: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),       // 76: muster.cluster.v1.AcceptedLoss
+	(*SeriesSelector)(nil),     // 77: muster.cluster.v1.SeriesSelector
+	(*UploadProgress)(nil),     // 78: muster.cluster.v1.UploadProgress
+	(*BucketLoss)(nil),         // 79: muster.cluster.v1.BucketLoss
+	(*Drops)(nil),              // 80: muster.cluster.v1.Drops
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
-	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
-	2,  // 1: muster.cluster.v1.Command.add_member:type_name -> muster.cluster.v1.AddMember
-	3,  // 2: muster.cluster.v1.Command.activate_member:type_name -> muster.cluster.v1.ActivateMember
-	4,  // 3: muster.cluster.v1.Command.update_member:type_name -> muster.cluster.v1.UpdateMember
-	5,  // 4: muster.cluster.v1.Command.remove_member:type_name -> muster.cluster.v1.RemoveMember
-	6,  // 5: muster.cluster.v1.Command.drain_member:type_name -> muster.cluster.v1.DrainMember
-	7,  // 6: muster.cluster.v1.Command.begin_removal:type_name -> muster.cluster.v1.BeginRemoval
-	25, // 7: muster.cluster.v1.Command.close_routes:type_name -> muster.cluster.v1.CloseRoutes
-	8,  // 8: muster.cluster.v1.Command.create_token:type_name -> muster.cluster.v1.CreateToken
-	9,  // 9: muster.cluster.v1.Command.bind_token:type_name -> muster.cluster.v1.BindToken
-	10, // 10: muster.cluster.v1.Command.revoke_token:type_name -> muster.cluster.v1.RevokeToken
-	11, // 11: muster.cluster.v1.Command.rotate_ca:type_name -> muster.cluster.v1.RotateCA
-	12, // 12: muster.cluster.v1.Command.retire_ca:type_name -> muster.cluster.v1.RetireCA
-	13, // 13: muster.cluster.v1.Command.issue_certificate:type_name -> muster.cluster.v1.IssueCertificate
-	14, // 14: muster.cluster.v1.Command.revoke_certificate:type_name -> muster.cluster.v1.RevokeCertificate
-	15, // 15: muster.cluster.v1.Command.put_ring:type_name -> muster.cluster.v1.PutRing
-	16, // 16: muster.cluster.v1.Command.delete_ring:type_name -> muster.cluster.v1.DeleteRing
-	19, // 17: muster.cluster.v1.Command.move_slots:type_name -> muster.cluster.v1.MoveSlots
-	24, // 18: muster.cluster.v1.Command.close_epochs:type_name -> muster.cluster.v1.CloseEpochs
-	27, // 19: muster.cluster.v1.Command.expire:type_name -> muster.cluster.v1.Expire
-	36, // 20: muster.cluster.v1.Command.set_custodians:type_name -> muster.cluster.v1.SetCustodians
-	37, // 21: muster.cluster.v1.Command.empty_store:type_name -> muster.cluster.v1.EmptyStore
-	28, // 22: muster.cluster.v1.Command.put_tenant:type_name -> muster.cluster.v1.PutTenant
-	29, // 23: muster.cluster.v1.Command.delete_tenant:type_name -> muster.cluster.v1.DeleteTenant
-	33, // 24: muster.cluster.v1.Command.create_tenant_token:type_name -> muster.cluster.v1.CreateTenantToken
-	34, // 25: muster.cluster.v1.Command.revoke_tenant_token:type_name -> muster.cluster.v1.RevokeTenantToken
-	35, // 26: muster.cluster.v1.Command.put_settings:type_name -> muster.cluster.v1.PutSettings
-	38, // 27: muster.cluster.v1.Command.restore_state:type_name -> muster.cluster.v1.RestoreState
-	41, // 28: muster.cluster.v1.Command.recover_cluster:type_name -> muster.cluster.v1.RecoverCluster
-	43, // 29: muster.cluster.v1.Command.report_former_state:type_name -> muster.cluster.v1.ReportFormerState
-	42, // 30: muster.cluster.v1.Command.refound_cluster:type_name -> muster.cluster.v1.RefoundCluster
-	45, // 31: muster.cluster.v1.Command.check_state:type_name -> muster.cluster.v1.CheckState
-	46, // 32: muster.cluster.v1.Command.raise_version:type_name -> muster.cluster.v1.RaiseVersion
-	20, // 33: muster.cluster.v1.Command.rebalance_ring:type_name -> muster.cluster.v1.RebalanceRing
-	21, // 34: muster.cluster.v1.Command.begin_move:type_name -> muster.cluster.v1.BeginMove
-	22, // 35: muster.cluster.v1.Command.end_move:type_name -> muster.cluster.v1.EndMove
-	17, // 36: muster.cluster.v1.Command.move_tenant:type_name -> muster.cluster.v1.MoveTenant
-	18, // 37: muster.cluster.v1.Command.put_rings:type_name -> muster.cluster.v1.PutRings
-	49, // 38: muster.cluster.v1.Command.accept_late:type_name -> muster.cluster.v1.AcceptLate
-	30, // 39: muster.cluster.v1.Command.undelete_tenant:type_name -> muster.cluster.v1.UndeleteTenant
-	31, // 40: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
-	32, // 41: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
-	47, // 42: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
-	52, // 43: muster.cluster.v1.Command.confirm_fsync:type_name -> muster.cluster.v1.ConfirmFsync
-	50, // 44: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
-	58, // 45: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
-	51, // 46: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
-	55, // 47: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
-	53, // 48: muster.cluster.v1.Command.record_uploads:type_name -> muster.cluster.v1.RecordUploads
-	60, // 49: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	61, // 50: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	62, // 51: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	60, // 52: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	62, // 53: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	63, // 54: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	64, // 55: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 56: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 57: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 58: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	65, // 59: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 60: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	66, // 61: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	67, // 62: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	68, // 63: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	69, // 64: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	61, // 65: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	61, // 66: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 67: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 68: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	62, // 69: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 70: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	66, // 71: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	67, // 72: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	69, // 73: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	60, // 74: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	62, // 75: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	70, // 76: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
-	70, // 77: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
-	44, // 78: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
-	71, // 79: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
-	48, // 80: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	72, // 81: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	73, // 82: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	57, // 83: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	74, // 84: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
-	54, // 85: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
-	75, // 86: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
-	56, // 87: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
-	76, // 88: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
-	59, // 89: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	90, // [90:90] is the sub-list for method output_type
-	90, // [90:90] is the sub-list for method input_type
-	90, // [90:90] is the sub-list for extension type_name
-	90, // [90:90] is the sub-list for extension extendee
-	0,  // [0:90] is the sub-list for field type_name
+	2,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
+	3,  // 1: muster.cluster.v1.Command.add_member:type_name -> muster.cluster.v1.AddMember
+	4,  // 2: muster.cluster.v1.Command.activate_member:type_name -> muster.cluster.v1.ActivateMember
+	5,  // 3: muster.cluster.v1.Command.update_member:type_name -> muster.cluster.v1.UpdateMember
+	6,  // 4: muster.cluster.v1.Command.remove_member:type_name -> muster.cluster.v1.RemoveMember
+	7,  // 5: muster.cluster.v1.Command.drain_member:type_name -> muster.cluster.v1.DrainMember
+	8,  // 6: muster.cluster.v1.Command.begin_removal:type_name -> muster.cluster.v1.BeginRemoval
+	26, // 7: muster.cluster.v1.Command.close_routes:type_name -> muster.cluster.v1.CloseRoutes
+	9,  // 8: muster.cluster.v1.Command.create_token:type_name -> muster.cluster.v1.CreateToken
+	10, // 9: muster.cluster.v1.Command.bind_token:type_name -> muster.cluster.v1.BindToken
+	11, // 10: muster.cluster.v1.Command.revoke_token:type_name -> muster.cluster.v1.RevokeToken
+	12, // 11: muster.cluster.v1.Command.rotate_ca:type_name -> muster.cluster.v1.RotateCA
+	13, // 12: muster.cluster.v1.Command.retire_ca:type_name -> muster.cluster.v1.RetireCA
+	14, // 13: muster.cluster.v1.Command.issue_certificate:type_name -> muster.cluster.v1.IssueCertificate
+	15, // 14: muster.cluster.v1.Command.revoke_certificate:type_name -> muster.cluster.v1.RevokeCertificate
+	16, // 15: muster.cluster.v1.Command.put_ring:type_name -> muster.cluster.v1.PutRing
+	17, // 16: muster.cluster.v1.Command.delete_ring:type_name -> muster.cluster.v1.DeleteRing
+	20, // 17: muster.cluster.v1.Command.move_slots:type_name -> muster.cluster.v1.MoveSlots
+	25, // 18: muster.cluster.v1.Command.close_epochs:type_name -> muster.cluster.v1.CloseEpochs
+	28, // 19: muster.cluster.v1.Command.expire:type_name -> muster.cluster.v1.Expire
+	37, // 20: muster.cluster.v1.Command.set_custodians:type_name -> muster.cluster.v1.SetCustodians
+	38, // 21: muster.cluster.v1.Command.empty_store:type_name -> muster.cluster.v1.EmptyStore
+	29, // 22: muster.cluster.v1.Command.put_tenant:type_name -> muster.cluster.v1.PutTenant
+	30, // 23: muster.cluster.v1.Command.delete_tenant:type_name -> muster.cluster.v1.DeleteTenant
+	34, // 24: muster.cluster.v1.Command.create_tenant_token:type_name -> muster.cluster.v1.CreateTenantToken
+	35, // 25: muster.cluster.v1.Command.revoke_tenant_token:type_name -> muster.cluster.v1.RevokeTenantToken
+	36, // 26: muster.cluster.v1.Command.put_settings:type_name -> muster.cluster.v1.PutSettings
+	39, // 27: muster.cluster.v1.Command.restore_state:type_name -> muster.cluster.v1.RestoreState
+	42, // 28: muster.cluster.v1.Command.recover_cluster:type_name -> muster.cluster.v1.RecoverCluster
+	44, // 29: muster.cluster.v1.Command.report_former_state:type_name -> muster.cluster.v1.ReportFormerState
+	43, // 30: muster.cluster.v1.Command.refound_cluster:type_name -> muster.cluster.v1.RefoundCluster
+	46, // 31: muster.cluster.v1.Command.check_state:type_name -> muster.cluster.v1.CheckState
+	47, // 32: muster.cluster.v1.Command.raise_version:type_name -> muster.cluster.v1.RaiseVersion
+	21, // 33: muster.cluster.v1.Command.rebalance_ring:type_name -> muster.cluster.v1.RebalanceRing
+	22, // 34: muster.cluster.v1.Command.begin_move:type_name -> muster.cluster.v1.BeginMove
+	23, // 35: muster.cluster.v1.Command.end_move:type_name -> muster.cluster.v1.EndMove
+	18, // 36: muster.cluster.v1.Command.move_tenant:type_name -> muster.cluster.v1.MoveTenant
+	19, // 37: muster.cluster.v1.Command.put_rings:type_name -> muster.cluster.v1.PutRings
+	50, // 38: muster.cluster.v1.Command.accept_late:type_name -> muster.cluster.v1.AcceptLate
+	31, // 39: muster.cluster.v1.Command.undelete_tenant:type_name -> muster.cluster.v1.UndeleteTenant
+	32, // 40: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
+	33, // 41: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
+	48, // 42: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
+	53, // 43: muster.cluster.v1.Command.confirm_fsync:type_name -> muster.cluster.v1.ConfirmFsync
+	51, // 44: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
+	61, // 45: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
+	52, // 46: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
+	58, // 47: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
+	56, // 48: muster.cluster.v1.Command.record_uploads:type_name -> muster.cluster.v1.RecordUploads
+	54, // 49: muster.cluster.v1.Command.delete_series:type_name -> muster.cluster.v1.DeleteSeries
+	55, // 50: muster.cluster.v1.Command.change_deletion:type_name -> muster.cluster.v1.ChangeDeletion
+	63, // 51: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	64, // 52: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	65, // 53: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	63, // 54: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	65, // 55: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	66, // 56: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	67, // 57: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	24, // 58: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	40, // 59: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	24, // 60: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	68, // 61: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	27, // 62: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	69, // 63: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	70, // 64: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	71, // 65: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	72, // 66: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	64, // 67: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	64, // 68: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	40, // 69: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	41, // 70: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	65, // 71: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	16, // 72: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	69, // 73: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	70, // 74: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	72, // 75: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	63, // 76: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	65, // 77: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	73, // 78: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
+	73, // 79: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
+	45, // 80: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
+	74, // 81: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
+	49, // 82: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	75, // 83: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	76, // 84: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	60, // 85: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	77, // 86: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
+	0,  // 87: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
+	78, // 88: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
+	57, // 89: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
+	79, // 90: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
+	59, // 91: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	80, // 92: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	62, // 93: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	94, // [94:94] is the sub-list for method output_type
+	94, // [94:94] is the sub-list for method input_type
+	94, // [94:94] is the sub-list for extension type_name
+	94, // [94:94] is the sub-list for extension extendee
+	0,  // [0:94] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -5193,6 +5450,8 @@ func file_clusterpb_command_proto_init() {
 		(*Command_FitShards)(nil),
 		(*Command_DropBlocks)(nil),
 		(*Command_RecordUploads)(nil),
+		(*Command_DeleteSeries)(nil),
+		(*Command_ChangeDeletion)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -5201,13 +5460,14 @@ func file_clusterpb_command_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   60,
+			NumEnums:      1,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_clusterpb_command_proto_goTypes,
 		DependencyIndexes: file_clusterpb_command_proto_depIdxs,
+		EnumInfos:         file_clusterpb_command_proto_enumTypes,
 		MessageInfos:      file_clusterpb_command_proto_msgTypes,
 	}.Build()
 	File_clusterpb_command_proto = out.File

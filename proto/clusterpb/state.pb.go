@@ -489,6 +489,58 @@ func (TokenRole) EnumDescriptor() ([]byte, []int) {
 	return file_clusterpb_state_proto_rawDescGZIP(), []int{8}
 }
 
+type SeriesMatcher_Type int32
+
+const (
+	SeriesMatcher_EQ  SeriesMatcher_Type = 0
+	SeriesMatcher_NEQ SeriesMatcher_Type = 1
+	SeriesMatcher_RE  SeriesMatcher_Type = 2
+	SeriesMatcher_NRE SeriesMatcher_Type = 3
+)
+
+// Enum value maps for SeriesMatcher_Type.
+var (
+	SeriesMatcher_Type_name = map[int32]string{
+		0: "EQ",
+		1: "NEQ",
+		2: "RE",
+		3: "NRE",
+	}
+	SeriesMatcher_Type_value = map[string]int32{
+		"EQ":  0,
+		"NEQ": 1,
+		"RE":  2,
+		"NRE": 3,
+	}
+)
+
+func (x SeriesMatcher_Type) Enum() *SeriesMatcher_Type {
+	p := new(SeriesMatcher_Type)
+	*p = x
+	return p
+}
+
+func (x SeriesMatcher_Type) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SeriesMatcher_Type) Descriptor() protoreflect.EnumDescriptor {
+	return file_clusterpb_state_proto_enumTypes[9].Descriptor()
+}
+
+func (SeriesMatcher_Type) Type() protoreflect.EnumType {
+	return &file_clusterpb_state_proto_enumTypes[9]
+}
+
+func (x SeriesMatcher_Type) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SeriesMatcher_Type.Descriptor instead.
+func (SeriesMatcher_Type) EnumDescriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{13, 0}
+}
+
 // Member is a node of the cluster, identified by name and incarnation.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1660,7 +1712,9 @@ type Tenant struct {
 	// The periods in which the tenant had wider windows than the defaults. Requires cluster version 6.
 	Windows []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
 	// Sorted and disjoint. Requires cluster version 6.
-	BucketLosses  []*BucketLoss `protobuf:"bytes,121,rep,name=bucket_losses,json=bucketLosses,proto3" json:"bucket_losses,omitempty"`
+	BucketLosses []*BucketLoss `protobuf:"bytes,121,rep,name=bucket_losses,json=bucketLosses,proto3" json:"bucket_losses,omitempty"`
+	// Omitted until series are deleted. Requires cluster version 6.
+	Deletions     *SeriesDeletions `protobuf:"bytes,122,opt,name=deletions,proto3" json:"deletions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1856,6 +1910,306 @@ func (x *Tenant) GetBucketLosses() []*BucketLoss {
 	return nil
 }
 
+func (x *Tenant) GetDeletions() *SeriesDeletions {
+	if x != nil {
+		return x.Deletions
+	}
+	return nil
+}
+
+// SeriesDeletions holds the records that hide some of a tenant's samples.
+type SeriesDeletions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In ascending order of ID.
+	Records []*SeriesDeletion `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// Revision at which a record was last added or removed.
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The highest such revision that a node has reported after a cluster recovery.
+	Reported      uint64 `protobuf:"varint,3,opt,name=reported,proto3" json:"reported,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeriesDeletions) Reset() {
+	*x = SeriesDeletions{}
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesDeletions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesDeletions) ProtoMessage() {}
+
+func (x *SeriesDeletions) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesDeletions.ProtoReflect.Descriptor instead.
+func (*SeriesDeletions) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SeriesDeletions) GetRecords() []*SeriesDeletion {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *SeriesDeletions) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SeriesDeletions) GetReported() uint64 {
+	if x != nil {
+		return x.Reported
+	}
+	return 0
+}
+
+// SeriesDeletion selects deleted samples. Times are Unix milliseconds.
+type SeriesDeletion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Revision at which the record was created.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// A series must match one of the selectors.
+	Selectors []*SeriesSelector `protobuf:"bytes,2,rep,name=selectors,proto3" json:"selectors,omitempty"`
+	// Inclusive bounds of the timestamps.
+	StartMs   int64  `protobuf:"varint,3,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	EndMs     int64  `protobuf:"varint,4,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	CreatedMs int64  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	CreatedBy string `protobuf:"bytes,6,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	// When the deletion becomes or became final.
+	FinalMs int64 `protobuf:"varint,7,opt,name=final_ms,json=finalMs,proto3" json:"final_ms,omitempty"`
+	// Revision at which it became final; 0 while it can be undone.
+	Final uint64 `protobuf:"varint,8,opt,name=final,proto3" json:"final,omitempty"`
+	// When the samples were found to be erased on all members and in the bucket; 0 until then.
+	NodesErasedMs  int64 `protobuf:"varint,9,opt,name=nodes_erased_ms,json=nodesErasedMs,proto3" json:"nodes_erased_ms,omitempty"`
+	BucketErasedMs int64 `protobuf:"varint,10,opt,name=bucket_erased_ms,json=bucketErasedMs,proto3" json:"bucket_erased_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *SeriesDeletion) Reset() {
+	*x = SeriesDeletion{}
+	mi := &file_clusterpb_state_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesDeletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesDeletion) ProtoMessage() {}
+
+func (x *SeriesDeletion) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesDeletion.ProtoReflect.Descriptor instead.
+func (*SeriesDeletion) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SeriesDeletion) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *SeriesDeletion) GetSelectors() []*SeriesSelector {
+	if x != nil {
+		return x.Selectors
+	}
+	return nil
+}
+
+func (x *SeriesDeletion) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *SeriesDeletion) GetEndMs() int64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
+func (x *SeriesDeletion) GetCreatedMs() int64 {
+	if x != nil {
+		return x.CreatedMs
+	}
+	return 0
+}
+
+func (x *SeriesDeletion) GetCreatedBy() string {
+	if x != nil {
+		return x.CreatedBy
+	}
+	return ""
+}
+
+func (x *SeriesDeletion) GetFinalMs() int64 {
+	if x != nil {
+		return x.FinalMs
+	}
+	return 0
+}
+
+func (x *SeriesDeletion) GetFinal() uint64 {
+	if x != nil {
+		return x.Final
+	}
+	return 0
+}
+
+func (x *SeriesDeletion) GetNodesErasedMs() int64 {
+	if x != nil {
+		return x.NodesErasedMs
+	}
+	return 0
+}
+
+func (x *SeriesDeletion) GetBucketErasedMs() int64 {
+	if x != nil {
+		return x.BucketErasedMs
+	}
+	return 0
+}
+
+// SeriesSelector is a parsed selector, so that its meaning does not depend on the PromQL parser.
+type SeriesSelector struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Matchers      []*SeriesMatcher       `protobuf:"bytes,1,rep,name=matchers,proto3" json:"matchers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeriesSelector) Reset() {
+	*x = SeriesSelector{}
+	mi := &file_clusterpb_state_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesSelector) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesSelector) ProtoMessage() {}
+
+func (x *SeriesSelector) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesSelector.ProtoReflect.Descriptor instead.
+func (*SeriesSelector) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SeriesSelector) GetMatchers() []*SeriesMatcher {
+	if x != nil {
+		return x.Matchers
+	}
+	return nil
+}
+
+// SeriesMatcher is a label matcher. Its types have the values of Prometheus' labels.MatchType.
+type SeriesMatcher struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Type          SeriesMatcher_Type     `protobuf:"varint,1,opt,name=type,proto3,enum=muster.cluster.v1.SeriesMatcher_Type" json:"type,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Value         string                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeriesMatcher) Reset() {
+	*x = SeriesMatcher{}
+	mi := &file_clusterpb_state_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeriesMatcher) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeriesMatcher) ProtoMessage() {}
+
+func (x *SeriesMatcher) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeriesMatcher.ProtoReflect.Descriptor instead.
+func (*SeriesMatcher) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *SeriesMatcher) GetType() SeriesMatcher_Type {
+	if x != nil {
+		return x.Type
+	}
+	return SeriesMatcher_EQ
+}
+
+func (x *SeriesMatcher) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SeriesMatcher) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
 // BucketLoss is an inclusive range of timestamps, in Unix milliseconds, in which samples may have been
 // destroyed before their upload.
 type BucketLoss struct {
@@ -1868,7 +2222,7 @@ type BucketLoss struct {
 
 func (x *BucketLoss) Reset() {
 	*x = BucketLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +2234,7 @@ func (x *BucketLoss) String() string {
 func (*BucketLoss) ProtoMessage() {}
 
 func (x *BucketLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +2247,7 @@ func (x *BucketLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketLoss.ProtoReflect.Descriptor instead.
 func (*BucketLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BucketLoss) GetBeginMs() int64 {
@@ -1922,7 +2276,7 @@ type UploadProgress struct {
 
 func (x *UploadProgress) Reset() {
 	*x = UploadProgress{}
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1934,7 +2288,7 @@ func (x *UploadProgress) String() string {
 func (*UploadProgress) ProtoMessage() {}
 
 func (x *UploadProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1947,7 +2301,7 @@ func (x *UploadProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UploadProgress.ProtoReflect.Descriptor instead.
 func (*UploadProgress) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UploadProgress) GetWrittenMs() int64 {
@@ -1982,7 +2336,7 @@ type WindowPeriod struct {
 
 func (x *WindowPeriod) Reset() {
 	*x = WindowPeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1994,7 +2348,7 @@ func (x *WindowPeriod) String() string {
 func (*WindowPeriod) ProtoMessage() {}
 
 func (x *WindowPeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2007,7 +2361,7 @@ func (x *WindowPeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowPeriod.ProtoReflect.Descriptor instead.
 func (*WindowPeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WindowPeriod) GetPastMs() int64 {
@@ -2061,7 +2415,7 @@ type Drops struct {
 
 func (x *Drops) Reset() {
 	*x = Drops{}
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2073,7 +2427,7 @@ func (x *Drops) String() string {
 func (*Drops) ProtoMessage() {}
 
 func (x *Drops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2086,7 +2440,7 @@ func (x *Drops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drops.ProtoReflect.Descriptor instead.
 func (*Drops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Drops) GetBeforeMs() int64 {
@@ -2124,7 +2478,7 @@ type FormerRetention struct {
 
 func (x *FormerRetention) Reset() {
 	*x = FormerRetention{}
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2136,7 +2490,7 @@ func (x *FormerRetention) String() string {
 func (*FormerRetention) ProtoMessage() {}
 
 func (x *FormerRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2149,7 +2503,7 @@ func (x *FormerRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerRetention.ProtoReflect.Descriptor instead.
 func (*FormerRetention) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FormerRetention) GetRetentionMs() int64 {
@@ -2189,7 +2543,7 @@ type SenderGroup struct {
 
 func (x *SenderGroup) Reset() {
 	*x = SenderGroup{}
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2555,7 @@ func (x *SenderGroup) String() string {
 func (*SenderGroup) ProtoMessage() {}
 
 func (x *SenderGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2568,7 @@ func (x *SenderGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SenderGroup.ProtoReflect.Descriptor instead.
 func (*SenderGroup) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SenderGroup) GetName() string {
@@ -2293,7 +2647,7 @@ type TenantSpec struct {
 
 func (x *TenantSpec) Reset() {
 	*x = TenantSpec{}
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2305,7 +2659,7 @@ func (x *TenantSpec) String() string {
 func (*TenantSpec) ProtoMessage() {}
 
 func (x *TenantSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2318,7 +2672,7 @@ func (x *TenantSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSpec.ProtoReflect.Descriptor instead.
 func (*TenantSpec) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TenantSpec) GetRetentionMs() int64 {
@@ -2419,7 +2773,7 @@ type Fsync struct {
 
 func (x *Fsync) Reset() {
 	*x = Fsync{}
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2431,7 +2785,7 @@ func (x *Fsync) String() string {
 func (*Fsync) ProtoMessage() {}
 
 func (x *Fsync) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2444,7 +2798,7 @@ func (x *Fsync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fsync.ProtoReflect.Descriptor instead.
 func (*Fsync) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Fsync) GetRevision() uint64 {
@@ -2479,7 +2833,7 @@ type OTLPOptions struct {
 
 func (x *OTLPOptions) Reset() {
 	*x = OTLPOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2845,7 @@ func (x *OTLPOptions) String() string {
 func (*OTLPOptions) ProtoMessage() {}
 
 func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2858,7 @@ func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OTLPOptions.ProtoReflect.Descriptor instead.
 func (*OTLPOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
@@ -2530,7 +2884,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2542,7 +2896,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2555,7 +2909,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -2605,7 +2959,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2971,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2984,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -2651,7 +3005,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2663,7 +3017,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2676,7 +3030,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -2702,7 +3056,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +3068,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +3081,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -2799,7 +3153,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +3165,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +3178,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -2925,7 +3279,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3291,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3304,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -3026,7 +3380,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3392,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3405,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TenantToken) GetId() string {
@@ -3115,7 +3469,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3127,7 +3481,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3140,7 +3494,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -3218,7 +3572,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3584,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3243,7 +3597,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Purge) GetTenant() string {
@@ -3314,7 +3668,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3680,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3693,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -3390,7 +3744,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3402,7 +3756,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3415,7 +3769,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -3590,7 +3944,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3602,7 +3956,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3615,7 +3969,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Token) GetId() string {
@@ -3706,7 +4060,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3718,7 +4072,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3731,7 +4085,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TokenUse) GetName() string {
@@ -3767,7 +4121,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +4133,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +4146,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -3863,7 +4217,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3875,7 +4229,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3888,7 +4242,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FieldChange) GetField() string {
@@ -3932,7 +4286,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4298,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4311,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Request) GetId() []byte {
@@ -4062,7 +4416,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4074,7 +4428,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4087,7 +4441,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Cluster) GetName() string {
@@ -4228,7 +4582,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4240,7 +4594,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4253,7 +4607,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -4292,7 +4646,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4304,7 +4658,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4317,7 +4671,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -4383,7 +4737,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4395,7 +4749,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4408,7 +4762,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -4454,7 +4808,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4466,7 +4820,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4479,7 +4833,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -4545,7 +4899,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4557,7 +4911,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4570,7 +4924,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -4605,7 +4959,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4617,7 +4971,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4630,7 +4984,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LostTenant) GetId() string {
@@ -4661,7 +5015,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +5027,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +5040,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -4734,7 +5088,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4746,7 +5100,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4759,7 +5113,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -4852,7 +5206,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4864,7 +5218,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4877,7 +5231,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -5112,7 +5466,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5124,7 +5478,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5137,7 +5491,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5165,7 +5519,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5177,7 +5531,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5190,7 +5544,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -5327,7 +5681,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06others\x18\v \x03(\rR\x06others\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc0\b\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x82\t\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -5357,7 +5711,37 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
 	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\x129\n" +
 	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\x12B\n" +
-	"\rbucket_losses\x18y \x03(\v2\x1d.muster.cluster.v1.BucketLossR\fbucketLosses\">\n" +
+	"\rbucket_losses\x18y \x03(\v2\x1d.muster.cluster.v1.BucketLossR\fbucketLosses\x12@\n" +
+	"\tdeletions\x18z \x01(\v2\".muster.cluster.v1.SeriesDeletionsR\tdeletions\"\x86\x01\n" +
+	"\x0fSeriesDeletions\x12;\n" +
+	"\arecords\x18\x01 \x03(\v2!.muster.cluster.v1.SeriesDeletionR\arecords\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1a\n" +
+	"\breported\x18\x03 \x01(\x04R\breported\"\xd4\x02\n" +
+	"\x0eSeriesDeletion\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12?\n" +
+	"\tselectors\x18\x02 \x03(\v2!.muster.cluster.v1.SeriesSelectorR\tselectors\x12\x19\n" +
+	"\bstart_ms\x18\x03 \x01(\x03R\astartMs\x12\x15\n" +
+	"\x06end_ms\x18\x04 \x01(\x03R\x05endMs\x12\x1d\n" +
+	"\n" +
+	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12\x1d\n" +
+	"\n" +
+	"created_by\x18\x06 \x01(\tR\tcreatedBy\x12\x19\n" +
+	"\bfinal_ms\x18\a \x01(\x03R\afinalMs\x12\x14\n" +
+	"\x05final\x18\b \x01(\x04R\x05final\x12&\n" +
+	"\x0fnodes_erased_ms\x18\t \x01(\x03R\rnodesErasedMs\x12(\n" +
+	"\x10bucket_erased_ms\x18\n" +
+	" \x01(\x03R\x0ebucketErasedMs\"N\n" +
+	"\x0eSeriesSelector\x12<\n" +
+	"\bmatchers\x18\x01 \x03(\v2 .muster.cluster.v1.SeriesMatcherR\bmatchers\"\x9e\x01\n" +
+	"\rSeriesMatcher\x129\n" +
+	"\x04type\x18\x01 \x01(\x0e2%.muster.cluster.v1.SeriesMatcher.TypeR\x04type\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\tR\x05value\"(\n" +
+	"\x04Type\x12\x06\n" +
+	"\x02EQ\x10\x00\x12\a\n" +
+	"\x03NEQ\x10\x01\x12\x06\n" +
+	"\x02RE\x10\x02\x12\a\n" +
+	"\x03NRE\x10\x03\">\n" +
 	"\n" +
 	"BucketLoss\x12\x19\n" +
 	"\bbegin_ms\x18\x01 \x01(\x03R\abeginMs\x12\x15\n" +
@@ -5741,8 +6125,8 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 	return file_clusterpb_state_proto_rawDescData
 }
 
-var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -5753,122 +6137,132 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(TokenAccess)(0),          // 6: muster.cluster.v1.TokenAccess
 	(TenantAuth)(0),           // 7: muster.cluster.v1.TenantAuth
 	(TokenRole)(0),            // 8: muster.cluster.v1.TokenRole
-	(*Member)(nil),            // 9: muster.cluster.v1.Member
-	(*Departure)(nil),         // 10: muster.cluster.v1.Departure
-	(*RemovedMember)(nil),     // 11: muster.cluster.v1.RemovedMember
-	(*Store)(nil),             // 12: muster.cluster.v1.Store
-	(*Ring)(nil),              // 13: muster.cluster.v1.Ring
-	(*Move)(nil),              // 14: muster.cluster.v1.Move
-	(*Table)(nil),             // 15: muster.cluster.v1.Table
-	(*Epoch)(nil),             // 16: muster.cluster.v1.Epoch
-	(*Target)(nil),            // 17: muster.cluster.v1.Target
-	(*Tenant)(nil),            // 18: muster.cluster.v1.Tenant
-	(*BucketLoss)(nil),        // 19: muster.cluster.v1.BucketLoss
-	(*UploadProgress)(nil),    // 20: muster.cluster.v1.UploadProgress
-	(*WindowPeriod)(nil),      // 21: muster.cluster.v1.WindowPeriod
-	(*Drops)(nil),             // 22: muster.cluster.v1.Drops
-	(*FormerRetention)(nil),   // 23: muster.cluster.v1.FormerRetention
-	(*SenderGroup)(nil),       // 24: muster.cluster.v1.SenderGroup
-	(*TenantSpec)(nil),        // 25: muster.cluster.v1.TenantSpec
-	(*Fsync)(nil),             // 26: muster.cluster.v1.Fsync
-	(*OTLPOptions)(nil),       // 27: muster.cluster.v1.OTLPOptions
-	(*HAOptions)(nil),         // 28: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 29: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 30: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 31: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 32: muster.cluster.v1.Limits
-	(*Route)(nil),             // 33: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 34: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 35: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 36: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 37: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 38: muster.cluster.v1.Settings
-	(*Token)(nil),             // 39: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 40: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 41: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 42: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 43: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 44: muster.cluster.v1.Cluster
-	(*RetentionRaise)(nil),    // 45: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 46: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 47: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 48: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),       // 49: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),        // 50: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),        // 51: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 52: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 53: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 54: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 55: muster.cluster.v1.SnapshotFooter
+	(SeriesMatcher_Type)(0),   // 9: muster.cluster.v1.SeriesMatcher.Type
+	(*Member)(nil),            // 10: muster.cluster.v1.Member
+	(*Departure)(nil),         // 11: muster.cluster.v1.Departure
+	(*RemovedMember)(nil),     // 12: muster.cluster.v1.RemovedMember
+	(*Store)(nil),             // 13: muster.cluster.v1.Store
+	(*Ring)(nil),              // 14: muster.cluster.v1.Ring
+	(*Move)(nil),              // 15: muster.cluster.v1.Move
+	(*Table)(nil),             // 16: muster.cluster.v1.Table
+	(*Epoch)(nil),             // 17: muster.cluster.v1.Epoch
+	(*Target)(nil),            // 18: muster.cluster.v1.Target
+	(*Tenant)(nil),            // 19: muster.cluster.v1.Tenant
+	(*SeriesDeletions)(nil),   // 20: muster.cluster.v1.SeriesDeletions
+	(*SeriesDeletion)(nil),    // 21: muster.cluster.v1.SeriesDeletion
+	(*SeriesSelector)(nil),    // 22: muster.cluster.v1.SeriesSelector
+	(*SeriesMatcher)(nil),     // 23: muster.cluster.v1.SeriesMatcher
+	(*BucketLoss)(nil),        // 24: muster.cluster.v1.BucketLoss
+	(*UploadProgress)(nil),    // 25: muster.cluster.v1.UploadProgress
+	(*WindowPeriod)(nil),      // 26: muster.cluster.v1.WindowPeriod
+	(*Drops)(nil),             // 27: muster.cluster.v1.Drops
+	(*FormerRetention)(nil),   // 28: muster.cluster.v1.FormerRetention
+	(*SenderGroup)(nil),       // 29: muster.cluster.v1.SenderGroup
+	(*TenantSpec)(nil),        // 30: muster.cluster.v1.TenantSpec
+	(*Fsync)(nil),             // 31: muster.cluster.v1.Fsync
+	(*OTLPOptions)(nil),       // 32: muster.cluster.v1.OTLPOptions
+	(*HAOptions)(nil),         // 33: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 34: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 35: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 36: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 37: muster.cluster.v1.Limits
+	(*Route)(nil),             // 38: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 39: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 40: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 41: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 42: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 43: muster.cluster.v1.Settings
+	(*Token)(nil),             // 44: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 45: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 46: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 47: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 48: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 49: muster.cluster.v1.Cluster
+	(*RetentionRaise)(nil),    // 50: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 51: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 52: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 53: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),       // 54: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),        // 55: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),        // 56: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 57: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 58: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 59: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 60: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
-	10, // 1: muster.cluster.v1.Member.departure:type_name -> muster.cluster.v1.Departure
+	11, // 1: muster.cluster.v1.Member.departure:type_name -> muster.cluster.v1.Departure
 	2,  // 2: muster.cluster.v1.Ring.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	15, // 3: muster.cluster.v1.Ring.table:type_name -> muster.cluster.v1.Table
-	14, // 4: muster.cluster.v1.Ring.move:type_name -> muster.cluster.v1.Move
+	16, // 3: muster.cluster.v1.Ring.table:type_name -> muster.cluster.v1.Table
+	15, // 4: muster.cluster.v1.Ring.move:type_name -> muster.cluster.v1.Move
 	1,  // 5: muster.cluster.v1.Move.cause:type_name -> muster.cluster.v1.MoveCause
-	16, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
-	17, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
+	17, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
+	18, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
-	25, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	33, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	33, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	34, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	22, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
-	26, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
-	24, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
-	23, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	23, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	21, // 18: muster.cluster.v1.Tenant.windows:type_name -> muster.cluster.v1.WindowPeriod
-	19, // 19: muster.cluster.v1.Tenant.bucket_losses:type_name -> muster.cluster.v1.BucketLoss
-	3,  // 20: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	32, // 21: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	30, // 22: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	5,  // 23: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	29, // 24: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	28, // 25: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	27, // 26: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
-	31, // 27: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	6,  // 28: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	18, // 29: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	37, // 30: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 31: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	25, // 32: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	23, // 33: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	23, // 34: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	8,  // 35: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	40, // 36: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	42, // 37: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	48, // 38: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	51, // 39: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	52, // 40: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	47, // 41: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	46, // 42: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	20, // 43: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	45, // 44: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	21, // 45: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	49, // 46: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	50, // 47: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	54, // 48: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	44, // 49: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	38, // 50: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	9,  // 51: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	11, // 52: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	12, // 53: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	13, // 54: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	18, // 55: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	35, // 56: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	39, // 57: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	41, // 58: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	43, // 59: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	55, // 60: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	36, // 61: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	30, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	38, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	38, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	39, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	27, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
+	31, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
+	29, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	28, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	28, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	26, // 18: muster.cluster.v1.Tenant.windows:type_name -> muster.cluster.v1.WindowPeriod
+	24, // 19: muster.cluster.v1.Tenant.bucket_losses:type_name -> muster.cluster.v1.BucketLoss
+	20, // 20: muster.cluster.v1.Tenant.deletions:type_name -> muster.cluster.v1.SeriesDeletions
+	21, // 21: muster.cluster.v1.SeriesDeletions.records:type_name -> muster.cluster.v1.SeriesDeletion
+	22, // 22: muster.cluster.v1.SeriesDeletion.selectors:type_name -> muster.cluster.v1.SeriesSelector
+	23, // 23: muster.cluster.v1.SeriesSelector.matchers:type_name -> muster.cluster.v1.SeriesMatcher
+	9,  // 24: muster.cluster.v1.SeriesMatcher.type:type_name -> muster.cluster.v1.SeriesMatcher.Type
+	3,  // 25: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	37, // 26: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	35, // 27: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 28: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	34, // 29: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	33, // 30: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	32, // 31: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
+	36, // 32: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 33: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	19, // 34: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	42, // 35: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 36: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	30, // 37: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	28, // 38: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	28, // 39: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	8,  // 40: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	45, // 41: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	47, // 42: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	53, // 43: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	56, // 44: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	57, // 45: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	52, // 46: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	51, // 47: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	25, // 48: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
+	50, // 49: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	26, // 50: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	54, // 51: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	55, // 52: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	59, // 53: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	49, // 54: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	43, // 55: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 56: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 57: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 58: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 59: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 60: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	40, // 61: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	44, // 62: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	46, // 63: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	48, // 64: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	60, // 65: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	41, // 66: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	67, // [67:67] is the sub-list for method output_type
+	67, // [67:67] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -5876,13 +6270,13 @@ func file_clusterpb_state_proto_init() {
 	if File_clusterpb_state_proto != nil {
 		return
 	}
-	file_clusterpb_state_proto_msgTypes[16].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[19].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[20].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[22].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[23].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[29].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[44].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[24].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[26].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[27].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[33].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[48].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -5903,8 +6297,8 @@ func file_clusterpb_state_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   47,
+			NumEnums:      10,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -718,9 +718,11 @@ type SelectRequest struct {
 	MarkCopies bool `protobuf:"varint,11,opt,name=mark_copies,json=markCopies,proto3" json:"mark_copies,omitempty"`
 	// With block, requests the label that records written label names (see tsdb/exported). Requires
 	// cluster version 6.
-	ExactNames    bool `protobuf:"varint,12,opt,name=exact_names,json=exactNames,proto3" json:"exact_names,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ExactNames bool `protobuf:"varint,12,opt,name=exact_names,json=exactNames,proto3" json:"exact_names,omitempty"`
+	// The tenant's SeriesDeletions.revision. A member that has not applied it fails the read.
+	DeletionsRevision uint64 `protobuf:"varint,40,opt,name=deletions_revision,json=deletionsRevision,proto3" json:"deletions_revision,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *SelectRequest) Reset() {
@@ -835,6 +837,13 @@ func (x *SelectRequest) GetExactNames() bool {
 		return x.ExactNames
 	}
 	return false
+}
+
+func (x *SelectRequest) GetDeletionsRevision() uint64 {
+	if x != nil {
+		return x.DeletionsRevision
+	}
+	return 0
 }
 
 // Slots is a set of slots of a ring.
@@ -1376,10 +1385,12 @@ type LabelsRequest struct {
 	MaxTime     int64                  `protobuf:"varint,4,opt,name=max_time,json=maxTime,proto3" json:"max_time,omitempty"`
 	Matchers    []*Matcher             `protobuf:"bytes,5,rep,name=matchers,proto3" json:"matchers,omitempty"`
 	// Label name; used only by LabelValues.
-	Name          string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
-	Limit         int64  `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Name  string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
+	Limit int64  `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The tenant's SeriesDeletions.revision. A member that has not applied it fails the read.
+	DeletionsRevision uint64 `protobuf:"varint,40,opt,name=deletions_revision,json=deletionsRevision,proto3" json:"deletions_revision,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *LabelsRequest) Reset() {
@@ -1461,6 +1472,13 @@ func (x *LabelsRequest) GetLimit() int64 {
 	return 0
 }
 
+func (x *LabelsRequest) GetDeletionsRevision() uint64 {
+	if x != nil {
+		return x.DeletionsRevision
+	}
+	return 0
+}
+
 type LabelsResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Values     []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
@@ -1531,9 +1549,11 @@ type ExemplarsRequest struct {
 	MinTime int64 `protobuf:"varint,3,opt,name=min_time,json=minTime,proto3" json:"min_time,omitempty"`
 	MaxTime int64 `protobuf:"varint,4,opt,name=max_time,json=maxTime,proto3" json:"max_time,omitempty"`
 	// A series is included if any selector matches it.
-	Selectors     []*Selector `protobuf:"bytes,5,rep,name=selectors,proto3" json:"selectors,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Selectors []*Selector `protobuf:"bytes,5,rep,name=selectors,proto3" json:"selectors,omitempty"`
+	// The tenant's SeriesDeletions.revision. A member that has not applied it fails the read.
+	DeletionsRevision uint64 `protobuf:"varint,40,opt,name=deletions_revision,json=deletionsRevision,proto3" json:"deletions_revision,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ExemplarsRequest) Reset() {
@@ -1599,6 +1619,13 @@ func (x *ExemplarsRequest) GetSelectors() []*Selector {
 		return x.Selectors
 	}
 	return nil
+}
+
+func (x *ExemplarsRequest) GetDeletionsRevision() uint64 {
+	if x != nil {
+		return x.DeletionsRevision
+	}
+	return 0
 }
 
 type Selector struct {
@@ -2051,7 +2078,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x02EQ\x10\x00\x12\a\n" +
 	"\x03NEQ\x10\x01\x12\x06\n" +
 	"\x02RE\x10\x02\x12\a\n" +
-	"\x03NRE\x10\x03\"\x86\x03\n" +
+	"\x03NRE\x10\x03\"\xb5\x03\n" +
 	"\rSelectRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -2068,7 +2095,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\vmark_copies\x18\v \x01(\bR\n" +
 	"markCopies\x12\x1f\n" +
 	"\vexact_names\x18\f \x01(\bR\n" +
-	"exactNames\"/\n" +
+	"exactNames\x12-\n" +
+	"\x12deletions_revision\x18( \x01(\x04R\x11deletionsRevision\"/\n" +
 	"\x05Slots\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\rR\x05total\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\fR\x03set\"\x9b\x01\n" +
@@ -2110,7 +2138,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\bsalvaged\x18\x05 \x01(\bR\bsalvaged\x12\x1c\n" +
 	"\trefetched\x18\x06 \x01(\bR\trefetched\x12\x1d\n" +
 	"\n" +
-	"noticed_ms\x18\a \x01(\x03R\tnoticedMs\"\xde\x01\n" +
+	"noticed_ms\x18\a \x01(\x03R\tnoticedMs\"\x8d\x02\n" +
 	"\rLabelsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -2118,7 +2146,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\bmax_time\x18\x04 \x01(\x03R\amaxTime\x123\n" +
 	"\bmatchers\x18\x05 \x03(\v2\x17.muster.peer.v1.MatcherR\bmatchers\x12\x12\n" +
 	"\x04name\x18\x06 \x01(\tR\x04name\x12\x14\n" +
-	"\x05limit\x18\a \x01(\x03R\x05limit\"\x94\x01\n" +
+	"\x05limit\x18\a \x01(\x03R\x05limit\x12-\n" +
+	"\x12deletions_revision\x18( \x01(\x04R\x11deletionsRevision\"\x94\x01\n" +
 	"\x0eLabelsResponse\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12:\n" +
 	"\n" +
@@ -2127,13 +2156,14 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\toldest_ms\x18\n" +
 	" \x01(\x03H\x00R\boldestMs\x88\x01\x01B\f\n" +
 	"\n" +
-	"_oldest_ms\"\xba\x01\n" +
+	"_oldest_ms\"\xe9\x01\n" +
 	"\x10ExemplarsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
 	"\bmin_time\x18\x03 \x01(\x03R\aminTime\x12\x19\n" +
 	"\bmax_time\x18\x04 \x01(\x03R\amaxTime\x126\n" +
-	"\tselectors\x18\x05 \x03(\v2\x18.muster.peer.v1.SelectorR\tselectors\"?\n" +
+	"\tselectors\x18\x05 \x03(\v2\x18.muster.peer.v1.SelectorR\tselectors\x12-\n" +
+	"\x12deletions_revision\x18( \x01(\x04R\x11deletionsRevision\"?\n" +
 	"\bSelector\x123\n" +
 	"\bmatchers\x18\x01 \x03(\v2\x17.muster.peer.v1.MatcherR\bmatchers\"\x88\x01\n" +
 	"\x11ExemplarsResponse\x127\n" +

@@ -68,3 +68,11 @@ func AsCopy(c chunks.Meta) (chunks.Meta, error) {
 	}
 	return Copy.Set(c)
 }
+
+// MarkLike gives an unmarked chunk the mark of another encoded chunk, if that has one.
+func MarkLike(c chunks.Meta, other []byte) (chunks.Meta, error) {
+	if m, outvoted := parseMark(other); m != Original {
+		return m.Set(c, outvoted...)
+	}
+	return c, nil
+}

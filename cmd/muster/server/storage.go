@@ -7,10 +7,12 @@ import (
 
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/ingest/replica"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 // storage adapts the TSDB to the storage interface of the write path, because the packages tsdb and
@@ -74,3 +76,5 @@ func (s storage) AppendMetadata(ctx context.Context, tenant string, incarnation 
 	}
 	return s.db.AppendMetadata(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, families)
 }
+
+func (n *Node) deletions(key tsdb.Key) deleted.Set { return read.DeletionsOf(n.Cluster.State(), key) }

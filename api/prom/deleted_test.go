@@ -1,0 +1,50 @@
+package prom
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+)
+
+func (b *testCluster) deleteSeries(name, value string, from, to time.Duration) {
+	b.ApplyAt(ms(0), &clusterpb.DeleteSeries{
+		Tenant: "a", StartMs: ms(from), EndMs: ms(to), Selectors: []*clusterpb.SeriesSelector{{Matchers: []*clusterpb.SeriesMatcher{{Name: name, Value: value}}}},
+	})
+}
+
+func TestDeletedSeriesAreHiddenInTheBucket(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		g := apitest.NewGateway(t, blockOf("a", ownCluster,
+			seriesAt("job kept", 23*oneDay, 20*oneDay), seriesAt("job partly", 22*oneDay, 21*oneDay),
+			seriesAt("job gone password x", 22*oneDay, 21*oneDay), seriesAt("job renamed exported_tenant_id x", 21*oneDay)))
+		b := gatewayCluster(t, 3, g)
+		b.bucket.record(b.AddTenant("a"), g.Blocks()...)
+		b.deleteSeries("job", "partly", 22*oneDay, 22*oneDay)
+		b.deleteSeries("password", "x", 22*oneDay, 22*oneDay)
+		b.deleteSeries("job", "gone", 21*oneDay, 21*oneDay)
+		b.deleteSeries("tenant_id", "x", 100*oneDay, 0)
+		m := b.members[0]
+		requireValue(t, m, "a", countAll, 3)
+		require.JSONEq(t, `["kept","partly"]`, listed(t, m, "a", "label/job/values", ""))
+		require.JSONEq(t, `["__name__","job"]`, listed(t, m, "a", "labels", ""))
+		require.JSONEq(t, `[{"__name__":"m","job":"kept"},{"__name__":"m","job":"partly"}]`, listed(t, m, "a", "series", "m"))
+		b.Apply(&clusterpb.ChangeDeletion{Tenant: "a", Id: b.State().Revision(), Action: clusterpb.ChangeDeletion_UNDO})
+		requireValue(t, m, "a", countAll, 4)
+	})
+}
+
+func TestADeletionDuringAQueryRepeatsIt(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := gatewayCluster(t, 3, apitest.NewGateway(t))
+		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m"), sample{ms(time.Hour), 1}, sample{ms(time.Minute), 1})
+		b.members[1].hook = sync.OnceFunc(func() { b.deleteSeries("__name__", "m", time.Hour, time.Hour) })
+		requireValue(t, b.members[0], "a", countAll, 1)
+	})
+}

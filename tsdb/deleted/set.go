@@ -1,0 +1,106 @@
+// Package deleted removes the samples that an operator has deleted from chunks, series and label lookups.
+//
+// Queries apply all of a tenant's records. Repairs, uploads and erasure apply only the final records, because
+// an undo would otherwise find replicas missing.
+package deleted
+
+import (
+	"slices"
+
+	"github.com/prometheus/prometheus/model/exemplar"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/muster-metrics/muster/tsdb/vote"
+)
+
+// Record is one selector of a deletion.
+type Record struct {
+	// ID identifies the deletion. Final is the revision at which it became final, or 0 if it can be undone.
+	ID, Final uint64
+	// Matchers apply to the labels as the tenant wrote them.
+	Matchers []*labels.Matcher
+	// MinTime and MaxTime are inclusive, in Unix milliseconds.
+	MinTime, MaxTime int64
+}
+
+// Matches reports whether the record selects a series.
+func (r *Record) Matches(ls labels.Labels) bool {
+	for _, m := range r.Matchers {
+		if !m.Matches(ls.Get(m.Name)) {
+			return false
+		}
+	}
+	return true
+}
+
+// Set holds a tenant's records. It is immutable, and an empty Set costs nothing.
+type Set []Record
+
+func (s Set) without(drop func(Record) bool) Set { return slices.DeleteFunc(slices.Clone(s), drop) }
+
+// Final returns the records that cannot be undone.
+func (s Set) Final() Set { return s.without(func(r Record) bool { return r.Final == 0 }) }
+
+// Overlapping returns the records that include a time in [mint, maxt].
+func (s Set) Overlapping(mint, maxt int64) Set {
+	return s.without(func(r Record) bool { return r.MaxTime < mint || maxt < r.MinTime })
+}
+
+// For returns the records that may select a series that matches ms.
+func (s Set) For(ms []*labels.Matcher) Set {
+	excludes := func(a, b *labels.Matcher) bool { return a.Type == labels.MatchEqual && !b.Matches(a.Value) }
+	return s.without(func(r Record) bool {
+		return slices.ContainsFunc(r.Matchers, func(a *labels.Matcher) bool {
+			return slices.ContainsFunc(ms, func(b *labels.Matcher) bool { return a.Name == b.Name && (excludes(a, b) || excludes(b, a)) })
+		})
+	})
+}
+
+// Times returns the deleted times of a series, or nil.
+func (s Set) Times(ls labels.Labels) (times tombstones.Intervals) {
+	for i := range s {
+		if r := &s[i]; r.Matches(ls) {
+			times = times.Add(tombstones.Interval{Mint: r.MinTime, Maxt: r.MaxTime})
+		}
+	}
+	return times
+}
+
+// Covers reports whether the deleted times include all of [mint, maxt].
+func Covers(times tombstones.Intervals, mint, maxt int64) bool {
+	return tombstones.Interval{Mint: mint, Maxt: maxt}.IsSubrange(times)
+}
+
+// Exemplars removes the deleted exemplars from a result, in place.
+func (s Set) Exemplars(all []exemplar.QueryResult) []exemplar.QueryResult {
+	for i, one := range all {
+		if times := s.Times(one.SeriesLabels); times != nil {
+			all[i].Exemplars = slices.DeleteFunc(one.Exemplars, func(e exemplar.Exemplar) bool { return Covers(times, e.Ts, e.Ts) })
+		}
+	}
+	return slices.DeleteFunc(all, func(one exemplar.QueryResult) bool { return len(one.Exemplars) == 0 })
+}
+
+// AppendKept appends the samples of c outside the deleted times: c itself, nothing, or new chunks with the
+// same vote.Mark.
+func AppendKept(to []chunks.Meta, c chunks.Meta, times tombstones.Intervals) ([]chunks.Meta, error) {
+	switch {
+	case !slices.ContainsFunc(times, func(t tombstones.Interval) bool { return c.OverlapsClosedInterval(t.Mint, t.Maxt) }):
+		return append(to, c), nil
+	case Covers(times, c.MinTime, c.MaxTime):
+		return to, nil
+	}
+	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
+		return &promtsdb.DeletedIterator{Iter: c.Chunk.Iterator(nil), Intervals: times}
+	}}
+	kept, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
+	for i := 0; i < len(kept) && err == nil; i++ {
+		kept[i], err = vote.MarkLike(kept[i], c.Chunk.Bytes())
+	}
+	return append(to, kept...), err
+}
