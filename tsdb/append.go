@@ -69,7 +69,7 @@ func (e *engine) appendRefused(ctx context.Context, refused []deferredSample, re
 // outcomes in out and collects the remaining samples in s.
 func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repeat, replicated bool, out []Outcome) error {
 	p := pass{engine: e, app: e.db.AppenderV2(ctx), known: &e.refs, scratch: s, out: out, replicated: replicated}
-	p.fetched = e.archive.fetched.load()
+	p.fetched, p.deleted = e.archive.fetched.load(), newDeletedFilter(e)
 	p.refs, _ = p.app.(storage.GetRef)
 	e.refs.bound(e.db.Head().NumSeries())
 	p.opts.RejectOutOfOrder = repeat || e.ooo.rejects()
@@ -116,6 +116,7 @@ type pass struct {
 	opts    storage.AOptions
 	scratch *scratch
 	fetched newestSamples
+	deleted deletedFilter
 	out     []Outcome
 	i       int // index of the next sample in the share
 
@@ -141,7 +142,7 @@ func (p *pass) appendSeries(share Share, id seriesID, found storage.SeriesRef) {
 		return
 	}
 	first := p.i
-	if start := share.Start(); start != 0 {
+	if start := share.Start(); start != 0 && !p.deleted.discards(p.raw, start) {
 		ref = p.appendWithStart(share, ref, start)
 	} else {
 		ref = p.floats(share, ref)
@@ -203,6 +204,10 @@ func (p *pass) lookUp() storage.SeriesRef {
 
 // sample appends or defers one sample. It returns the series reference, which may have changed.
 func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.SeriesRef {
+	if p.deleted.discards(p.raw, t) {
+		p.out[p.i] = Stored
+		return ref
+	}
 	bits := v.bits()
 	held := p.scratch.seen.find(ref)
 	if t <= p.fetched.maxt && (held == nil || held.t < t) && p.deferFetched(ref, t, v) {
@@ -378,19 +383,6 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 		}
 	}
 	return append(wait, groups[now:]...), e.commit(app)
-}
-
-// groupByTime groups sorted samples that have the same series and timestamp.
-func groupByTime(sorted []deferredSample) [][]deferredSample {
-	groups := make([][]deferredSample, 0, len(sorted))
-	for from, n := 0, 1; n <= len(sorted); n++ {
-		if n < len(sorted) && sorted[n].t == sorted[from].t && sorted[n].compareSeries(&sorted[from]) == 0 {
-			continue
-		}
-		groups = append(groups, sorted[from:n])
-		from = n
-	}
-	return groups
 }
 
 // appendAbsent appends, out of order, the samples that the TSDB refused and that turned out not to

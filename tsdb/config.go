@@ -80,7 +80,7 @@ type Config struct {
 	// Quota returns a tenant's series limit. It is called for each share that has new series, so it
 	// must be fast. If Quota is nil, there is no limit.
 	Quota func(Key) Quota
-	// Deletions returns a tenant's deleted series. It is called for each read. If it is nil, there are none.
+	// Deletions returns a tenant's deleted series. It is called for each read and write. If it is nil, there are none.
 	Deletions func(Key) deleted.Set
 	// SlotKey returns a tenant's function that maps the xxhash64 of a series' canonical labels to
 	// its ring key. The lowest bits of the key are the slot. By default the key is the hash itself.

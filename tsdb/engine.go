@@ -68,6 +68,8 @@ type engine struct {
 	boundary int64  // number of the newest block time range that was due for compaction at the last check
 	endTurn  func() // releases the node-wide semaphore for writing blocks; nil before the first compaction
 
+	deletedEvictions deletedEvictions
+
 	archive   *archive // older blocks, which are hidden from the TSDB
 	archiving bool     // whether the next block reload archives old blocks
 

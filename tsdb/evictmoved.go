@@ -99,6 +99,12 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 	if e.cfg.Quota(e.key).Series > 0 {
 		e.owner.Load().evicted.add(sel.hashes, e.cfg.Now())
 	}
+	return sel.evict(ctx, e)
+}
+
+// evict runs steps 2 to 5 of evictMoved. The caller holds the cutting mutex.
+func (sel selection) evict(ctx context.Context, e *engine) (Evicted, error) {
+	done := Evicted{Found: len(sel.refs)}
 	// New blocks need disk space, and the WAL is not truncated until the next regular compaction.
 	if err := e.cfg.probeDisk(e.dir, max(e.cfg.MinFree, 0)+2*blockSegment); err != nil {
 		return done, err
@@ -106,7 +112,7 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 	if err := e.cutOutOfOrder(ctx); err != nil {
 		return done, err
 	}
-	err = e.compactSelected(sel)
+	err := e.compactSelected(sel)
 	if errors.Is(err, ErrGivenUp) {
 		return done, err
 	}

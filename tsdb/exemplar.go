@@ -56,7 +56,7 @@ func (e *engine) appendExemplars(ctx context.Context, share ExemplarShare, out [
 	if err := e.exemplars.grow(e, int64(len(out))); err != nil {
 		return err
 	}
-	p := exemplarPass{engine: e, app: e.db.AppenderV2(ctx), out: out}
+	p := exemplarPass{engine: e, app: e.db.AppenderV2(ctx), out: out, deleted: newDeletedFilter(e)}
 	p.refs, _ = p.app.(storage.GetRef)
 	p.sink, _ = p.app.(storage.ExemplarAppenderV2)
 	setAll(out, Failed)
@@ -85,6 +85,8 @@ type exemplarPass struct {
 	out    []Outcome
 	i      int            // index of the next exemplar in the share
 	sent   []sentExemplar // exemplars that have valid labels and belong to known series
+
+	deleted deletedFilter
 }
 
 // sentExemplar is an exemplar together with its position in the share.
@@ -152,6 +154,11 @@ func (p *exemplarPass) collect(share ExemplarShare) (list []sentExemplar) {
 		raw, t, v, ok := share.Exemplar()
 		if !ok {
 			return list
+		}
+		if p.deleted.discards(share.Labels(), t) {
+			p.out[p.i] = Stored
+			p.i++
+			continue
 		}
 		ls := labels.EmptyLabels()
 		if len(raw) > 0 {

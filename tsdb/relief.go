@@ -8,7 +8,7 @@ import (
 )
 
 // Relief compacts heads before they are due, to free memory. It uses the same steps as a scheduled
-// compaction, so a crash loses nothing. Its methods must not be called concurrently.
+// compaction, so a crash loses nothing. Its Compact methods must not be called concurrently.
 type Relief struct{ d *DB }
 
 // Relief returns the accessor for early compactions.

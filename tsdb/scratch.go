@@ -64,6 +64,19 @@ func sortDeferred(s []deferredSample) {
 	})
 }
 
+// groupByTime groups sorted samples that have the same series and timestamp.
+func groupByTime(sorted []deferredSample) [][]deferredSample {
+	groups := make([][]deferredSample, 0, len(sorted))
+	for from, n := 0, 1; n <= len(sorted); n++ {
+		if n < len(sorted) && sorted[n].t == sorted[from].t && sorted[n].compareSeries(&sorted[from]) == 0 {
+			continue
+		}
+		groups = append(groups, sorted[from:n])
+		from = n
+	}
+	return groups
+}
+
 func (s *deferredSample) compareSeries(o *deferredSample) int {
 	if c := cmp.Compare(s.hash, o.hash); c != 0 {
 		return c
