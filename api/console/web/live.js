@@ -13,6 +13,7 @@ class Resource {
   }
 
   watch(notify, every) {
+    clearTimeout(this.forget)
     this.watchers.set(notify, every)
     if (Date.now() - this.state.at > every / 2) this.load()
     else this.schedule()
@@ -57,7 +58,7 @@ export function useLive(path, every = 5000) {
   const resource = path ? kept.get(path) || new Resource(path) : undefined
   if (path) kept.set(path, resource)
   const [, update] = useState()
-  useEffect(() => resource?.watch(update, every), [path, every])
+  useEffect(() => resource?.watch(update, every), [resource, every])
   return { ...(resource?.state || {}), refresh: () => resource?.load() }
 }
 
