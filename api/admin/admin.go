@@ -93,7 +93,9 @@ type Config struct {
 	// TenantSeries returns the active series of the given tenants, and the members that did not
 	// respond. It may be nil.
 	TenantSeries func(ctx context.Context, ids []string) (series map[string]int64, missing []string)
-	Log          *slog.Logger
+	// CountSeries counts the series for the dry run of a deletion. If it is nil, nothing is counted.
+	CountSeries SeriesCounter
+	Log         *slog.Logger
 }
 
 // api holds the dependencies and helpers that all route handlers share.
@@ -179,5 +181,8 @@ func (a *api) noRoute(w http.ResponseWriter, r *http.Request) {
 	}
 	p := notFound("this version has no route %s", shorten(r.URL.Path))
 	p.Next = "GET /api/v1/openapi.json lists all routes"
+	if strings.HasSuffix(r.URL.Path, "/delete_series") {
+		p.Next = "delete series at /api/v1/tenants/TENANT/admin/tsdb/delete_series"
+	}
 	a.fail(w, r, p)
 }

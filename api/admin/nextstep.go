@@ -48,6 +48,12 @@ func commandsFor(path string) (list, one string) {
 		if words[2] == "tokens" && words[3] != "" {
 			return "muster tenant token list " + words[1], "muster tenant token list " + words[1]
 		}
+		if words[2] == "series-deletions" && words[3] != "" {
+			return "muster series deletions", "muster series deletions --tenant " + words[1]
+		}
+		if words[2] == "series-deletions" || words[2] == "admin" {
+			return "muster tenant list", "muster series deletions --tenant " + words[1]
+		}
 		if words[2] == "undelete" {
 			return "muster tenant list --deleted", "muster tenant show " + words[1]
 		}

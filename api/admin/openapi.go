@@ -69,7 +69,7 @@ func checkParameters(pattern string, r *http.Request) error {
 		switch {
 		case known && !slices.Contains(names, name):
 			return bad(shorten(name), "unknown query parameter %q; %s has %s", shorten(name), pattern, queryNames(names))
-		case len(values) > 1:
+		case len(values) > 1 && name != matchParameter:
 			return bad(shorten(name), "%s is given %d times", shorten(name), len(values))
 		}
 	}

@@ -266,6 +266,7 @@ func TestOpenAPIMatchesTheAnswers(t *testing.T) {
 		post(other, "/cluster/join", "/cluster/join", join, 200)
 
 		d.tenantsAndRings(b)
+		d.seriesDeletions(b)
 		d.relabelTrial(b)
 		put("/settings", "/settings", get("/settings", "/settings").text)
 		post(b, "/tokens", "/tokens?dry_run=true", `{"role":"viewer"}`, 200)

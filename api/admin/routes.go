@@ -15,6 +15,7 @@ func (a *api) routes() map[string]http.Handler {
 	maps.Copy(routes, (&lifecycleAPI{a}).routes())
 	maps.Copy(routes, (&ringAPI{a}).routes())
 	maps.Copy(routes, (&tenantAPI{a}).routes())
+	maps.Copy(routes, (&seriesAPI{a}).routes())
 	maps.Copy(routes, (&credentialAPI{a}).routes())
 	maps.Copy(routes, (&reportAPI{a}).routes())
 	return routes
@@ -92,6 +93,21 @@ func (a *tenantAPI) routes() map[string]http.Handler {
 		"GET /api/v1/tenants/{id}/ring":            a.read(a.tenantRing),
 		"PUT /api/v1/tenants/{id}/ring":            a.change(a.putTenantRing),
 		"POST /api/v1/rings":                       a.change(a.putRings),
+	}
+}
+
+// seriesAPI serves the routes for deletions of series.
+type seriesAPI struct{ *api }
+
+func (a *seriesAPI) routes() map[string]http.Handler {
+	return map[string]http.Handler{
+		"POST /api/v1/tenants/{id}/admin/tsdb/delete_series":           a.deleteSeries(http.StatusNoContent),
+		"PUT /api/v1/tenants/{id}/admin/tsdb/delete_series":            a.deleteSeries(http.StatusNoContent),
+		"POST /api/v1/tenants/{id}/series-deletions":                   a.deleteSeries(http.StatusOK),
+		"GET /api/v1/tenants/{id}/series-deletions":                    a.read(a.list),
+		"GET /api/v1/series-deletions":                                 a.read(a.list),
+		"POST /api/v1/tenants/{id}/series-deletions/{deletion}/undo":   a.change(a.undo),
+		"POST /api/v1/tenants/{id}/series-deletions/{deletion}/forget": a.change(a.forget),
 	}
 }
 

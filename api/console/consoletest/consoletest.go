@@ -51,14 +51,16 @@ func (c Cluster) Handler() http.Handler {
 		"GET /api/v1/tenants/{id}/tokens": func(*http.Request) any {
 			return object{"tokens": []object{{"id": "a1b2", "created": ago(48 * time.Hour), "created_by": Hostile, "expires": ""}}}
 		},
-		"GET /api/v1/tenants/{id}/refusals": func(*http.Request) any { return refusals() },
-		"GET /api/v1/usage":                 c.usage,
-		"GET /api/v1/status/tsdb":           func(r *http.Request) any { return c.cardinality(r.FormValue("tenant")) },
-		"GET /api/v1/history":               func(r *http.Request) any { return c.history(r) },
-		"GET /api/v1/blocks":                func(*http.Request) any { return c.blocks() },
-		"GET /api/v1/queries":               func(*http.Request) any { return queries(time.Since(began)) },
-		"DELETE /api/v1/queries/{id}":       func(r *http.Request) any { return object{"id": r.PathValue("id"), "cancelled": true} },
-		"GET /api/v1/senders":               func(r *http.Request) any { return c.senders(r.FormValue("tenant")) },
+		"GET /api/v1/tenants/{id}/refusals":         func(*http.Request) any { return refusals() },
+		"GET /api/v1/tenants/{id}/series-deletions": seriesDeletions,
+		"GET /api/v1/series-deletions":              seriesDeletions,
+		"GET /api/v1/usage":                         c.usage,
+		"GET /api/v1/status/tsdb":                   func(r *http.Request) any { return c.cardinality(r.FormValue("tenant")) },
+		"GET /api/v1/history":                       func(r *http.Request) any { return c.history(r) },
+		"GET /api/v1/blocks":                        func(*http.Request) any { return c.blocks() },
+		"GET /api/v1/queries":                       func(*http.Request) any { return queries(time.Since(began)) },
+		"DELETE /api/v1/queries/{id}":               func(r *http.Request) any { return object{"id": r.PathValue("id"), "cancelled": true} },
+		"GET /api/v1/senders":                       func(r *http.Request) any { return c.senders(r.FormValue("tenant")) },
 		"GET /api/v1/label/{name}/values": func(*http.Request) any {
 			return object{"status": "success", "data": []string{"up", "node_cpu_seconds_total"}}
 		},
@@ -78,6 +80,20 @@ func (c Cluster) Handler() http.Handler {
 		})
 	}
 	return mux
+}
+
+// seriesDeletions returns one deletion in each state.
+func seriesDeletions(r *http.Request) any {
+	var all []object
+	for i, state := range []string{"erased", "erased_on_nodes", "erasing", "pending"} {
+		age := time.Duration(3-i)*24*time.Hour + time.Hour
+		all = append(all, object{
+			"id": 410 + i, "tenant": cmp.Or(r.PathValue("id"), "team-0"), "state": state, "selectors": []string{fmt.Sprintf("{path=%q}", Hostile)},
+			"end": ago(age), "created": ago(age), "created_by": "operator token a1b2", "final": ago(age - 24*time.Hour),
+		})
+	}
+	all[2]["waits_for"] = []string{"n3 is not responding"}
+	return object{"deletions": all}
 }
 
 func ago(d time.Duration) string { return time.Now().Add(-d).UTC().Format(time.RFC3339) }

@@ -92,6 +92,7 @@ func newApp(std stdio) *cli.App {
 			clusterCommand(std),
 			ringCommand(std),
 			tenantCommand(std),
+			seriesCommand(std),
 			tokenCommand(std),
 			certCommand(std),
 			secretCommand(std),

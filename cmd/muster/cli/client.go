@@ -23,6 +23,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
@@ -139,9 +140,10 @@ type request struct {
 	method, path string
 	query        url.Values
 	body         any
-	stream       io.Reader // data to upload instead of a JSON body
-	streamType   string    // media type of stream, unless it is a snapshot
-	ifVersion    *int64    // object version for the If-Match header
+	form         url.Values // parameters to send instead of a JSON body, because proxies log URLs
+	stream       io.Reader  // data to upload instead of a JSON body
+	streamType   string     // media type of stream, unless it is a snapshot
+	ifVersion    *int64     // object version for the If-Match header
 	dryRun       bool
 	tenant       string // value of the tenant header; the node refuses the request if the token is another tenant's
 	id           string // value of the Muster-Request-Id header, which makes retries idempotent; empty if the change cannot be retried safely
@@ -271,6 +273,9 @@ func (cl *client) copy(ctx context.Context, r request, w io.Writer) error {
 
 func (cl *client) build(ctx context.Context, r request) (*http.Request, error) {
 	body := r.stream
+	if r.form != nil {
+		body = strings.NewReader(r.form.Encode())
+	}
 	if r.body != nil {
 		b, err := json.Marshal(r.body)
 		if err != nil {
@@ -296,6 +301,8 @@ func (cl *client) build(ctx context.Context, r request) (*http.Request, error) {
 	switch {
 	case r.stream != nil:
 		req.Header.Set("Content-Type", cmp.Or(r.streamType, "application/vnd.muster.snapshot"))
+	case r.form != nil:
+		req.Header.Set("Content-Type", admin.FormType)
 	case r.body != nil:
 		req.Header.Set("Content-Type", "application/json")
 	}

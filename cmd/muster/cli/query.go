@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -215,7 +216,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		if n >= 1e11 { // assume milliseconds: 1e11 is the year 5138 in seconds, but 1973 in milliseconds
 			n /= 1000
 		}
-		return time.UnixMilli(int64(n * 1000)), nil
+		return time.UnixMilli(int64(math.Round(n * 1000))), nil
 	}
 	for _, form := range []string{time.RFC3339Nano, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly} {
 		if t, err := time.ParseInLocation(form, text, time.Local); err == nil {

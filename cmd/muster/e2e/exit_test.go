@@ -78,6 +78,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 			{"tenant", "create", "b"},
 			{"tenant", "set", "a", "--state", "suspended"},
 			{"tenant", "delete", "a"},
+			{"series", "delete", "--tenant", "a", "m", "--now"},
 			{"tenant", "token", "create", "a"},
 			{"token", "create", "--role", "admin"},
 			{"cert", "issue", "--role", "reader", "r", "--out", b.dir},

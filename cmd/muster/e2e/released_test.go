@@ -79,3 +79,18 @@ func (b *bed) checkOldTokens(e *rollout.Inventory) {
 	})
 	require.Equal(b.t, map[string]float64{"{}": 1}, b.query(0, "-t", "fresh", "count(m)"))
 }
+
+func TestSeriesCommandsNeedClusterVersion6(t *testing.T) {
+	t.Parallel()
+	b := emptyBed(t, 1, func(c *server.Config) { c.BlockDuration, c.Timing.Upgrade = rollout.BlockDuration, time.Hour })
+	_, err := rollout.Unpack(filepath.Join(releasedIn, "373525d.tar.gz"), b.dir)
+	require.NoError(t, err)
+	b.start(0)
+	b.cli(0, "tenant", "create", "new")
+	for _, line := range []string{"delete m", "delete m --dry-run", "undelete 1", "forget 1", "forget 1 --force", "deletions"} {
+		_, msg, code := b.try(0, wordsOf("series "+line+" -t new")...)
+		require.Equal(t, exitConflict, code, "%s: %s", line, msg)
+		require.Contains(t, msg, "needs cluster version 6")
+		require.Contains(t, msg, "upgrade all members")
+	}
+}

@@ -43,3 +43,21 @@ func TestPrometheusAcceptsTheConsolesConfiguration(t *testing.T) {
 	out, err := exec.Command(testkit.Program(t, "promtool"), "check", "config", yamlFile(t, text)).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 }
+
+func TestTheConsoleShowsAndUndoesADeletion(t *testing.T) {
+	t.Parallel()
+	b := newBed(t, 1, 1)
+	b.cli(0, "tenant", "create", "a")
+	b.seriesDelete(0, `{path="<b>x</b>"}`)
+	w := browse(t, openConsole(t, b.nodes[0].cfg.DataDir))
+	w.sees("cluster", "test")
+	w.goTo("tenants")
+	w.sees("deletions", `{path="<b>x</b>"}`)
+	w.goTo("tenants/a")
+	w.sees("settings", "ring")
+	w.sees("deletions", "not yet final")
+	w.click("undo")
+	w.until("the dry run has ended", func() bool { return evaluate[bool](w, `!!document.querySelector('[data-test=confirm]:enabled')`) })
+	w.click("confirm")
+	w.until("the deletion is gone", func() bool { return w.texts("deletions") == "" })
+}

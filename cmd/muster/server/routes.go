@@ -46,6 +46,8 @@ func (n *Node) writeRoutes() http.Handler {
 	for _, path := range prom.TenantQueryPaths() {
 		mux.Handle(path, own)
 	}
+	mux.HandleFunc("/api/v1/admin/tsdb/delete_series", admin.RefuseTenantDeletion)
+	mux.HandleFunc("/api/v1/tenants/{id}/admin/tsdb/delete_series", admin.RefuseTenantDeletion)
 	// HAProxy checks with OPTIONS. POST is left out, so that a misdirected sender gets no 2xx.
 	for _, method := range []string{http.MethodGet, http.MethodOptions} {
 		mux.HandleFunc(method+" /-/healthy", serveHealthy)
@@ -97,6 +99,7 @@ func (n *Node) operatorRoutes() http.Handler {
 		Reports: n.newReports(), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
 		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
 		TenantSeries:     n.usage.Series,
+		CountSeries:      n.prom.CountSeries,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
 		ReadTimeout:      t.Wait, ChangeTimeout: t.Ask + t.Wait,
 	})))

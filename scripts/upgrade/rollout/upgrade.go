@@ -7,6 +7,7 @@
 //	answers.go     runs commands and compares their output
 //	upgrade.go     upgrades the cluster and checks it
 //	shards.go      changes the shards of upgraded tenants
+//	deletion.go    deletes series during and after the upgrade
 //	removal.go     upgrades a cluster while a node is being removed
 //	archive.go     saves a release's data directory for the tests of later releases
 package rollout
@@ -171,6 +172,9 @@ func (u *upgrade) replaceAll(ctx context.Context) error {
 			return fmt.Errorf("upgrade %s: %w", n.Name, err)
 		}
 		u.Say("upgraded %s (%d of %d)", n.Name, i+1, u.Nodes)
+		if i+1 < u.Nodes {
+			u.checkDeletionRefused(ctx, n)
+		}
 	}
 	stop()
 	u.note("nobody")
@@ -319,7 +323,7 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 		return now, err
 	}
 	u.unchanged(ctx, "after the backfill of the adopted blocks")
-	if err := errors.Join(u.checkShards(ctx), u.changeShards(ctx)); err != nil {
+	if err := errors.Join(u.checkShards(ctx), u.changeShards(ctx), u.checkDeletion(ctx)); err != nil {
 		return now, err
 	}
 	u.agree(ctx)

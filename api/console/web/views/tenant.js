@@ -7,6 +7,7 @@ import { ago, bytes, count, exact, percent, plural, shellWord } from '../format.
 import { Bar, Card, Change, Command, Dialog, Failure, Figure, Head, Icon, Loaded, Missing, None, Tag } from '../parts.js'
 import { Graph } from '../graph.js'
 import { to } from '../route.js'
+import { Deletions } from './deletions.js'
 import { inBucket, words } from './tenants.js'
 
 export function Tenant({ id, me }) {
@@ -28,6 +29,7 @@ export function Tenant({ id, me }) {
       </section>
       <${Hour} of=${t.history} />
       <div class="grid even"><${Limits} t=${t} of=${settings} me=${me} /><${Settings} of=${settings} id=${id} /></div>`}<//>
+    <${Deletions} tenant=${id} me=${me} />
     <${Placement} path=${path} />
     <${Refusals} path=${path} />
     <div class="grid"><${TryRelabel} path=${path} of=${settings} id=${id} /><${Tokens} path=${path} id=${id} me=${me} /></div>`

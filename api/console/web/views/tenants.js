@@ -6,12 +6,13 @@ import { withQuery } from '../api.js'
 import { bytes, count, exact, percent, plural } from '../format.js'
 import { Bar, Figure, Head, Loaded, Missing, None, Search, Sortable, Tag } from '../parts.js'
 import { setQuery, to } from '../route.js'
+import { Deletions } from './deletions.js'
 
 const page = 50
 // The highest offset that the API accepts, unless sorting by ID.
 const maxOffset = 1000
 
-export function Tenants({ route }) {
+export function Tenants({ route, me }) {
   const { match = '', sort = 'samples_per_second', offset = 0 } = route.query
   const usage = useLive(withQuery('/usage', { sort, match, offset: +offset || '', limit: page }), 10000)
   const old = useRef() // previous page, shown until the next one has loaded
@@ -43,7 +44,8 @@ export function Tenants({ route }) {
       </table></div>
       ${tenants.length === 0 && html`<${None} icon=${match ? 'search' : 'tenants'} title=${match ? 'No matching tenants' : 'No tenants yet'}>${!match && html`<code>muster tenant create team-a</code> creates one.`}<//>`}
       </section>
-      ${total > page && html`<${Pages} total=${total} offset=${+offset} sort=${sort} />`}`}<//>`
+      ${total > page && html`<${Pages} total=${total} offset=${+offset} sort=${sort} />`}`}<//>
+    <${Deletions} me=${me} />`
 }
 
 /** Returns the note for the bucket size, which explains a missing value. */

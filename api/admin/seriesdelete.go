@@ -1,0 +1,182 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// SeriesCounter returns, for each metric name, the number of a tenant's series that match any selector
+// in an inclusive range of Unix milliseconds. It fails if the result would be incomplete.
+type SeriesCounter func(ctx context.Context, tenant string, selectors [][]*labels.Matcher, mint, maxt int64) (counts map[string]int64, warnings []string, err error)
+
+// DeletedSeries is the response to a deletion of series.
+type DeletedSeries struct {
+	Outcome
+	// ID identifies the deletion. A dry run has none.
+	ID uint64 `json:"id,omitempty"`
+	// Deletion is omitted if this node has not applied the deletion yet, or if it was undone since.
+	Deletion *SeriesDeletion `json:"deletion,omitempty"`
+	// Matched is set for a dry run.
+	Matched *MatchedSeries `json:"matched,omitempty"`
+}
+
+// MatchedSeries counts the series in which a deletion would hide samples.
+type MatchedSeries struct {
+	Series  int64 `json:"series"`
+	Metrics int   `json:"metrics"`
+	// Largest lists up to maxListedMetrics metrics, in descending order of their series.
+	Largest  []MetricSeries `json:"largest"`
+	Warnings []string       `json:"warnings,omitempty"`
+}
+
+// MetricSeries is the number of matching series of one metric.
+type MetricSeries struct {
+	Metric string `json:"metric"`
+	Series int64  `json:"series"`
+}
+
+// maxListedMetrics bounds a dry run's response if a faulty sender gave each series its own name.
+const maxListedMetrics = 10_000
+
+// deleteSeries returns a handler that responds to a deletion with the given status: 200 with a body,
+// or Prometheus' 204. A dry run always has a body. A deletion is one Raft command, so a crash leaves
+// either no record or a whole record, which a retry with the same request ID returns.
+func (a *seriesAPI) deleteSeries(status int) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var id requestKey
+		r, err := withFormInURL(r)
+		if err == nil {
+			id, r, err = readRequest(r)
+		}
+		if err != nil {
+			a.fail(w, r, err)
+			return
+		}
+		w.Header().Set(requestHeader, hex.EncodeToString(id.id))
+		c, selectors, err := parseDeletion(r)
+		if err != nil {
+			a.fail(w, r, err)
+			return
+		}
+		_, dry, answer, err := a.execute(r, id, func(*http.Request) (change, error) {
+			return change{command: &clusterpb.Command{Change: &clusterpb.Command_DeleteSeries{DeleteSeries: c}}}, nil
+		})
+		if err != nil {
+			a.fail(w, r, withRequest(err, id))
+			return
+		}
+		out := DeletedSeries{Outcome: outcomeOf(answer)}
+		w.Header().Set("Muster-Revision", strconv.FormatUint(out.Revision, 10))
+		if dry {
+			a.preview(w, r, out, c, selectors)
+			return
+		}
+		if status == http.StatusNoContent {
+			w.WriteHeader(status)
+			return
+		}
+		out.ID = answer.GetVersion()
+		out.Deletion = a.findDeletion(a.node.State(), c.GetTenant(), out.ID)
+		send(w, status, out)
+	})
+}
+
+// preview responds to a dry run that the control state has accepted.
+func (a *seriesAPI) preview(w http.ResponseWriter, r *http.Request, out DeletedSeries, c *clusterpb.DeleteSeries, selectors [][]*labels.Matcher) {
+	st, now := a.node.State(), a.node.Time().UnixMilli()
+	d := &clusterpb.SeriesDeletion{
+		Selectors: c.GetSelectors(), StartMs: c.GetStartMs(), EndMs: min(c.GetEndMs(), now),
+		CreatedMs: now, CreatedBy: CallerName(r), FinalMs: now + st.DeletionDelay(),
+	}
+	if c.GetNow() || st.DeletionDelay() == 0 {
+		d.Final, d.FinalMs = st.Revision(), now
+	}
+	out.DryRun, out.Deletion = true, seriesDeletionOf(c.GetTenant(), d)
+	if a.cfg.CountSeries != nil {
+		counts, warnings, err := a.cfg.CountSeries(r.Context(), c.GetTenant(), selectors, d.GetStartMs(), d.GetEndMs())
+		if err != nil { // not logged, because a query's error may quote the selectors
+			send(w, http.StatusServiceUnavailable, &problem{
+				Node: a.cfg.Name, Message: "count the matching series: " + err.Error(),
+				Next: "see `muster cluster status`, or count a shorter time range; the deletion itself needs only a leader",
+			})
+			return
+		}
+		out.Matched = matchedSeriesOf(counts, warnings)
+	}
+	send(w, http.StatusOK, out)
+}
+
+func matchedSeriesOf(counts map[string]int64, warnings []string) *MatchedSeries {
+	m := &MatchedSeries{Metrics: len(counts), Largest: make([]MetricSeries, 0, len(counts)), Warnings: warnings}
+	for name, n := range counts {
+		m.Series, m.Largest = m.Series+n, append(m.Largest, MetricSeries{name, n})
+	}
+	slices.SortFunc(m.Largest, func(a, b MetricSeries) int {
+		return cmp.Or(cmp.Compare(b.Series, a.Series), cmp.Compare(a.Metric, b.Metric))
+	})
+	m.Largest = m.Largest[:min(len(m.Largest), maxListedMetrics)]
+	return m
+}
+
+// deletionChange returns the change that applies an action to the deletion in the request's path.
+func deletionChange(r *http.Request, action clusterpb.ChangeDeletion_Action) (change, error) {
+	tenant, text := r.PathValue("id"), r.PathValue("deletion")
+	if !state.ValidTenantID(tenant) {
+		return change{}, badTenant("tenant", tenant)
+	}
+	id, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return change{}, bad("deletion", "invalid deletion ID %q: want a number from `muster series deletions`", shorten(text))
+	}
+	c := &clusterpb.ChangeDeletion{Tenant: tenant, Id: id, Action: action}
+	return change{command: &clusterpb.Command{Change: &clusterpb.Command_ChangeDeletion{ChangeDeletion: c}}}, checkNoEmptyValue(r)
+}
+
+func (a *seriesAPI) undo(r *http.Request) (change, error) {
+	return deletionChange(r, clusterpb.ChangeDeletion_UNDO)
+}
+
+// forget removes the record of an erased deletion or, with `?force=true`, of any final deletion. It
+// also proposes the command for a missing record, so that a retry gets the first response.
+func (a *seriesAPI) forget(r *http.Request) (change, error) {
+	c, err := deletionChange(r, clusterpb.ChangeDeletion_FORGET)
+	if err != nil {
+		return c, err
+	}
+	if force, err := boolParameter(r, "force"); err != nil || force {
+		return c, err
+	}
+	st, err := a.stateFor(r)
+	if err != nil {
+		return c, err
+	}
+	d := a.findDeletion(st, r.PathValue("id"), c.command.GetChangeDeletion().GetId())
+	if d == nil || d.State == DeletionErased {
+		return c, nil
+	}
+	p := refusal(state.Unsafe("deletion", "deletion %d is not erased yet: forgetting it would reveal its remaining samples, and can leave the replicas unequal", d.ID))
+	p.Next = map[string]string{
+		DeletionPending:       "wait until it is erased, or undo it with `muster series undelete`",
+		DeletionErasing:       "wait until `muster series deletions` shows it as erased, or add --force",
+		DeletionErasedOnNodes: "run `muster bucket erase`, or add --force",
+	}[d.State]
+	return c, p
+}
+
+// RefuseTenantDeletion responds to a deletion on the tenants' port with the address of the
+// operators' route. Tenants cannot delete, because every sender holds a tenant's token.
+func RefuseTenantDeletion(w http.ResponseWriter, _ *http.Request) {
+	send(w, http.StatusForbidden, &problem{
+		Message: "only operators can delete series, at /api/v1/tenants/TENANT/admin/tsdb/delete_series on a node's --http.address",
+		Next:    "send the request there with an operator token, or run `muster series delete`",
+	})
+}

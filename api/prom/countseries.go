@@ -1,0 +1,148 @@
+package prom
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/cluster/read"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
+)
+
+// CountSeries returns, for each metric name, the number of series that /api/v1/series would list for a
+// tenant, and that query's warnings. It fails if the result is incomplete. It keeps a hash of each
+// series instead of its labels, so it can count far more series than a query can return.
+func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*labels.Matcher, mint, maxt int64) (map[string]int64, []string, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.limits().Timeout)
+	defer cancel()
+	s, r := scope{tenant: tenant, operator: true}, &http.Request{URL: &url.URL{}, Form: url.Values{}}
+	ctx, listed, done := a.track(ctx, r, s, "series")
+	defer done()
+	var c *seriesCounter
+	out, v, err := a.run(ctx, s, endpoint{handler: func(_ *API, ctx context.Context, q *query, _ *http.Request) (*response, error) {
+		c = &seriesCounter{query: q, seen: map[uint64]struct{}{}, metrics: map[string]*int64{}}
+		for _, t := range q.tenants(nil) {
+			for i := 0; i < len(selectors) && q.Failure() == nil; i++ {
+				c.count(ctx, t, selectors[i], mint, maxt)
+			}
+		}
+		return &response{}, cmp.Or(q.Failure(), ctx.Err())
+	}}, r, listed)
+	if err != nil {
+		return nil, nil, cmp.Or(cancellation(ctx), err)
+	}
+	defer out.close()
+	if len(v.missing) > 0 {
+		return nil, nil, errors.New(incompleteText(v.state, v.silent, v.missing))
+	}
+	counts := make(map[string]int64, len(c.metrics))
+	for name, n := range c.metrics {
+		counts[name] = *n
+	}
+	return counts, v.warnings(), nil
+}
+
+// Memory of a seriesCounter in bytes: per series, and per metric without its name.
+const countedSeriesCost, countedMetricCost = 40, 160
+
+// seriesCounter counts the distinct series of each metric. Two series with the same 64-bit hash count
+// once.
+type seriesCounter struct {
+	query *query
+
+	mu      sync.Mutex
+	seen    map[uint64]struct{}
+	metrics map[string]*int64
+}
+
+// add counts a series. It keeps no reference to ls, which may point into a reused buffer.
+func (c *seriesCounter) add(ls labels.Labels) error {
+	hash := ls.Hash()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, repeated := c.seen[hash]; repeated {
+		return nil
+	}
+	c.seen[hash] = struct{}{}
+	name, size := ls.Get(model.MetricNameLabel), countedSeriesCost
+	if c.metrics[name] == nil {
+		c.metrics[strings.Clone(name)], size = new(int64), size+countedMetricCost+len(name)
+	}
+	*c.metrics[name]++
+	return c.query.charge(int64(size))
+}
+
+// count adds the series that match a selector on the members and in the bucket.
+func (c *seriesCounter) count(ctx context.Context, t *clusterpb.Tenant, ms []*labels.Matcher, mint, maxt int64) {
+	q, req := c.query, &peerpb.SelectRequest{
+		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: mint, MaxTime: maxt,
+		Matchers: read.EncodeMatchers(ms), SkipChunks: true, DeletionsRevision: t.GetDeletions().GetRevision(),
+	}
+	tracked := q.fanOut(ctx, t, mint, maxt, func(node string) (*peerpb.Provenance, error) {
+		if node == q.api.cfg.Self {
+			return c.countLocal(ctx, req, slices.Clone(ms))
+		}
+		return c.countMember(ctx, node, req)
+	})
+	if s, ok := q.bucketSelection(ctx, t, tracked); ok {
+		q.readBucket(ctx, tracked, s, req.Matchers, func(s gateway.Selection) error { return q.api.cfg.Gateway.WalkSeries(ctx, s, c.add) })
+	}
+}
+
+func (c *seriesCounter) countLocal(ctx context.Context, req *peerpb.SelectRequest, ms []*labels.Matcher) (*peerpb.Provenance, error) {
+	cfg, key := c.query.api.cfg, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
+	data, stores, err := cfg.Local.Open(ctx, key, req.MinTime, req.MaxTime)
+	if err != nil {
+		return nil, budget.StatusError(ctx, "read tenant "+req.Tenant, err)
+	}
+	defer cfg.Local.Release(data, key)
+	lookups := c.query.account.Part()
+	defer lookups.Close()
+	set := lookups.Querier(data).Select(ctx, true, read.SelectHints(req), ms...)
+	for set.Next() {
+		if err := cmp.Or(ctx.Err(), c.add(set.At().Labels())); err != nil {
+			return nil, err
+		}
+	}
+	if err := set.Err(); err != nil {
+		return nil, budget.StatusError(ctx, "read tenant "+req.Tenant, err)
+	}
+	return &peerpb.Provenance{Stores: stores, Revision: cfg.State().Revision()}, nil
+}
+
+func (c *seriesCounter) countMember(ctx context.Context, node string, req *peerpb.SelectRequest) (*peerpb.Provenance, error) {
+	addAll := func(all []dedup.Series) (err error) {
+		for i := 0; i < len(all) && err == nil; i++ {
+			err = c.add(all[i].Lset)
+		}
+		return err
+	}
+	d, b := read.Decoder{Period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}, &read.Batch{}
+	err := c.query.api.members.SelectSeries(ctx, node, req, func(resp *read.EncodedResponse) error {
+		b.Encoded = *resp
+		if _, err := d.Decode(b); err != nil {
+			return err
+		}
+		return addAll(b.Series)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if d.Provenance == nil {
+		return nil, read.ErrTruncated
+	}
+	return d.Provenance, addAll(d.Partial)
+}
