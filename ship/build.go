@@ -76,6 +76,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	if busy && !j.forced && !j.overdue || !slices.ContainsFunc(inputs, s.isOwnWaiting) {
 		return false, nil
 	}
+	j.filter = s.filterFor(state.src, j)
 	dir := filepath.Join(s.scratchDir(), j.id.String())
 	defer os.RemoveAll(dir)
 	p, lastTry := pass{checkSpace: s.cfg.CheckSpace}, j.forced || j.failures >= maxMergeFailures
@@ -229,6 +230,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		return p.checkSpace(needed)
 	}}
 	o.Absent, o.AwaitVotes = len(j.absent), len(s.awaitedVoters(j)) > 0
+	o.Deleted = j.filter.times
 	o.Repeat = merge.Repeat{MinTime: j.MinTime, MaxTime: j.MaxTime, Quorum: 1}
 	if s.cfg.Members != nil && slices.ContainsFunc(inputs, func(in input) bool { return in.Shipped }) {
 		o.Repeat.Quorum = s.cfg.Members.Quorum(j.Window)
@@ -295,7 +297,8 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 }
 
 // wholeBlock returns a local block for upload as it is, which needs no disk space. A block with labels
-// that must be renamed or marked is copied instead, using the disk's reserve if necessary.
+// that must be renamed or marked, or with deleted samples or label strings, is copied instead, using the
+// disk's reserve if necessary.
 func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job, in input) (built, error) {
 	b, err := s.open(ctx, src, in.ID)
 	if err != nil {
@@ -303,7 +306,8 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job,
 	}
 	names, _, err := b.querier.LabelNames(ctx, nil)
 	collides := slices.ContainsFunc(exported.NamesOf(src.Labels).Affected(j.exactNames()), func(name string) bool { return slices.Contains(names, name) })
-	if err = errors.Join(err, b.Close()); err != nil || collides {
+	found, searchErr := j.filter.search(ctx, b.Dir, true)
+	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.isEmpty() {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
 	}
 	_ = os.RemoveAll(dir) // frees the space of a failed copy during the upload
@@ -311,6 +315,8 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job,
 }
 
 var errInputsChanged = errors.New("the blocks have changed since an upload failed, so the next attempt uses a new block ID")
+
+var errNewDeletion = errors.New("a deletion of series became final during the upload, so the block is built again")
 
 // uploadBuilt uploads a block under the job's ID and verifies the upload.
 func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) error {
@@ -322,7 +328,12 @@ func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) e
 	if err != nil {
 		return err
 	}
-	n, err := upload(ctx, s.cfg.Bucket, b.Dir, want, func() { s.progress.Add(1) })
+	n, err := upload(ctx, s.cfg.Bucket, b.Dir, want, func(string) error {
+		if s.progress.Add(1); !j.filter.includes(s.filterFor(src, j)) {
+			return errNewDeletion
+		}
+		return nil
+	})
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,8 @@
 // file, the ledger, which local blocks the bucket covers.
 //
 // A local block is waiting until the ledger has it, and then shipped. A block is shipped only if the
-// bucket has each of its samples. Only shipped blocks may be deleted. Safety depends on nothing else:
+// bucket has each of its samples, except those of final deletions, which no upload contains.
+// Only shipped blocks may be deleted. Safety depends on nothing else:
 // if two nodes upload the same samples, that costs bytes but loses nothing.
 //
 // A window is the time range of a block. One node, the builder, uploads a tenant's window for all

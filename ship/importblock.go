@@ -28,6 +28,7 @@ import (
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/dedup"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
@@ -40,6 +41,8 @@ type ImportBlock struct {
 	Added labels.Labels
 	// Marked is true if the block has a deletion mark. Its Meta may then be empty.
 	Marked bool
+	// Deleted holds the tenant's final deletions, whose samples Send omits.
+	Deleted deleted.Set
 
 	target ImportTarget
 }
@@ -85,7 +88,7 @@ func (b ImportBlock) IsIn(present map[string][2]int64) bool {
 }
 
 // Send rewrites the block in a temporary directory, and calls send with a stream for Importer.Receive. It
-// returns the number of samples, and sends nothing if tombstones cover them all.
+// returns the number of samples, and sends nothing if tombstones and deletions cover them all.
 func (b ImportBlock) Send(ctx context.Context, send func(io.Reader) error) (uint64, error) {
 	tmp, err := os.MkdirTemp("", "muster-import-")
 	if err != nil {
@@ -135,6 +138,7 @@ func (b ImportBlock) rewrite(ctx context.Context, dir string) (merge.Result, err
 	}
 	return merge.Write(ctx, dir, b.ULID, []merge.Input{in}, merge.Options{
 		Merge: dedup.MergeChunks, SegmentBytes: min(block.Size()+minSegmentBytes, maxSegmentBytes), Progress: func(int64) error { return nil },
+		Deleted: deletionFilter{records: b.Deleted, names: exported.NamesOf(b.target.Source().Labels), exact: b.hasExactNames()}.times,
 	})
 }
 

@@ -28,6 +28,8 @@ type ImportTarget struct {
 	Labels      catalogue.Labels `json:"labels"`
 	// ExactNames is true if all members read blocks that record written label names.
 	ExactNames bool `json:"exact_names"`
+	// LastFinal is Deletions.LastFinal, so that a node refuses a block to which a deletion was not applied.
+	LastFinal uint64 `json:"last_final,omitzero"`
 }
 
 // Source returns the tenant with its external labels.

@@ -27,7 +27,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-var importTarget = ImportTarget{"c", "a", 1, catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}, true}
+var importTarget = ImportTarget{"c", "a", 1, catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}, true, 0}
 
 // foreignBlock returns a block with ten samples in each series, of which a tombstone deletes four.
 func foreignBlock(t *testing.T) ImportBlock {

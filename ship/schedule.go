@@ -115,6 +115,8 @@ type job struct {
 	forced bool
 	// overdue is true if the node no longer waits for another builder.
 	overdue bool
+	// filter holds the deletions that were final when the build started.
+	filter deletionFilter
 }
 
 // dueJobs returns a tenant's due windows, or all of its windows if forced is true, oldest first. It

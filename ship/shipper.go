@@ -19,6 +19,7 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 // Config configures a Shipper.
@@ -48,6 +49,8 @@ type Config struct {
 	AwaitsCut func(key tsdb.Key, maxt int64) bool
 	// ExactNames reports whether new blocks may have the label exported.Mark. Nil means false.
 	ExactNames func() bool
+	// Deletions returns a tenant's deletions of series, of which uploads apply the final ones. It may be nil.
+	Deletions func(tsdb.Key) deleted.Set
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of
 	// deleted tenants cannot be distinguished from other clusters' blocks.
 	Uploads *Uploads

@@ -15,8 +15,8 @@ import (
 )
 
 // upload uploads a block, with meta.json last, and returns the number of bytes uploaded. It calls
-// progress after each file, and is safe to repeat after an interruption.
-func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta, progress func()) (int64, error) {
+// proceed before each file, stops if that fails, and is safe to repeat after an interruption.
+func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta, proceed func(name string) error) (int64, error) {
 	id := m.ULID.String()
 	meta, err := m.encode()
 	if err != nil {
@@ -26,6 +26,9 @@ func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta, pro
 	// The files are sorted: chunks come before the index. A crash among them leaves a partial
 	// block, which readers ignore.
 	for _, f := range m.Thanos.Files {
+		if err := proceed(f.RelPath); err != nil {
+			return 0, err
+		}
 		if f.RelPath == metaName {
 			continue
 		}
@@ -33,7 +36,6 @@ func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta, pro
 			return 0, fmt.Errorf("upload %s: %w", f.RelPath, err)
 		}
 		total += f.SizeBytes
-		progress()
 	}
 	if err := bucket.Upload(ctx, path.Join(id, metaName), bytes.NewReader(meta)); err != nil {
 		return 0, bucketError{fmt.Errorf("upload %s: %w", metaName, err)}

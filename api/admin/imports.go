@@ -19,6 +19,8 @@ type ImportListing struct {
 	ExpiredMs int64 `json:"expired_ms"`
 	// Present is the result of ship.Importer.Present.
 	Present map[string][2]int64 `json:"present"`
+	// Deletions are at least as recent as Target.
+	Deletions ship.Deletions `json:"deletions,omitempty"`
 }
 
 // ImportedBlock is the response to the upload of a block.

@@ -15,8 +15,10 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
@@ -66,6 +68,8 @@ type Options struct {
 	Absent     int
 	AwaitVotes bool
 	Repeat     Repeat
+	// Deleted returns the times at which a series' samples are removed from all inputs. It may be nil.
+	Deleted func(labels.Labels) tombstones.Intervals
 }
 
 // Repeat selects the shipped samples that the output repeats for each changed series.
@@ -80,7 +84,7 @@ type Repeat struct {
 const progressEvery = 1024
 
 // Result is a merged block. It has no samples, and no meta.json, if the shipped inputs have all
-// samples of the waiting inputs.
+// samples of the waiting inputs that are not deleted.
 type Result struct {
 	blockdir.Block
 	// Checksum is equal for two results only if their chunk files and indexes are equal.
@@ -144,7 +148,9 @@ func eachSeries(ctx context.Context, inputs []Input, o Options, neededBytes func
 			return nil
 		}
 		s.reset()
-		s.labels = ls
+		if s.labels = ls; o.Deleted != nil {
+			s.deleted = o.Deleted(ls)
+		}
 		for _, c := range cursors {
 			if err := c.readSeries(ls, &s); err != nil {
 				return err
@@ -169,7 +175,8 @@ type cursor struct {
 	index   int
 	at      storage.ChunkSeries // nil after the last series
 	it      chunks.Iterator
-	samples uint64 // samples read so far
+	kept    []chunks.Meta // buffer for the parts of a chunk that are not deleted
+	samples uint64        // samples read so far
 }
 
 func (c *cursor) advance() error {
@@ -193,7 +200,13 @@ func (c *cursor) readSeries(ls labels.Labels, into *series) error {
 		for c.it = c.at.Iterator(c.it); c.it.Next(); {
 			m := c.it.At()
 			c.samples += uint64(m.Chunk.NumSamples())
-			into.add(m, &c.Input)
+			var err error
+			if c.kept, err = deleted.AppendKept(c.kept[:0], m, into.deleted); err != nil {
+				return &InputError{c.index, err}
+			}
+			for _, m := range c.kept {
+				into.add(m, &c.Input)
+			}
 		}
 		if err := c.it.Err(); err != nil {
 			return &InputError{c.index, err}

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/tsdb/vote"
 )
@@ -33,6 +34,7 @@ type series struct {
 	merge Samples
 
 	labels   labels.Labels
+	deleted  tombstones.Intervals
 	outvoted bool // whether dropOutvoted has removed a sample of any series
 
 	nodes []string // nodes that have the series; a node's index is its bit in a chunk

@@ -87,7 +87,12 @@ func (im *importRun) run(dir string) error {
 	if err := im.verify(blocks); err != nil {
 		return err
 	}
+	final, err := listing.Deletions.Final()
+	if err != nil {
+		return err
+	}
 	for i, b := range blocks {
+		b.Deleted = final
 		if err := im.upload(b, fmt.Sprintf("%d/%d", i+1, len(blocks))); err != nil {
 			f := &failure{Code: exitFailed, Text: err.Error(), cause: err}
 			errors.As(err, &f)

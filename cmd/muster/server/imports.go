@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
@@ -67,10 +68,15 @@ func (im *imports) target(ctx context.Context, id string) (none ship.ImportTarge
 	case im.importer == nil:
 		return none, admin.Conflict(im.cfg.Name+" has no bucket to import into", "start the nodes with --objstore.config-file")
 	}
+	return importTargetOf(st, st.Tenant(id)), nil
+}
+
+func importTargetOf(st *state.State, t *clusterpb.Tenant) ship.ImportTarget {
 	return ship.ImportTarget{
-		Cluster: st.Cluster().GetId(), Tenant: id, Incarnation: st.Tenant(id).GetIncarnation(), ExactNames: st.Supports(state.ExactNames),
-		Labels: catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
-	}, nil
+		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(), ExactNames: st.Supports(state.ExactNames),
+		Labels:    catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
+		LastFinal: ship.DeletionsOf(t).LastFinal(),
+	}
 }
 
 func (im *imports) confirm(ctx context.Context, want ship.ImportTarget) error {
@@ -82,7 +88,7 @@ func (im *imports) confirm(ctx context.Context, want ship.ImportTarget) error {
 	if now, err := im.target(ctx, want.Tenant); err != nil {
 		return err
 	} else if now != want {
-		return admin.Conflict("the tenant was replaced, or the cluster's labels or version changed during the import", "repeat the command")
+		return admin.Conflict("the tenant was replaced, a deletion of its series became final, or the cluster's labels or version changed during the import", "repeat the command")
 	}
 	return im.confirmUpload(ctx, want.Source())
 }
@@ -102,6 +108,7 @@ func (im *imports) list(r *http.Request) (any, error) {
 		return nil, err
 	}
 	st := im.Cluster.State()
+	out.Deletions = ship.DeletionsOf(st.Tenant(id))
 	out.ExpiredMs = st.BucketLimit(st.Tenant(id), im.now().UnixMilli())
 	for range maxRelists {
 		time.Sleep(time.Millisecond) // members tell listings apart by their time

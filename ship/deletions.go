@@ -1,0 +1,131 @@
+package ship
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/deleted"
+	"github.com/muster-metrics/muster/tsdb/exported"
+)
+
+// Deletion is a clusterpb.SeriesDeletion for a client that rewrites blocks.
+type Deletion struct {
+	ID             uint64      `json:"id"`
+	Selectors      [][]Matcher `json:"selectors"`
+	StartMs        int64       `json:"start_ms"`
+	EndMs          int64       `json:"end_ms"`
+	Final          uint64      `json:"final"`
+	NodesErasedMs  int64       `json:"nodes_erased_ms"`
+	BucketErasedMs int64       `json:"bucket_erased_ms"`
+}
+
+// Matcher is a label matcher that is not compiled.
+type Matcher struct {
+	Type  labels.MatchType `json:"type"`
+	Name  string           `json:"name"`
+	Value string           `json:"value"`
+}
+
+// Deletions holds the deletions of one tenant.
+type Deletions []Deletion
+
+// DeletionsOf returns a tenant's deletions, including the pending ones.
+func DeletionsOf(t *clusterpb.Tenant) (all Deletions) {
+	for _, d := range t.GetDeletions().GetRecords() {
+		selectors := make([][]Matcher, len(d.GetSelectors()))
+		for i, s := range d.GetSelectors() {
+			for _, m := range s.GetMatchers() {
+				selectors[i] = append(selectors[i], Matcher{labels.MatchType(m.GetType()), m.GetName(), m.GetValue()})
+			}
+		}
+		all = append(all, Deletion{d.GetId(), selectors, d.GetStartMs(), d.GetEndMs(), d.GetFinal(), d.GetNodesErasedMs(), d.GetBucketErasedMs()})
+	}
+	return all
+}
+
+// LastFinal returns the highest revision at which one of the deletions became final, or 0.
+func (all Deletions) LastFinal() (revision uint64) {
+	for _, d := range all {
+		revision = max(revision, d.Final)
+	}
+	return revision
+}
+
+// Final compiles the deletions that cannot be undone.
+func (all Deletions) Final() (set deleted.Set, _ error) {
+	for _, d := range all {
+		for i := 0; d.Final != 0 && i < len(d.Selectors); i++ {
+			r := deleted.Record{ID: d.ID, Final: d.Final, MinTime: d.StartMs, MaxTime: d.EndMs}
+			for _, m := range d.Selectors[i] {
+				one, err := labels.NewMatcher(m.Type, m.Name, m.Value)
+				if err != nil { // the error would quote the selector
+					return nil, fmt.Errorf("deletion %d has a pattern that this release cannot compile: use the release of the nodes", d.ID)
+				}
+				r.Matchers = append(r.Matchers, one)
+			}
+			set = append(set, r)
+		}
+	}
+	return set, nil
+}
+
+// deletionFilter applies final deletions to series whose labels are renamed for the bucket.
+type deletionFilter struct {
+	records deleted.Set
+	names   exported.Names
+	exact   bool          // see catalogue.Block.ExactNames
+	extra   labels.Labels // the block's other external labels, which queries show as labels of each series
+}
+
+// written returns the label sets with which the tenant may have written a series. There are several only if
+// a block without exact names has an exported_ form of the tenant or replica label.
+func (f deletionFilter) written(ls labels.Labels) []labels.Labels {
+	f.extra.Range(func(l labels.Label) { ls = labels.NewBuilder(ls).Set(l.Name, l.Value).Labels() })
+	all := []labels.Labels{f.names.Restore(ls, nil)}
+	for kept := 1; !f.exact && kept < 1<<len(f.names) && !labels.Equal(all[0], ls); kept++ {
+		all = append(all, f.names.Restore(ls, func(original, _ string, _ labels.Labels) bool {
+			return kept>>slices.Index(f.names, original)&1 == 1
+		}))
+	}
+	return all
+}
+
+// times returns the times of a series that are deleted whichever way it was written.
+func (f deletionFilter) times(ls labels.Labels) tombstones.Intervals {
+	if len(f.records) == 0 {
+		return nil
+	}
+	forms := f.written(ls)
+	times := f.records.Times(forms[0])
+	for _, form := range forms[1:] {
+		var both tombstones.Intervals
+		for _, a := range f.records.Times(form) {
+			for _, b := range times {
+				if b.Mint, b.Maxt = max(a.Mint, b.Mint), min(a.Maxt, b.Maxt); b.Mint <= b.Maxt {
+					both = both.Add(b)
+				}
+			}
+		}
+		times = both
+	}
+	return times
+}
+
+// filterFor returns the current filter for a job's block.
+func (s *Shipper) filterFor(src Source, j job) deletionFilter {
+	if s.cfg.Deletions == nil {
+		return deletionFilter{}
+	}
+	return deletionFilter{records: s.cfg.Deletions(j.key()).Final(), names: exported.NamesOf(src.Labels), exact: j.exactNames()}
+}
+
+// includes reports whether f applies all deletions of another filter.
+func (f deletionFilter) includes(other deletionFilter) bool {
+	return !slices.ContainsFunc(other.records, func(a deleted.Record) bool {
+		return !slices.ContainsFunc(f.records, func(b deleted.Record) bool { return a.ID == b.ID })
+	})
+}
