@@ -38,6 +38,8 @@ type archive struct {
 	owner BlockOwner
 
 	fetched fetchedSamples
+	// opening is held for reading while a query lists and opens blocks.
+	opening sync.RWMutex
 
 	mu     sync.RWMutex
 	loaded bool
@@ -223,6 +225,8 @@ func (a *archive) setNewest(id ulid.ULID, newest int64) {
 
 // open opens a querier for each block with samples in [mint, maxt].
 func (a *archive) open(mint, maxt int64) ([]storage.ChunkQuerier, error) {
+	a.opening.RLock()
+	defer a.opening.RUnlock()
 	blocks := a.within(mint, maxt)
 	a.mu.RLock()
 	blocks = slices.DeleteFunc(blocks, func(b blockSpan) bool { newest, ok := a.newest[b.id]; return ok && newest < mint })
@@ -237,7 +241,7 @@ const addedSpace = 2 * blockSegment
 // AddBlock adds a block of samples from another node to the tenant's archive. The TSDB does not see
 // the archive, so the head and the WAL are unchanged. The callback writes all files except
 // meta.json into an empty directory and returns the block's metadata. A block without samples is
-// discarded.
+// discarded, and so are the samples of final deletions.
 //
 // Until the block is complete, its directory name marks it for removal, so that the next start
 // deletes it after a crash.
@@ -258,10 +262,16 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 	id := ulid.Make()
 	dir := filepath.Join(t.archive.dir, id.String()+".new"+durable.RemovedSuffix)
 	meta, err := blockdir.Write(dir, id, write)
-	if err == nil && meta.Stats.NumSamples > 0 {
+	t.erasure.adding.RLock()
+	defer t.erasure.adding.RUnlock()
+	kept := meta.Stats.NumSamples > 0
+	if err == nil && kept {
+		kept, err = eraseAdded(t, dir, meta)
+	}
+	if err == nil && kept {
 		err = t.archive.fetched.addBlock(dir, spanOf(meta), d.cfg.oldestInHead())
 	}
-	if err == nil && meta.Stats.NumSamples > 0 {
+	if err == nil && kept {
 		err = errors.Join(t.archive.add(dir, spanOf(meta)), durable.Sync(t.archive.dir), t.files.addBlock(spanOf(meta)))
 	}
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {

@@ -26,6 +26,10 @@ func childDir() string { return os.Getenv(childVar) }
 
 // runChild appends until it is killed, and prints each share that was stored.
 func runChild() {
+	if os.Getenv(childErase) != "" {
+		runErasingChild()
+		return
+	}
 	db := New(Config{Dir: childDir(), BlockDuration: 10 * time.Second})
 	db.SetTenants([]Settings{{Key: acme}}, nil)
 	if err := db.Open(context.Background()); err != nil {

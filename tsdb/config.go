@@ -111,6 +111,8 @@ type Config struct {
 	headRead func()
 	// savingManifest is a test hook that is called before and after a manifest is written.
 	savingManifest func()
+	// erasing is a test hook that is called between the steps of an erasure.
+	erasing func()
 }
 
 // Settings holds one tenant's storage settings, which come from the control state.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/wlog"
@@ -72,6 +73,8 @@ type engine struct {
 
 	archive   *archive // older blocks, which are hidden from the TSDB
 	archiving bool     // whether the next block reload archives old blocks
+	// released is a block that may be archived even if it is the newest; see Erasure.releaseBlock.
+	released atomic.Pointer[ulid.ULID]
 
 	logs     logSyncer      // fsyncs the WAL and WBL, and guards the synced map
 	synced   map[string]int // progress of fsyncing the WAL and WBL segments (see syncLogs)

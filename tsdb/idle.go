@@ -41,7 +41,8 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 	} else if len(t.lastBlocks) > 0 {
 		due = due || !slices.ContainsFunc(t.lastBlocks, func(b blockSpan) bool { return !expired(b) })
 	}
-	if !due {
+	clearHead := t.erasure.clearHead.Load() && (e == nil || e.allInBlocks())
+	if !due && !clearHead {
 		t.mu.Unlock()
 		return nil
 	}
@@ -62,6 +63,9 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 	}
 	if err == nil {
 		err = t.d.cfg.archiveClosed(t.key, t.dir, t.archive)
+	}
+	if err == nil && clearHead {
+		err = clearHeadFiles(t)
 	}
 	if err == nil {
 		left, err = t.removeExpired(expired)

@@ -128,6 +128,11 @@ func fromHead(m promtsdb.BlockMeta) bool {
 // archiving is disabled, it returns only expired blocks, which are then deleted from the archive.
 func (e *engine) finished(all []promtsdb.BlockMeta) []blockSpan {
 	out := e.cfg.finished(e.key, all)
+	for _, m := range all {
+		if id := e.released.Load(); id != nil && *id == m.ULID && !slices.Contains(out, spanOf(m)) {
+			out = append(out, spanOf(m))
+		}
+	}
 	if e.cfg.mayArchive() {
 		return out
 	}

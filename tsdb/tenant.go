@@ -36,6 +36,7 @@ type tenant struct {
 	damage  damageChecks
 	files   *inventory
 	evicted evictedSeries
+	erasure tenantErasure
 
 	mu         sync.Mutex
 	settings   Settings

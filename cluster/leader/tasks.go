@@ -37,6 +37,8 @@ type Tasks struct {
 	RoutesClosed atomic.Bool
 	// noDeferredShards is true while no tenant waits for a change of its shards.
 	noDeferredShards atomic.Bool
+	// noErasures is true while all final deletions of series are recorded as erased on the nodes.
+	noErasures atomic.Bool
 }
 
 // Follow handles a change of the control state.
@@ -46,6 +48,9 @@ func (t *Tasks) Follow(c consensus.Change) {
 	}
 	if c.Keys.AllTenants || slices.ContainsFunc(c.Keys.Tenants, func(id string) bool { _, deferred := c.New.DeferredShardsOf(c.New.Tenant(id)); return deferred }) {
 		t.noDeferredShards.Store(false)
+	}
+	if c.Keys.AllTenants || slices.ContainsFunc(c.Keys.Tenants, func(id string) bool { return c.New.TenantWithData(id).GetDeletions() != nil }) {
+		t.noErasures.Store(false)
 	}
 	logChange(t.Log, t.Raft.Engine(), c)
 }
@@ -207,6 +212,7 @@ func (l *Term) round(ctx context.Context) {
 		{"close routes", l.closeRoutes},
 		{"confirm fsync", l.confirmFsync},
 		{"complete delayed deletions", l.endDeletions},
+		{"confirm erased series", l.confirmErasure},
 		{"move slots", l.moves.run},
 		{"assign backfill targets", l.assignTargets},
 		{"complete drains and removals", l.endDepartures},

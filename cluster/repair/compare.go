@@ -143,9 +143,9 @@ func (h *fetcher) compareWith(ctx context.Context, st *state.State, p peer, in d
 	var errs []error
 	gaps := copyGaps{}
 	isolateUnreadable := func(k tsdb.Key) bool { return sc.isolateUnreadable != nil && sc.isolateUnreadable(p.node, k.Tenant) }
-	written := sc.written
+	written, compare := sc.written, h.compare
 	if sc.stableSlotsOnly {
-		written = written.Widen(clockSlack.Milliseconds())
+		written, compare = written.Widen(clockSlack.Milliseconds()), h.compareWithSameDeletions
 	}
 	var all requests
 	compared := sc.compared.view(st)
@@ -163,7 +163,7 @@ func (h *fetcher) compareWith(ctx context.Context, st *state.State, p peer, in d
 	for _, r := range all.list {
 		c := comparison{timeoutConn{conn, cmp.Or(h.recvTimeout, defaultRecvTimeout)}, r.minutes, r.slots, kept, sc.chunksFirst, isolateUnreadable, nil}
 		for part := range slices.Chunk(r.keys, tenantsPerRequest) {
-			errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error {
+			errs = append(errs, compare(ctx, c, part, gaps, func(d difference) error {
 				if sc.stableSlotsOnly && isDropped(h.cfg.State(), d.key, in) { // dropped since st was read
 					return nil
 				}
@@ -190,6 +190,8 @@ type difference struct {
 	// gaps holds the time ranges for which the other replica reported that it may have
 	// lost samples of the tenant.
 	gaps []*peerpb.Interval
+	// deletionsDiffer is true if the two digests may omit the samples of different deletions.
+	deletionsDiffer bool
 }
 
 // shortfall is a lower bound on the number of samples missing in one minute.
@@ -267,6 +269,7 @@ func (h *fetcher) compareTenant(ctx context.Context, c comparison, key tsdb.Key,
 	if !wellFormed(theirs, c.minutes) || theirs.GetOfChunks() && !c.chunksFirst {
 		return errors.New("malformed digest")
 	}
+	deletions := finalDeletions(h.cfg.State(), key, c.minutes)
 	ours, err := digest(ctx, h.cfg.Data, key, c.minutes, c.slots, theirs.GetOfChunks())
 	if err != nil {
 		return err
@@ -276,6 +279,7 @@ func (h *fetcher) compareTenant(ctx context.Context, c comparison, key tsdb.Key,
 		return errChunksDiffer
 	}
 	if len(d.minutes)+len(d.surplus) > 0 {
+		d.deletionsDiffer = deletions != theirs.GetDeletions() || deletions != finalDeletions(h.cfg.State(), key, c.minutes)
 		return onDifference(d)
 	}
 	return nil

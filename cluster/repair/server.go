@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/storage"
@@ -38,14 +39,19 @@ type readable interface {
 
 // keptStore is this node's copy of the store of a node that has left the cluster.
 type keptStore struct {
-	all *adopted.Stores
-	id  adopted.StoreID
+	all   *adopted.Stores
+	id    adopted.StoreID
+	state func() *state.State
 }
 
 func (s keptStore) Status(key tsdb.Key) tsdb.Status { return s.all.Status(s.id, key) }
 
 func (s keptStore) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
-	return s.all.ChunkQuerier(s.id, key, mint, maxt)
+	q, err := s.all.ChunkQuerier(s.id, key, mint, maxt)
+	if err != nil {
+		return nil, err
+	}
+	return read.DeletionsOf(s.state(), key).Final().Querier(q, mint, maxt), nil
 }
 
 // Misses tracks the samples that did not reach each store. It is implemented by *quorum.Missed.
@@ -139,10 +145,14 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 		before, watermarks := data.Status(key), s.marks.Answer(key)
 		var all map[int64]diff.Digest
 		var err error
+		out.Deletions = finalDeletions(s.state(), key, in)
 		if !s.withholds(key, in) {
 			all, err = digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
 		}
 		<-s.digestSem
+		if out.Deletions != finalDeletions(s.state(), key, in) {
+			out.Deletions = math.MaxUint64 // unknown, and equal to no checksum
+		}
 		out.Store = read.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
 		if len(r.GetStore()) == 0 {
 			out.Store.Watermarks = watermarks
@@ -170,7 +180,7 @@ func (s *Server) keptStore(id []byte) readable {
 	if s.kept == nil || len(id) != len(adopted.StoreID{}) || s.kept.Sealed(adopted.StoreID(id)) == nil {
 		return nil
 	}
-	return keptStore{s.kept, adopted.StoreID(id)}
+	return keptStore{s.kept, adopted.StoreID(id), s.state}
 }
 
 // digest computes the per-minute digests of a tenant's series in the given slots.

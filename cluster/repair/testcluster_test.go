@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,6 +33,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
@@ -58,6 +60,7 @@ type testNode struct {
 	missed *fakeMisses
 	healer *Healer
 	reader *read.Reader
+	behind atomic.Pointer[state.State] // if set, the state from which the node takes deletions and serves digests
 
 	keptDir   string
 	kept      *adopted.Stores
@@ -92,7 +95,8 @@ func (b *testCluster) start(name string) {
 // open runs a member with the store in dir.
 func (b *testCluster) open(name, dir string) *testNode {
 	t := b.t
-	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir}), missed: &fakeMisses{of: map[ring.Store]map[int64]bool{}}, dir: dir, keptDir: t.TempDir()}
+	p := &testNode{missed: &fakeMisses{of: map[ring.Store]map[int64]bool{}}, dir: dir, keptDir: t.TempDir()}
+	p.Node = b.Start(name, tsdb.Config{Dir: dir, Deletions: func(key tsdb.Key) deleted.Set { return read.DeletionsOf(cmp.Or(p.behind.Load(), b.State()), key) }})
 	cache := tsdb.NewBlockCache(oslimit.New())
 	t.Cleanup(cache.Close)
 	p.kept = adopted.New(adopted.Config{Dir: p.keptDir, Blocks: cache, MustShip: func(adopted.StoreID, tsdb.Key) bool { return true }, Ledger: p})
@@ -129,7 +133,7 @@ func (b *testCluster) reopen(i int, stopped func()) *testNode {
 func (p *testNode) Safe(string, uint64, ulid.ULID) bool { return !p.unshipped }
 
 func (b *testCluster) server(p *testNode) *Server {
-	return NewServer(b.State, p.DB, p.marks, p.missed, p.kept)
+	return NewServer(func() *state.State { return cmp.Or(p.behind.Load(), b.State()) }, p.DB, p.marks, p.missed, p.kept)
 }
 
 // slowState returns the control state after a short sleep. Work takes no time on the virtual clock,

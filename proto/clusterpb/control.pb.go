@@ -145,7 +145,7 @@ func (x TenantLoss_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantLoss_Kind.Descriptor instead.
 func (TenantLoss_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{10, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{12, 0}
 }
 
 type Dismissal_Kind int32
@@ -208,7 +208,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48, 0}
 }
 
 type ProposeRequest struct {
@@ -600,7 +600,9 @@ type Report struct {
 	// Some of the tenants with automatic shards that need another number of shards.
 	NeededShards []*ShardCount `protobuf:"bytes,181,rep,name=needed_shards,json=neededShards,proto3" json:"needed_shards,omitempty"`
 	// Absent if the node has no bucket or runs an older release.
-	Catalogue     *CatalogueStatus `protobuf:"bytes,210,opt,name=catalogue,proto3" json:"catalogue,omitempty"`
+	Catalogue *CatalogueStatus `protobuf:"bytes,210,opt,name=catalogue,proto3" json:"catalogue,omitempty"`
+	// Absent until the node has seen a deletion of series.
+	Erasure       *Erasure `protobuf:"bytes,220,opt,name=erasure,proto3" json:"erasure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1090,6 +1092,130 @@ func (x *Report) GetCatalogue() *CatalogueStatus {
 	return nil
 }
 
+func (x *Report) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+// Erasure is a node's progress in erasing deleted series from its disk.
+type Erasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The deletions that became final up to this revision are erased, unless they are unfinished.
+	Through       uint64               `protobuf:"varint,1,opt,name=through,proto3" json:"through,omitempty"`
+	Unfinished    []*UnfinishedErasure `protobuf:"bytes,2,rep,name=unfinished,proto3" json:"unfinished,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Erasure) Reset() {
+	*x = Erasure{}
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Erasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Erasure) ProtoMessage() {}
+
+func (x *Erasure) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
+func (*Erasure) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Erasure) GetThrough() uint64 {
+	if x != nil {
+		return x.Through
+	}
+	return 0
+}
+
+func (x *Erasure) GetUnfinished() []*UnfinishedErasure {
+	if x != nil {
+		return x.Unfinished
+	}
+	return nil
+}
+
+// UnfinishedErasure describes a tenant's deletions that a node has not erased.
+type UnfinishedErasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tenant's incarnation.
+	Incarnation uint64 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The lowest SeriesDeletion.final of these deletions.
+	From          uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnfinishedErasure) Reset() {
+	*x = UnfinishedErasure{}
+	mi := &file_clusterpb_control_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnfinishedErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnfinishedErasure) ProtoMessage() {}
+
+func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnfinishedErasure.ProtoReflect.Descriptor instead.
+func (*UnfinishedErasure) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *UnfinishedErasure) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *UnfinishedErasure) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *UnfinishedErasure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // CatalogueStatus describes a node's catalogue of the bucket.
 type CatalogueStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1106,7 +1232,7 @@ type CatalogueStatus struct {
 
 func (x *CatalogueStatus) Reset() {
 	*x = CatalogueStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1244,7 @@ func (x *CatalogueStatus) String() string {
 func (*CatalogueStatus) ProtoMessage() {}
 
 func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1257,7 @@ func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueStatus.ProtoReflect.Descriptor instead.
 func (*CatalogueStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CatalogueStatus) GetListedMs() int64 {
@@ -1182,7 +1308,7 @@ type BucketSummary struct {
 
 func (x *BucketSummary) Reset() {
 	*x = BucketSummary{}
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1320,7 @@ func (x *BucketSummary) String() string {
 func (*BucketSummary) ProtoMessage() {}
 
 func (x *BucketSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1333,7 @@ func (x *BucketSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketSummary.ProtoReflect.Descriptor instead.
 func (*BucketSummary) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BucketSummary) GetBlocks() int64 {
@@ -1269,7 +1395,7 @@ type SomeBlocks struct {
 
 func (x *SomeBlocks) Reset() {
 	*x = SomeBlocks{}
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1407,7 @@ func (x *SomeBlocks) String() string {
 func (*SomeBlocks) ProtoMessage() {}
 
 func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1420,7 @@ func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SomeBlocks.ProtoReflect.Descriptor instead.
 func (*SomeBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SomeBlocks) GetCount() int64 {
@@ -1326,7 +1452,7 @@ type StoreGateway struct {
 
 func (x *StoreGateway) Reset() {
 	*x = StoreGateway{}
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1464,7 @@ func (x *StoreGateway) String() string {
 func (*StoreGateway) ProtoMessage() {}
 
 func (x *StoreGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1477,7 @@ func (x *StoreGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreGateway.ProtoReflect.Descriptor instead.
 func (*StoreGateway) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StoreGateway) GetAddress() string {
@@ -1396,7 +1522,7 @@ type TenantLoss struct {
 
 func (x *TenantLoss) Reset() {
 	*x = TenantLoss{}
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1534,7 @@ func (x *TenantLoss) String() string {
 func (*TenantLoss) ProtoMessage() {}
 
 func (x *TenantLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1547,7 @@ func (x *TenantLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantLoss.ProtoReflect.Descriptor instead.
 func (*TenantLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TenantLoss) GetTenant() string {
@@ -1465,7 +1591,7 @@ type UnpromotedAttributes struct {
 
 func (x *UnpromotedAttributes) Reset() {
 	*x = UnpromotedAttributes{}
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1603,7 @@ func (x *UnpromotedAttributes) String() string {
 func (*UnpromotedAttributes) ProtoMessage() {}
 
 func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1616,7 @@ func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpromotedAttributes.ProtoReflect.Descriptor instead.
 func (*UnpromotedAttributes) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UnpromotedAttributes) GetTenant() string {
@@ -1522,7 +1648,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1660,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1673,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -1601,7 +1727,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1739,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +1752,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -1708,7 +1834,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1846,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1859,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -1822,7 +1948,7 @@ type Watermark struct {
 
 func (x *Watermark) Reset() {
 	*x = Watermark{}
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1960,7 @@ func (x *Watermark) String() string {
 func (*Watermark) ProtoMessage() {}
 
 func (x *Watermark) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1973,7 @@ func (x *Watermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
 func (*Watermark) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Watermark) GetRevision() uint64 {
@@ -1884,7 +2010,7 @@ type MissedStore struct {
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +2022,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +2035,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -1940,7 +2066,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2078,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2091,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -2007,7 +2133,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2145,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2158,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -2075,7 +2201,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2213,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +2226,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -2181,7 +2307,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2319,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2332,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -2273,7 +2399,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2411,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2424,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -2363,7 +2489,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2375,7 +2501,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2388,7 +2514,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -2429,7 +2555,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2441,7 +2567,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2454,7 +2580,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -2523,7 +2649,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2661,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2674,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -2578,7 +2704,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2716,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2729,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -2628,7 +2754,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2640,7 +2766,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2653,7 +2779,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 type LogResponse struct {
@@ -2676,7 +2802,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2814,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2827,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -2773,7 +2899,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2911,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2924,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -2853,7 +2979,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2865,7 +2991,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2878,7 +3004,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -2986,7 +3112,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3124,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3137,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Health) GetReport() *Report {
@@ -3073,7 +3199,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3085,7 +3211,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3098,7 +3224,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -3127,7 +3253,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3139,7 +3265,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3152,7 +3278,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -3192,7 +3318,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3330,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3343,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -3235,7 +3361,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3247,7 +3373,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3260,7 +3386,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 type HandLeadershipRequest struct {
@@ -3275,7 +3401,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3413,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3426,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -3327,7 +3453,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3465,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3478,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -3382,7 +3508,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3520,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3533,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -3440,7 +3566,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3452,7 +3578,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3465,7 +3591,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -3487,7 +3613,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3625,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3638,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -3540,7 +3666,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3552,7 +3678,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3565,7 +3691,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -3619,7 +3745,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3631,7 +3757,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3644,7 +3770,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -3791,7 +3917,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3929,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3942,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -3889,7 +4015,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3901,7 +4027,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3914,7 +4040,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Announcement) GetNode() string {
@@ -3958,7 +4084,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +4096,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +4109,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -4028,7 +4154,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4040,7 +4166,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4053,7 +4179,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -4103,7 +4229,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4115,7 +4241,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4128,7 +4254,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -4224,7 +4350,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xbb\x16\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xf2\x16\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
@@ -4304,7 +4430,17 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x15unpromoted_attributes\x18\xc3\x01 \x03(\v2'.muster.cluster.v1.UnpromotedAttributesR\x14unpromotedAttributes\x12G\n" +
 	"\x0estore_gateways\x18\xb4\x01 \x03(\v2\x1f.muster.cluster.v1.StoreGatewayR\rstoreGateways\x12C\n" +
 	"\rneeded_shards\x18\xb5\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\fneededShards\x12A\n" +
-	"\tcatalogue\x18\xd2\x01 \x01(\v2\".muster.cluster.v1.CatalogueStatusR\tcatalogueJ\x04\b\\\x10]\"\x87\x02\n" +
+	"\tcatalogue\x18\xd2\x01 \x01(\v2\".muster.cluster.v1.CatalogueStatusR\tcatalogue\x125\n" +
+	"\aerasure\x18\xdc\x01 \x01(\v2\x1a.muster.cluster.v1.ErasureR\aerasureJ\x04\b\\\x10]\"i\n" +
+	"\aErasure\x12\x18\n" +
+	"\athrough\x18\x01 \x01(\x04R\athrough\x12D\n" +
+	"\n" +
+	"unfinished\x18\x02 \x03(\v2$.muster.cluster.v1.UnfinishedErasureR\n" +
+	"unfinished\"a\n" +
+	"\x11UnfinishedErasure\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x87\x02\n" +
 	"\x0fCatalogueStatus\x12\x1b\n" +
 	"\tlisted_ms\x18\x01 \x01(\x03R\blistedMs\x12I\n" +
 	"\aimports\x18\x02 \x03(\v2/.muster.cluster.v1.CatalogueStatus.ImportsEntryR\aimports\x12\x14\n" +
@@ -4600,7 +4736,7 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_clusterpb_control_proto_goTypes = []any{
 	(Refusal_Kind)(0),              // 0: muster.cluster.v1.Refusal.Kind
 	(TenantLoss_Kind)(0),           // 1: muster.cluster.v1.TenantLoss.Kind
@@ -4611,132 +4747,136 @@ var file_clusterpb_control_proto_goTypes = []any{
 	(*BarrierRequest)(nil),         // 6: muster.cluster.v1.BarrierRequest
 	(*BarrierResponse)(nil),        // 7: muster.cluster.v1.BarrierResponse
 	(*Report)(nil),                 // 8: muster.cluster.v1.Report
-	(*CatalogueStatus)(nil),        // 9: muster.cluster.v1.CatalogueStatus
-	(*BucketSummary)(nil),          // 10: muster.cluster.v1.BucketSummary
-	(*SomeBlocks)(nil),             // 11: muster.cluster.v1.SomeBlocks
-	(*StoreGateway)(nil),           // 12: muster.cluster.v1.StoreGateway
-	(*TenantLoss)(nil),             // 13: muster.cluster.v1.TenantLoss
-	(*UnpromotedAttributes)(nil),   // 14: muster.cluster.v1.UnpromotedAttributes
-	(*RefusedTenant)(nil),          // 15: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                 // 16: muster.cluster.v1.Repair
-	(*Gap)(nil),                    // 17: muster.cluster.v1.Gap
-	(*Watermark)(nil),              // 18: muster.cluster.v1.Watermark
-	(*MissedStore)(nil),            // 19: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),           // 20: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),           // 21: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),        // 22: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),              // 23: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),           // 24: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),             // 25: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                 // 26: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),      // 27: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),     // 28: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),             // 29: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),            // 30: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),       // 31: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 32: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                 // 33: muster.cluster.v1.Health
-	(*PingRequest)(nil),            // 34: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),           // 35: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),        // 36: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),       // 37: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),  // 38: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil), // 39: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),           // 40: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),          // 41: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),       // 42: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),      // 43: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),            // 44: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),           // 45: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),           // 46: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),           // 47: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),          // 48: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),              // 49: muster.cluster.v1.Dismissal
-	nil,                            // 50: muster.cluster.v1.CatalogueStatus.ImportsEntry
-	nil,                            // 51: muster.cluster.v1.BucketSummary.TenantBytesEntry
-	(*Command)(nil),                // 52: muster.cluster.v1.Command
-	(*UploadProgress)(nil),         // 53: muster.cluster.v1.UploadProgress
-	(*ShardCount)(nil),             // 54: muster.cluster.v1.ShardCount
-	(*Member)(nil),                 // 55: muster.cluster.v1.Member
+	(*Erasure)(nil),                // 9: muster.cluster.v1.Erasure
+	(*UnfinishedErasure)(nil),      // 10: muster.cluster.v1.UnfinishedErasure
+	(*CatalogueStatus)(nil),        // 11: muster.cluster.v1.CatalogueStatus
+	(*BucketSummary)(nil),          // 12: muster.cluster.v1.BucketSummary
+	(*SomeBlocks)(nil),             // 13: muster.cluster.v1.SomeBlocks
+	(*StoreGateway)(nil),           // 14: muster.cluster.v1.StoreGateway
+	(*TenantLoss)(nil),             // 15: muster.cluster.v1.TenantLoss
+	(*UnpromotedAttributes)(nil),   // 16: muster.cluster.v1.UnpromotedAttributes
+	(*RefusedTenant)(nil),          // 17: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                 // 18: muster.cluster.v1.Repair
+	(*Gap)(nil),                    // 19: muster.cluster.v1.Gap
+	(*Watermark)(nil),              // 20: muster.cluster.v1.Watermark
+	(*MissedStore)(nil),            // 21: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),           // 22: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),           // 23: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),        // 24: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),              // 25: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),           // 26: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),             // 27: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                 // 28: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),      // 29: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),     // 30: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),             // 31: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),            // 32: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),       // 33: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 34: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                 // 35: muster.cluster.v1.Health
+	(*PingRequest)(nil),            // 36: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),           // 37: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),        // 38: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),       // 39: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),  // 40: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil), // 41: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),           // 42: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),          // 43: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),       // 44: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),      // 45: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),            // 46: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),           // 47: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),           // 48: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),           // 49: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),          // 50: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),              // 51: muster.cluster.v1.Dismissal
+	nil,                            // 52: muster.cluster.v1.CatalogueStatus.ImportsEntry
+	nil,                            // 53: muster.cluster.v1.BucketSummary.TenantBytesEntry
+	(*Command)(nil),                // 54: muster.cluster.v1.Command
+	(*UploadProgress)(nil),         // 55: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),             // 56: muster.cluster.v1.ShardCount
+	(*Member)(nil),                 // 57: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	52, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	54, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
 	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	26, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	24, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	20, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	21, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	53, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
-	23, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	16, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	19, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	17, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	18, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	15, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	13, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	14, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	12, // 16: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	54, // 17: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
-	9,  // 18: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
-	50, // 19: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	10, // 20: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	51, // 21: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	11, // 22: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	11, // 23: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	11, // 24: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	1,  // 25: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	17, // 26: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	17, // 27: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 28: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	22, // 29: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	33, // 30: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	49, // 31: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	25, // 32: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	22, // 33: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 34: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	5,  // 35: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 36: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	55, // 37: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	55, // 38: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 39: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	46, // 40: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	46, // 41: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	46, // 42: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	46, // 43: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	49, // 44: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 45: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 46: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 47: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 48: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	31, // 49: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	34, // 50: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	36, // 51: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	38, // 52: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	40, // 53: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	29, // 54: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	27, // 55: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	44, // 56: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	47, // 57: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	42, // 58: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 59: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 60: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 61: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	32, // 62: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	35, // 63: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	37, // 64: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	39, // 65: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	41, // 66: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	30, // 67: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	28, // 68: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	45, // 69: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	48, // 70: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	43, // 71: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	59, // [59:72] is the sub-list for method output_type
-	46, // [46:59] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	28, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	26, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	22, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	23, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	55, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	25, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	18, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	21, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	19, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	20, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	17, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	15, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	16, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
+	14, // 16: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	56, // 17: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	11, // 18: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
+	9,  // 19: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
+	10, // 20: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
+	52, // 21: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	12, // 22: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	53, // 23: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	13, // 24: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	13, // 25: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	13, // 26: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	1,  // 27: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	19, // 28: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	19, // 29: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 30: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	24, // 31: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	35, // 32: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	51, // 33: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	27, // 34: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	24, // 35: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 36: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	5,  // 37: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 38: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	57, // 39: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	57, // 40: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 41: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	48, // 42: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	48, // 43: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	48, // 44: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	48, // 45: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	51, // 46: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 47: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 48: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 49: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 50: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	33, // 51: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	36, // 52: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	38, // 53: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	40, // 54: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	42, // 55: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	31, // 56: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	29, // 57: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	46, // 58: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	49, // 59: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	44, // 60: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 61: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 62: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 63: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	34, // 64: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	37, // 65: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	39, // 66: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	41, // 67: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	43, // 68: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	32, // 69: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	30, // 70: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	47, // 71: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	50, // 72: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	45, // 73: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	61, // [61:74] is the sub-list for method output_type
+	48, // [48:61] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -4746,14 +4886,14 @@ func file_clusterpb_control_proto_init() {
 	}
 	file_clusterpb_state_proto_init()
 	file_clusterpb_command_proto_init()
-	file_clusterpb_control_proto_msgTypes[15].OneofWrappers = []any{}
+	file_clusterpb_control_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   49,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

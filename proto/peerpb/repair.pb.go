@@ -306,7 +306,9 @@ type TenantDigest struct {
 	// Whether the digests cover chunks rather than samples.
 	OfChunks bool `protobuf:"varint,6,opt,name=of_chunks,json=ofChunks,proto3" json:"of_chunks,omitempty"`
 	// Like sums, but over the values too. Empty for digests of chunks, and from older releases.
-	ValueSums     []uint64 `protobuf:"fixed64,7,rep,packed,name=value_sums,json=valueSums,proto3" json:"value_sums,omitempty"`
+	ValueSums []uint64 `protobuf:"fixed64,7,rep,packed,name=value_sums,json=valueSums,proto3" json:"value_sums,omitempty"`
+	// Checksum of the final deletions whose samples the digests omit; 0 if there are none.
+	Deletions     uint64 `protobuf:"fixed64,8,opt,name=deletions,proto3" json:"deletions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +392,13 @@ func (x *TenantDigest) GetValueSums() []uint64 {
 	return nil
 }
 
+func (x *TenantDigest) GetDeletions() uint64 {
+	if x != nil {
+		return x.Deletions
+	}
+	return 0
+}
+
 var File_peerpb_repair_proto protoreflect.FileDescriptor
 
 const file_peerpb_repair_proto_rawDesc = "" +
@@ -413,7 +422,7 @@ const file_peerpb_repair_proto_rawDesc = "" +
 	"\tof_chunks\x18\x05 \x01(\bR\bofChunks\"E\n" +
 	"\tTenantKey\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xdb\x01\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xf9\x01\n" +
 	"\fTenantDigest\x12\x18\n" +
 	"\aminutes\x18\x01 \x03(\x03R\aminutes\x12\x18\n" +
 	"\asamples\x18\x02 \x03(\x04R\asamples\x12\x12\n" +
@@ -422,7 +431,8 @@ const file_peerpb_repair_proto_rawDesc = "" +
 	"\x05store\x18\x05 \x01(\v2\x1b.muster.peer.v1.StoreAnswerR\x05store\x12\x1b\n" +
 	"\tof_chunks\x18\x06 \x01(\bR\bofChunks\x12\x1d\n" +
 	"\n" +
-	"value_sums\x18\a \x03(\x06R\tvalueSums2\x9c\x01\n" +
+	"value_sums\x18\a \x03(\x06R\tvalueSums\x12\x1c\n" +
+	"\tdeletions\x18\b \x01(\x06R\tdeletions2\x9c\x01\n" +
 	"\x06Repair\x12G\n" +
 	"\x06Missed\x12\x1d.muster.peer.v1.MissedRequest\x1a\x1e.muster.peer.v1.MissedResponse\x12I\n" +
 	"\aDigests\x12\x1e.muster.peer.v1.DigestsRequest\x1a\x1c.muster.peer.v1.TenantDigest0\x01B/Z-github.com/muster-metrics/muster/proto/peerpbb\x06proto3"

@@ -288,6 +288,12 @@ func (m *TenantDigest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Deletions != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Deletions))
+		i--
+		dAtA[i] = 0x41
+	}
 	if len(m.ValueSums) > 0 {
 		for iNdEx := len(m.ValueSums) - 1; iNdEx >= 0; iNdEx-- {
 			i -= 8
@@ -508,6 +514,9 @@ func (m *TenantDigest) SizeVT() (n int) {
 	}
 	if len(m.ValueSums) > 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.ValueSums)*8)) + len(m.ValueSums)*8
+	}
+	if m.Deletions != 0 {
+		n += 9
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1462,6 +1471,16 @@ func (m *TenantDigest) UnmarshalVT(dAtA []byte) error {
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field ValueSums", wireType)
 			}
+		case 8:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Deletions", wireType)
+			}
+			m.Deletions = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Deletions = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -23,6 +23,8 @@ type SealedStore struct {
 // inclusive range [mint, maxt] in milliseconds. The caller must close it. The querier is empty if
 // the store was not completely transferred to this node.
 func (s *Stores) ChunkQuerier(id StoreID, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	s.opening.RLock()
+	defer s.opening.RUnlock()
 	q, err := s.cfg.Blocks.ChunkQuerier(s.within(id, key, mint, maxt), mint, maxt, blockOwner{s, id, key})
 	if err != nil {
 		return nil, fmt.Errorf("query adopted blocks: %w", err)

@@ -80,7 +80,8 @@ type Config struct {
 type Stores struct {
 	cfg Config
 
-	changing sync.Mutex // held while blocks are renamed or removed
+	opening  sync.RWMutex // held for reading while a query lists and opens blocks; locked before changing
+	changing sync.Mutex   // held while blocks are renamed or removed
 
 	mu     sync.RWMutex
 	stores map[StoreID]*store

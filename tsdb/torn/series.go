@@ -67,3 +67,6 @@ func LoadSeries(dir string) (series [][]byte, err error) {
 
 // ForgetSeries removes the list of series from dir.
 func ForgetSeries(dir string) error { return os.RemoveAll(filepath.Join(dir, seriesName)) }
+
+// HasSeries reports whether dir may have a list of series.
+func HasSeries(dir string) bool { return Marker(seriesName).IsSet(dir) }

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/bucketwatch"
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
+	"github.com/muster-metrics/muster/cmd/muster/deletedseries"
 	"github.com/muster-metrics/muster/cmd/muster/quota"
 	"github.com/muster-metrics/muster/ingest"
 	"github.com/muster-metrics/muster/ingest/quorum"
@@ -46,6 +47,7 @@ type localReport struct {
 	healer     *repair.Healer
 	backfiller *repair.Backfiller
 	watermarks *repair.Watermarks
+	eraser     *deletedseries.Eraser
 }
 
 // connectReport gives this node's health report references to the components that it describes. This
@@ -57,7 +59,7 @@ func (n *Node) connectReport() {
 		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
 		catalogue: n.bucketWatch, custodian: n.Custodian, evacuator: n.Evacuator,
 		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
-		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB),
+		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB), eraser: newSeriesEraser(n),
 	}
 }
 
@@ -93,7 +95,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	out.UnpromotedAttributes = r.ingest.Account.UnpromotedAttributes(maxReportedTenants)
 	out.Emptied, out.RemovalProgress = r.evacuator.Progress()
 	out.KeptStores = r.custodian.KeptStores()
-	out.Gaps = r.healer.Gaps()
+	out.Gaps, out.Erasure = r.healer.Gaps(), r.eraser.Progress()
 	out.Repair, out.Watermarks = r.healer.Progress(), r.backfiller.Watermarks()
 	if backfill := r.backfiller.Progress(); backfill != nil {
 		out.Repair, backfill.Backfill = backfill, true

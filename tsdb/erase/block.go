@@ -1,0 +1,186 @@
+// Package erase finds the remains of deleted series in a TSDB's files, and rewrites blocks without them.
+package erase
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/deleted"
+	"github.com/muster-metrics/muster/tsdb/pace"
+)
+
+// Need is the change that erases deletions from a block.
+type Need int
+
+// The results of Inspect.
+const (
+	Keep    Need = iota // the block has nothing of the deleted series
+	Replace             // it has deleted samples, or may have label strings of deleted series
+	Remove              // all its samples are deleted
+)
+
+// futureMs is how long before the timestamp of its first sample a series may be in a head.
+const futureMs = 24 * 60 * 60 * 1000
+
+// read calls f with the open block in dir.
+func read(dir string, f func(*promtsdb.Block, storage.ChunkQuerier) error) error {
+	b, err := promtsdb.OpenBlock(nil, dir, nil, nil)
+	if err != nil {
+		return err
+	}
+	defer b.Close()
+	q, err := promtsdb.NewBlockChunkQuerier(b, math.MinInt64, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	return f(b, q)
+}
+
+func allSeries(ctx context.Context, q storage.ChunkQuerier) storage.ChunkSeriesSet {
+	return q.Select(ctx, true, &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}, &labels.Matcher{})
+}
+
+// Inspect returns the change that the block in dir needs.
+func Inspect(ctx context.Context, dir string, set deleted.Set) (need Need, err error) {
+	err = read(dir, func(b *promtsdb.Block, q storage.ChunkQuerier) error {
+		found, err := hasSamples(ctx, q, set.Overlapping(b.MinTime(), b.MaxTime()-1))
+		if err == nil && !found {
+			found, err = hasSymbols(ctx, b, set.Overlapping(math.MinInt64, max(b.MaxTime(), int64(b.Meta().ULID.Time()))+futureMs))
+		}
+		if err != nil || !found {
+			return err
+		}
+		kept := set.Series(allSeries(ctx, q))
+		if need = Remove; kept.Next() {
+			need = Replace
+		}
+		return kept.Err()
+	})
+	return need, cmp.Or(err, ctx.Err())
+}
+
+func hasSamples(ctx context.Context, q storage.ChunkQuerier, set deleted.Set) (bool, error) {
+	var it chunks.Iterator
+	for _, r := range set {
+		all := q.Select(ctx, false, &storage.SelectHints{Start: r.MinTime, End: r.MaxTime, DisableTrimming: true}, slices.Clone(r.Matchers)...)
+		for all.Next() {
+			for it = all.At().Iterator(it); it.Next(); {
+				if samples := it.At().Chunk.Iterator(nil); samples.Seek(r.MinTime) != chunkenc.ValNone && samples.AtT() <= r.MaxTime {
+					return true, nil
+				}
+			}
+			if err := cmp.Or(it.Err(), ctx.Err()); err != nil {
+				return false, err
+			}
+		}
+		if all.Err() != nil {
+			return false, all.Err()
+		}
+	}
+	return false, nil
+}
+
+// hasSymbols reports whether the block may have strings that only deleted series had. A block that is cut from a
+// head gets the strings of all head series. The test is whether some string is unused, and the strings can form a
+// series that matches a record.
+func hasSymbols(ctx context.Context, b *promtsdb.Block, set deleted.Set) (bool, error) {
+	ix, err := b.Index()
+	if err != nil {
+		return false, err
+	}
+	defer ix.Close()
+	var symbols []string // sorted
+	it := ix.Symbols()
+	for it.Next() {
+		if it.At() != "" {
+			symbols = append(symbols, it.At())
+		}
+	}
+	impossible := func(m *labels.Matcher) bool {
+		_, named := slices.BinarySearch(symbols, m.Name)
+		return !m.Matches("") && (!named || !slices.ContainsFunc(symbols, m.Matches))
+	}
+	if it.Err() != nil || !slices.ContainsFunc(set, func(r deleted.Record) bool { return !slices.ContainsFunc(r.Matchers, impossible) }) {
+		return false, it.Err()
+	}
+	used := make([]bool, len(symbols))
+	names, err := ix.LabelNames(ctx)
+	for _, name := range names {
+		values, err := ix.LabelValues(ctx, name, nil)
+		if err != nil {
+			return false, err
+		}
+		for _, s := range append(values, name) {
+			if i, ok := slices.BinarySearch(symbols, s); ok {
+				used[i] = true
+			}
+		}
+	}
+	return slices.Contains(used, false), err
+}
+
+// ReplacementID returns the ID for a rewritten block. It keeps the creation time, and is the same for each attempt,
+// so that a crash leaves no second replacement.
+func ReplacementID(old ulid.ULID) ulid.ULID {
+	const timeBytes = 6
+	sum := sha256.Sum256(old[:])
+	copy(old[timeBytes:], sum[:])
+	return old
+}
+
+// Rewrite writes the samples of the block in from that are not deleted to the new directory to, and reads them
+// back. The new block has the ID, time range and hints of meta. Inspect must have returned Replace.
+func Rewrite(ctx context.Context, from, to string, meta promtsdb.BlockMeta, set deleted.Set, segmentBytes int64) error {
+	_, err := blockdir.Write(to, meta.ULID, func(dir string) (promtsdb.BlockMeta, error) {
+		w, err := blockdir.NewWriter(dir, segmentBytes)
+		if err != nil {
+			return meta, err
+		}
+		defer w.Close()
+		err = read(from, func(_ *promtsdb.Block, q storage.ChunkQuerier) error {
+			return copySeries(ctx, w, set.Series(allSeries(ctx, q)))
+		})
+		if err != nil {
+			return meta, err
+		}
+		written, err := w.Finish(ctx)
+		written.MinTime, written.MaxTime, written.Compaction.Hints = meta.MinTime, meta.MaxTime, slices.Clone(meta.Compaction.Hints)
+		return written, err
+	})
+	if err == nil {
+		_, err = blockdir.Check(ctx, to, meta.ULID)
+	}
+	if err != nil {
+		return fmt.Errorf("rewrite block %s: %w", blockdir.IDOf(from), err)
+	}
+	return nil
+}
+
+func copySeries(ctx context.Context, w *blockdir.Writer, all storage.ChunkSeriesSet) error {
+	var throttle pace.Throttle
+	for ctx.Err() == nil && all.Next() {
+		throttle.Wait()
+		metas, err := storage.ExpandChunks(all.At().Iterator(nil))
+		if err == nil {
+			err = w.Add(all.At().Labels(), metas)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(all.Err(), ctx.Err())
+}
