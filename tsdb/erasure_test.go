@@ -111,9 +111,10 @@ func TestErasureLeavesNoLabelValueAndAllOtherSamples(t *testing.T) {
 			b.nextWindow()
 			b.scrape(0, leakedSeries)
 			b.scrape(time.Minute, leakedSeries)
+			expect(t, mark(t, b.DB, exemplarsOf(leakedSeries, trace(leaked, b.clock.now().UnixMilli(), 1))), Stored)
 			b.set = leakUntil(b.clock.now().UnixMilli(), 0)
 			before := testkit.FilesContaining(t, b.cfg.Dir, leaked)
-			require.Len(t, before, 2, "a block and the WAL")
+			require.Len(t, before, 3, "a block, a series record and an exemplar")
 			require.NoError(t, b.erase())
 			require.Equal(t, before, testkit.FilesContaining(t, b.cfg.Dir, leaked), "the deletion is pending")
 
@@ -131,6 +132,7 @@ func TestErasureLeavesNoLabelValueAndAllOtherSamples(t *testing.T) {
 				b.nextWindow()
 			}
 			b.scrape(-time.Second)
+			expect(t, mark(t, b.DB, exemplarsOf(leakedSeries, trace(leaked, b.kept[0].t, 1))), Stored)
 			b.requireErased()
 		})
 	}
@@ -149,6 +151,43 @@ func TestErasureOfATimeRangeEndsWhileMatchingSeriesComeAndGo(t *testing.T) {
 	}
 	b.set = nil
 	expectHeld(t, b.DB, viewLabels(leakedSeries).String(), later...)
+}
+
+func TestQueriesMissNothingWhileBlocksAreReplaced(t *testing.T) {
+	b := newErasureBed(t)
+	for range 4 {
+		b.scrape(0, leakedSeries)
+		b.nextWindow()
+	}
+	b.DB.retainAll(t.Context())
+	b.deleteLeak()
+	done := make(chan error, 1)
+	go func() { done <- b.erase() }()
+	for len(done) == 0 {
+		b.requireKept()
+	}
+	require.NoError(t, <-done)
+	b.requireErased()
+}
+
+// Only the deleted series ever fills a chunk, so the TSDB starts no second file.
+func TestErasureRemovesTheHeadChunkFileThatIsStillInUse(t *testing.T) {
+	b := newErasureBed(t)
+	long := series{labels: leakedSeries}
+	for i := range int64(20_000) {
+		long.samples = append(long.samples, sample{start.UnixMilli() + i, math.Sqrt(float64(i))})
+	}
+	mustStore(t, b.DB, long)
+	b.DB.mapAll()
+	b.deleteLeak()
+	file := filepath.Join(b.DB.Path(acme), chunksName, "000001")
+	require.FileExists(t, file)
+	for n := 0; b.erase() != nil; n++ {
+		require.Less(t, n, 12)
+		b.nextWindow()
+		mustStore(t, b.DB, series{metric(fmt.Sprint("once", n)), []sample{{b.clock.now().UnixMilli(), 1}}})
+	}
+	require.NoFileExists(t, file)
 }
 
 func TestErasureWaitsForUploadsAndDiskSpace(t *testing.T) {

@@ -1,6 +1,7 @@
 package tsdb
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -44,4 +45,27 @@ func TestDeletedSeriesLeaveTheHeadAndTheLimitButCanBeUndeleted(t *testing.T) {
 	expect(t, write(t, db, false, series{metric("new"), []sample{{at, 1}}}, series{ended, []sample{{at + 30, 1}}}), Stored, SeriesLimit)
 	set = nil
 	expectHeld(t, db, viewLabels(ended).String(), sample{at, 1}, sample{at + 1, 2}, sample{at + 2, 3})
+}
+
+// BenchmarkEvictDeleted evicts a million series, and reports when they stopped counting towards the limit.
+func BenchmarkEvictDeleted(b *testing.B) {
+	for b.Loop() {
+		b.StopTimer()
+		var set deleted.Set
+		db := openDB(b, func(c *Config) { c.Deletions = func(Key) deleted.Set { return set } })
+		s, _ := scrape(1_000_000)
+		for some := range slices.Chunk(s.all, 2000) {
+			mustStore(b, db, some...)
+		}
+		set = deleted.Set{{ID: 1, MaxTime: s.all[0].samples[0].t + 60_000, Matchers: []*labels.Matcher{everySeries}}}
+		b.StartTimer()
+		began, done := time.Now(), make(chan error, 1)
+		go func() { done <- db.Relief().EvictDeleted(b.Context(), acme) }()
+		for len(done) == 0 && db.SeriesIn(acme, whole(64)) > 0 {
+			time.Sleep(100 * time.Millisecond)
+		}
+		b.ReportMetric(time.Since(began).Seconds(), "uncounted-s")
+		require.NoError(b, <-done)
+		require.Zero(b, db.Series(acme))
+	}
 }
