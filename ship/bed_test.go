@@ -28,6 +28,10 @@ func TestMain(m *testing.M) {
 		childMain()
 		return
 	}
+	if os.Getenv(eraserEnv) != "" {
+		eraserMain()
+		return
+	}
 	goleak.VerifyTestMain(m)
 }
 

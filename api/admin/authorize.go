@@ -21,7 +21,7 @@ const (
 	noRole   role = iota // callers without a role may access only unauthenticated endpoints
 	viewer               // viewers may only read
 	operator             // operators may read and change the cluster
-	admin                // admins may also access tokens, certificates, snapshots, imports and profiles
+	admin                // admins may also access tokens, certificates, snapshots, imports, erasures and profiles
 )
 
 func (r role) String() string { return [...]string{"nobody", "viewer", "operator", "admin"}[r] }
@@ -163,7 +163,8 @@ func requiredRole(r *http.Request) role {
 		return noRole
 	case isBelow(path, "/debug"), isBelow(path, "/api/v1/tokens"), isBelow(path, "/api/v1/certificates"),
 		isBelow(path, "/api/v1/snapshot"), isBelow(path, "/api/v1/cluster/init"), isBelow(path, "/api/v1/cluster/join"),
-		isBelow(path, "/api/v1/cluster/recover"), isBelow(path, "/api/v1/cluster/founder"), isBelow(path, "/api/v1/imports"):
+		isBelow(path, "/api/v1/cluster/recover"), isBelow(path, "/api/v1/cluster/founder"), isBelow(path, "/api/v1/imports"),
+		isBelow(path, "/api/v1/erasures"):
 		return admin
 	case reads, r.Method == http.MethodPost && (readOnlyPosts[path] || isTrialPath(path)):
 		return viewer

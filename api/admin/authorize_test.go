@@ -271,6 +271,7 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 		"GET /api/v1/series-deletions": viewer, "GET /api/v1/tenants/{id}/series-deletions": viewer, "POST /api/v1/tenants/{id}/series-deletions": operator,
 		"POST /api/v1/tenants/{id}/admin/tsdb/delete_series": operator, "PUT /api/v1/tenants/{id}/admin/tsdb/delete_series": operator,
 		"POST /api/v1/tenants/{id}/series-deletions/{deletion}/undo": operator, "POST /api/v1/tenants/{id}/series-deletions/{deletion}/forget": operator,
+		"GET /api/v1/erasures": admin, "POST /api/v1/erasures/{id}": admin,
 	}
 	routes := (&api{}).routes()
 	for pattern := range routes {

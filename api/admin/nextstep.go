@@ -44,7 +44,7 @@ func commandsFor(path string) (list, one string) {
 	}
 	words = append(words, "", "", "")
 	switch words[0] {
-	case "tenants", "imports":
+	case "tenants", "imports", "erasures":
 		if words[2] == "tokens" && words[3] != "" {
 			return "muster tenant token list " + words[1], "muster tenant token list " + words[1]
 		}

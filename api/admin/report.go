@@ -23,6 +23,8 @@ var reportRoutes = []string{
 	"GET /api/v1/imports/{id}",
 	"POST /api/v1/imports/{id}",
 	ImportBlockRoute,
+	"GET /api/v1/erasures",
+	"POST /api/v1/erasures/{id}",
 }
 
 // BadInput returns a 400 error for an invalid parameter or field.

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/stats"
 	"github.com/muster-metrics/muster/api/usage"
+	"github.com/muster-metrics/muster/ship"
 )
 
 func TestReportsFitOpenAPI(t *testing.T) {
@@ -38,6 +39,8 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		"GET /api/v1/imports/{id}":          admin.ImportProgress{Warnings: missing},
 		"POST /api/v1/imports/{id}":         admin.ImportListing{Present: map[string][2]int64{"0123456789ab": {1, 2}}},
 		admin.ImportBlockRoute:              admin.ImportedBlock{},
+		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Target: ship.ImportTarget{LastFinal: 1}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
+		"POST /api/v1/erasures/{id}":        admin.ErasureReport{Erased: []uint64{1}},
 		"GET /api/v1/usage":                 usage.List{Tenants: []usage.Tenant{one}, Missing: missing},
 		"GET /api/v1/tenants/{id}/usage": usage.OneTenant{
 			Tenant: one, Missing: []string{}, History: usage.History{SamplesPerSecond: minutes, Series: minutes, Refused: minutes},

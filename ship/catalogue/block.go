@@ -3,6 +3,7 @@ package catalogue
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -34,8 +35,8 @@ type Block struct {
 	UploadedMs int64 `json:"uploaded_ms"`
 	// ModifiedMs is the modification time of meta.json, or 0 if listings do not include it.
 	ModifiedMs int64 `json:"modified_ms,omitzero"`
-	// Sources is the number of blocks from which this block was compacted, or 1. FirstMs and LastMs are
-	// the creation times of the oldest and the newest.
+	// Sources is the number of blocks from which this block was compacted, or 1, plus its rewrites. FirstMs
+	// and LastMs are the creation times of the oldest and the newest of these blocks.
 	Sources int   `json:"sources"`
 	FirstMs int64 `json:"first_ms"`
 	LastMs  int64 `json:"last_ms"`
@@ -69,6 +70,24 @@ func WithExactNames(id ulid.ULID) ulid.ULID {
 	binary.BigEndian.PutUint32(id[12:], crc32.ChecksumIEEE(id[:12]))
 	return id
 }
+
+// rewriteTag follows the time in the ID of a block's copy without deleted series.
+const rewriteTag = "\xe7\xa5\xed\x01"
+
+// NewRewriteID returns the ID for a block's copy without deleted series. Thanos prefers the copy only if it has
+// more sources than the original, so this ID becomes a source. It stands for no samples, and ReadMeta omits it:
+// the copy has the original's owner, and a gateway may serve either block. With exact names, only 16 bits are
+// random.
+func NewRewriteID(now time.Time, exactNames bool) ulid.ULID {
+	id := ulid.MustNew(ulid.Timestamp(now), rand.Reader)
+	if copy(id[6:], rewriteTag); exactNames {
+		return WithExactNames(id)
+	}
+	return id
+}
+
+// IsRewriteID reports whether an ID comes from NewRewriteID.
+func IsRewriteID(id ulid.ULID) bool { return string(id[6:10]) == rewriteTag }
 
 // Labels holds the names of the external labels that uploads add.
 type Labels struct {
@@ -120,7 +139,7 @@ func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Lab
 	if err != nil {
 		return Meta{}, fmt.Errorf("read block %s: %w", id, err)
 	}
-	sources, t := m.Compaction.Sources, m.Thanos
+	sources, t := slices.DeleteFunc(m.Compaction.Sources, IsRewriteID), m.Thanos
 	if slices.SortFunc(sources, ulid.ULID.Compare); len(sources) == 0 {
 		sources = []ulid.ULID{id}
 	}
@@ -128,7 +147,7 @@ func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Lab
 		ID: id, Tenant: t.Labels[names.Tenant], Replica: t.Labels[names.Replica], Stream: model.LabelsToSignature(t.Labels),
 		MinTime: m.MinTime, MaxTime: m.MaxTime, Resolution: t.Downsample.Resolution, Bytes: int64(len(text)),
 		UploadedMs: cmp.Or(max(t.UploadTime.UnixMilli(), 0), int64(id.Time())),
-		Sources:    len(sources), FirstMs: int64(sources[0].Time()), LastMs: int64(sources[len(sources)-1].Time()),
+		Sources:    max(len(m.Compaction.Sources), 1), FirstMs: int64(sources[0].Time()), LastMs: int64(sources[len(sources)-1].Time()),
 		Compacted: len(sources) > 1 || sources[0] != id, External: t.Source != "receive" && t.Source != "compactor",
 		ExactNames: !slices.ContainsFunc(sources, func(s ulid.ULID) bool { return s != WithExactNames(s) }),
 	}

@@ -62,6 +62,7 @@ var mistakes = []mistake{
 	{verb: "cluster set", good: "n1 --zone b", role: "operator", notFound: "n9 --zone b", refused: "n1 --weight 0|n1 --zone '" + strings.Repeat("z", 300) + "'", usage: "n1"},
 	{verb: "cluster transfer-leader", role: "operator", notFound: "n9", conflict: " "},
 	{verb: "bucket import", good: "--tenant team-a DIR", role: "admin", notFound: "--tenant nosuch DIR", conflict: "--tenant team-a DIR", refused: "--tenant team-a --label __name__=x DIR", usage: "DIR|--tenant team-a --label site DIR"},
+	{verb: "bucket erase", good: "--objstore.config x", role: "admin", notFound: "--objstore.config x --tenant nosuch", conflict: "--objstore.config x", refused: "--objstore.config-file DIR/nosuch", usage: " |--objstore.config a --objstore.config-file b"},
 	{verb: "ring list", role: "viewer"},
 	{verb: "ring show", role: "viewer", notFound: "nosuch"},
 	{verb: "ring create", good: "new --tenants x --replication-factor 1", role: "operator", conflict: "hard --tenants x|new --tenants team-a --replication-factor 1|new --replication-factor 1", refused: "a/b|new --tenants [a|new --tenants x --nodes n9|new --tenants x --nodes n1|new --tenants x --slots 12|new --tenants x --replication-factor 0|new --tenants x --write-quorum some"},

@@ -142,6 +142,8 @@ func (n *Node) newReports() map[string]admin.Report {
 		"GET /api/v1/imports/{id}":          imported.progress,
 		"POST /api/v1/imports/{id}":         imported.list,
 		admin.ImportBlockRoute:              imported.receive,
+		"GET /api/v1/erasures":              erasures{imported}.tenants,
+		"POST /api/v1/erasures/{id}":        erasures{imported}.finish,
 	}
 }
 

@@ -1,0 +1,261 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/deleted"
+)
+
+// Eraser removes the samples and label strings of final deletions from the bucket. It runs in a client,
+// because a compacted block may not fit on a node. For each affected block, it
+//
+//  1. writes and verifies a filtered copy in Dir,
+//  2. records the copy's ID, so that a purge of the tenant finds the running upload,
+//  3. uploads the copy with meta.json last, and with the original's sources and its own ID as sources,
+//  4. marks the original, which the Compactor removes after its --delete-delay.
+//
+// A crash before meta.json leaves a partial block, which readers ignore and the Compactor removes. After
+// meta.json, the sources make Thanos and the catalogue prefer the copy, and the next run only marks the
+// original. A block without other samples is only marked.
+//
+// A concurrent compaction of the original loses nothing, but brings the deleted samples back in a new block
+// for the next pass. A deletion therefore counts as erased only once no block has its data, not even a marked
+// one. Like Thanos, this assumes that a compaction takes less time than --delete-delay.
+type Eraser struct {
+	Bucket objstore.Bucket
+	// Dir is a directory with room for two copies of the largest block.
+	Dir    string
+	DryRun bool
+	// Confirm checks with the leader that the tenant still exists and has its final deletions.
+	Confirm func(context.Context, Erasure) error
+	// Notef reports progress.
+	Notef func(format string, args ...any)
+
+	inventory Inventory // shared by all tenants, so that each meta.json is read once
+}
+
+// Erasure describes a tenant with deletions. It must be read before the bucket is listed.
+type Erasure struct {
+	Target ImportTarget `json:"target"`
+	// Bucket is the ID of the nodes' bucket.
+	Bucket string `json:"bucket"`
+	// NotBeforeMs is the tenant's creation time if a deleted tenant had the same name, and otherwise 0.
+	NotBeforeMs int64     `json:"not_before_ms"`
+	Deletions   Deletions `json:"deletions"`
+}
+
+// Obstacle is the reason why a block may still have deleted data.
+type Obstacle string
+
+// The obstacles. The first three pass with time or with another run, and the others need an operator.
+const (
+	BlockMarked      Obstacle = "marked"     // the Compactor has yet to remove the block
+	BlockIncomplete  Obstacle = "incomplete" // the block has no meta.json
+	BlockAffected    Obstacle = "affected"   // the block is not rewritten yet, or has changed during the pass
+	BlockDownsampled Obstacle = "downsampled"
+	BlockForeign     Obstacle = "foreign" // the block may have samples of another cluster or system
+	BlockDamaged     Obstacle = "damaged"
+	BlockAmbiguous   Obstacle = "ambiguous" // a series matches only in some of the forms that it may have had
+)
+
+// LeftBlock is a block that may still have data of some deletions.
+type LeftBlock struct {
+	ID        ulid.ULID `json:"id"`
+	Reason    Obstacle  `json:"reason"`
+	Bytes     int64     `json:"bytes"`
+	Deletions []uint64  `json:"deletions"`
+}
+
+// Erased is the result of erasing one tenant's deletions.
+type Erased struct {
+	// Marked counts the blocks that got a deletion mark, and Rewritten the copies that were uploaded.
+	Marked    int         `json:"marked_blocks"`
+	Rewritten int         `json:"rewritten_blocks"`
+	Left      []LeftBlock `json:"left_blocks"`
+}
+
+// Proves reports whether a deletion of the Erasure is gone from the bucket, and cannot return.
+func (r Erased) Proves(d Deletion) bool {
+	return d.Final != 0 && d.NodesErasedMs != 0 && !slices.ContainsFunc(r.Left, func(b LeftBlock) bool { return slices.Contains(b.Deletions, d.ID) })
+}
+
+const (
+	// maxErasePasses limits the listings of one tenant while the Compactor keeps changing its blocks.
+	maxErasePasses = 5
+	// symbolReachMs is how far from a series' samples a head usually still has its label strings. It limits
+	// only the reports of blocks that cannot be rewritten.
+	symbolReachMs = int64(24 * time.Hour / time.Millisecond)
+)
+
+// tenantEraser is the state of one call of Erase.
+type tenantEraser struct {
+	*Eraser
+	of       Erasure
+	records  deleted.Set
+	searched map[ulid.ULID]remains
+	out      Erased
+	changed  bool // whether the listing of the current pass is out of date
+}
+
+// Erase makes passes over a tenant's blocks until one changes nothing. It is not safe for concurrent use.
+func (e *Eraser) Erase(ctx context.Context, of Erasure) (Erased, error) {
+	records, err := of.Deletions.Final()
+	t := tenantEraser{Eraser: e, of: of, records: records, searched: map[ulid.ULID]remains{}, out: Erased{Left: []LeftBlock{}}}
+	if err != nil || len(records) == 0 {
+		return t.out, err
+	}
+	e.inventory.Bucket, e.inventory.Header.Labels = e.Bucket, of.Target.Labels
+	e.inventory.Uploads = &Uploads{Bucket: e.Bucket, Store: "erase", Cluster: func() string { return of.Target.Cluster }}
+	for range maxErasePasses {
+		if err = t.pass(ctx); !errors.Is(err, ErrRelist) && (err != nil || !t.changed) {
+			break
+		}
+	}
+	return t.out, err
+}
+
+// checkBucket returns an error for another bucket or an unmounted directory, in which nothing would be found.
+func (t *tenantEraser) checkBucket(ctx context.Context) error {
+	found, err := (&identity{bucket: t.Bucket}).has(ctx, t.of.Bucket)
+	if err == nil && !found {
+		err = fmt.Errorf("the bucket has no %s%s%s, so the nodes use another one: check its configuration", identityPrefix, t.of.Bucket, markerSuffix)
+	}
+	return err
+}
+
+func (t *tenantEraser) pass(ctx context.Context) error {
+	t.changed, t.out.Left = false, t.out.Left[:0]
+	for _, step := range []func(context.Context) error{t.checkBucket, t.inventory.List, t.inventory.Count} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	blocks := t.candidates()
+	for i, b := range blocks {
+		if _, done := t.searched[b.ID]; !done {
+			t.Notef("searching %d/%d %s\n", i+1, len(blocks), b.ID)
+		}
+		reason, ids, err := t.visit(ctx, b)
+		if err != nil {
+			return fmt.Errorf("block %s: %w", b.ID, err)
+		}
+		if slices.Sort(ids); len(ids) > 0 {
+			t.out.Left = append(t.out.Left, LeftBlock{b.ID, reason, b.Bytes, slices.Compact(ids)})
+		}
+	}
+	return t.checkBucket(ctx)
+}
+
+// candidates returns the blocks that may belong to the tenant, with covered blocks after their covers. Their
+// times do not matter, because a block of any time can have the label strings of an out-of-order sample.
+func (t *tenantEraser) candidates() []catalogue.Block {
+	blocks := slices.DeleteFunc(slices.Clone(t.inventory.Catalogue().Of(t.of.Target.Tenant)), func(b catalogue.Block) bool {
+		return b.Owner != 0 && b.Owner != t.of.Target.Incarnation
+	})
+	slices.SortStableFunc(blocks, func(a, b catalogue.Block) int { return a.CoveredBy.Compare(b.CoveredBy) })
+	for _, id := range slices.SortedFunc(maps.Keys(t.inventory.listed), ulid.ULID.Compare) {
+		if _, hasMeta := t.inventory.blocks[id]; !hasMeta {
+			blocks = append(blocks, catalogue.Block{ID: id, Marked: t.inventory.listed[id].marked, MinTime: math.MinInt64 / 2, MaxTime: math.MaxInt64 / 2})
+		}
+	}
+	return blocks
+}
+
+// obstacle returns the reason why a block must not be rewritten, or "".
+func (t *tenantEraser) obstacle(b catalogue.Block) Obstacle {
+	switch {
+	case b.Marked:
+		return BlockMarked
+	case t.inventory.listed[b.ID].damaged:
+		return BlockDamaged
+	case b.Sources == 0:
+		return BlockIncomplete
+	case b.Resolution > 0:
+		return BlockDownsampled
+	case b.Owner == 0 && (b.Replica != t.of.Target.Cluster || b.FirstMs < t.of.NotBeforeMs):
+		return BlockForeign
+	}
+	return ""
+}
+
+// visit erases a block if necessary, and returns the deletions whose data it may still have.
+func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle, ids []uint64, err error) {
+	local := t.newDownload(b)
+	defer local.remove()
+	found, done := t.searched[b.ID]
+	if !done {
+		if found, err = local.search(ctx); err == nil && b.Sources > 0 {
+			t.searched[b.ID] = found
+		}
+	}
+	reason, near := t.obstacle(b), deletionIDs(t.records.Overlapping(b.MinTime-symbolReachMs, b.MaxTime+symbolReachMs))
+	ids = slices.Concat(found.samples, found.symbols)
+	switch {
+	case err != nil:
+		ids = append(ids, near...)
+	case found.isEmpty():
+	case reason == BlockForeign:
+		ids = slices.DeleteFunc(ids, func(id uint64) bool { return !slices.Contains(near, id) })
+	case reason != "":
+	case !found.erasable:
+		reason = BlockAmbiguous
+	case t.DryRun:
+		reason = BlockAffected
+	default:
+		reason, err = t.replace(ctx, local)
+	}
+	if !errors.Is(err, errUnreadable) || ctx.Err() != nil {
+		return reason, ids, cmp.Or(ctx.Err(), err)
+	}
+	exists, existsErr := t.Bucket.Exists(ctx, b.ID.String()+"/"+metaName)
+	if !exists && b.Sources > 0 && !b.Marked { // the listing may lack the block's replacement
+		delete(t.inventory.blocks, b.ID)
+		t.changed = true
+		return BlockAffected, deletionIDs(t.records), existsErr
+	}
+	t.Notef("block %s is %v\n", b.ID, err)
+	return cmp.Or(t.obstacle(b), BlockDamaged), ids, existsErr
+}
+
+func deletionIDs(records deleted.Set) (ids []uint64) {
+	for _, r := range records {
+		ids = append(ids, r.ID)
+	}
+	return ids
+}
+
+// replace marks a block, once another block has the samples that are not deleted.
+func (t *tenantEraser) replace(ctx context.Context, b *download) (_ Obstacle, err error) {
+	cover := t.inventory.Catalogue().Find(b.Tenant, b.CoveredBy)
+	switch found, readable := t.searched[b.CoveredBy]; {
+	case cover == nil:
+		err = t.rewrite(ctx, b)
+	case !readable || found.erasable:
+		return BlockAffected, nil // the cover's copy will also cover this block
+	default:
+		local := t.newDownload(*cover)
+		defer local.remove()
+		if err = local.fetchAll(ctx); err != nil {
+			err = fmt.Errorf("superseded by block %s, which is %w", cover.ID, err)
+		}
+	}
+	if err != nil {
+		return "", err
+	}
+	_, fresh, err := (&Purger{Bucket: t.Bucket}).mark(ctx, b.ID, "has deleted series of tenant "+b.Tenant, false)
+	if t.changed = true; fresh {
+		t.out.Marked++
+	}
+	return BlockMarked, err
+}
