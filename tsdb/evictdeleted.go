@@ -55,7 +55,7 @@ func evictEnded(ctx context.Context, e *engine, set deleted.Set) error {
 	}
 	var sel selection
 	err := e.run(func() error {
-		ended, err := e.endedSeries(ctx, set)
+		ended, err := endedSeries(ctx, e, set)
 		if len(ended) > 0 {
 			sel, err = selectSeries(ctx, e.db.Head(), func(hash uint64) bool { return ended[hash] })
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -66,6 +67,9 @@ func seriesDeletionOf(tenant string, d *clusterpb.SeriesDeletion) *SeriesDeletio
 // cluster has no bucket and has recorded no uploads.
 func deletionProgress(st *state.State, healths []*clusterpb.Health, t *clusterpb.Tenant, d *clusterpb.SeriesDeletion) *SeriesDeletion {
 	o := seriesDeletionOf(t.GetId(), d)
+	if o.State == DeletionErasing {
+		o.WaitsFor = health.ErasureWaitsFor(st, healths, t, d)
+	}
 	if o.State == DeletionErasedOnNodes && st.Cluster().GetUploads() == nil && lacksBucket(healths) {
 		o.State = DeletionErased
 	}

@@ -79,6 +79,7 @@ func TestReturningNodesReportLostDeletionsAndUndos(t *testing.T) {
 	cmd := command(&clusterpb.RecoverCluster{Node: "n1", Known: backup.Revision()})
 	cmd.TimeMs = h.now
 	h.state, _ = backup.Apply(backup.Revision()+RevisionGap, cmd)
+	h.rev = h.state.Revision()
 	report := &clusterpb.ReportFormerState{
 		Recovery: h.state.Revision(), Store: h.state.Member("n2").GetStore(), Revision: former.Revision(), Last: true,
 		Tenants: []*clusterpb.FormerTenant{{Tenant: former.Tenant("a"), Quorum: 2}},
