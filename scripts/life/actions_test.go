@@ -19,6 +19,9 @@ type chaos struct {
 	random  *rand.Rand
 	longest time.Duration // maximum duration of an outage
 	pause   time.Duration // maximum time between two actions
+	// deletesSeries lets other actions delete and undelete series.
+	deletesSeries bool
+	reported      func() // see loseDeleteOrUndo
 }
 
 // actions maps names to the faults and operator actions that the simulation picks from. Each
@@ -51,6 +54,7 @@ var actions = map[string]func(*chaos){
 	"deferral":  (*chaos).reshardInOutage,
 	"conflict":  (*chaos).sendConflicts,
 	"gateway":   (*chaos).failGateway,
+	"series":    (*chaos).eraseSeries,
 	"import":    (*chaos).importBlocks,
 }
 
@@ -78,6 +82,9 @@ func (x *chaos) outage(what string, leaderRemains bool) {
 	x.sleep(d / 2)
 	if leaderRemains && x.oneIn(2) {
 		pick(x, []func(){x.reshard, x.reshard, x.moveTenant, func() { x.recreate(x.delete()) }})()
+	}
+	if leaderRemains {
+		x.deleteOrUndo()
 	}
 	x.sleep(d / 2)
 }
@@ -164,6 +171,7 @@ func (x *chaos) bucketOutage() {
 		x.crash(pick(x, x.nodes))
 	}
 	repair()
+	x.deleteOrUndo() // The waiting blocks are being uploaded.
 }
 
 // blackout kills all nodes at once and restarts them one at a time.
@@ -204,6 +212,7 @@ func (x *chaos) replace() {
 		slices.Reverse(steps)
 	}
 	steps[0]()
+	x.deleteOrUndo()
 	if x.oneIn(2) {
 		x.reshard()
 	}

@@ -262,15 +262,16 @@ func (c *cluster) must(n *node, args ...string) (out string) {
 }
 
 // operate retries a mutating command on each running node in turn until it succeeds.
-func (c *cluster) operate(args ...string) {
+func (c *cluster) operate(args ...string) (out string) {
 	c.note("muster %s", strings.Join(args, " "))
 	request, turn := fmt.Sprintf("%032x", c.notes), 0
-	c.await("muster "+strings.Join(args, " ")+" succeeds", commandTimeout, func() error {
+	c.await("muster "+strings.Join(args, " ")+" succeeds", commandTimeout, func() (err error) {
 		up := c.running()
 		turn++
-		_, err := c.try(up[turn%len(up)], append(args, "--request-id", request)...)
+		out, err = c.try(up[turn%len(up)], append(args, "--request-id", request)...)
 		return err
 	})
+	return out
 }
 
 // join starts a new node and joins it to the cluster.

@@ -58,13 +58,15 @@
 //   - gateway: the gateway lags, lacks blocks, restarts with --min-time or --max-time, drops its blocks
 //     during a read, and is down; nodes or the bucket may fail meanwhile.
 //   - import: blocks of any age are imported, sometimes twice. Runs "bucket import --tenant".
+//   - series: series are deleted and erased. They are also deleted and undeleted during other actions' outages,
+//     backfills, moves and restores. Runs "series delete --now", "series undelete", "bucket erase", "series forget".
 //
 // # Invariants
 //
 // The checks depend on the phase:
 //
-//   - always: complete results have every acknowledged sample, no sample that was never sent and no
-//     refused value; results that warn of a drop, power cut or loss lack only samples that it can
+//   - always: complete results have every acknowledged sample, none that is deleted or was never sent, and
+//     no refused value; results that warn of a drop, power cut or loss lack only samples that it can
 //     have destroyed; a loss names only tenants that it can affect, and ends within 15 minutes;
 //     only a full disk causes a drop; no valid sample is refused; no node logs more than 2,000
 //     lines per hour.

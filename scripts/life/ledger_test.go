@@ -41,6 +41,8 @@ type expectation struct {
 	complete bool
 	// imported also requires the imported samples.
 	imported bool
+	// hidden forbids deleted samples.
+	hidden bool
 }
 
 // compare returns an error if an expected sample has too few replicas, or if a stored sample was
@@ -59,7 +61,11 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 		for _, id := range s.series() {
 			h := samples[point{id, s.at}]
 			delete(samples, point{id, s.at})
-			if !due {
+			mayLack, mustLack := t.isDeleted(point{id, s.at}, want.ackedBefore)
+			if want.hidden && mustLack && h != 0 {
+				return checked, fmt.Errorf("series %d of %s has a deleted sample at %s", id, t.name, age(time.UnixMilli(s.at)))
+			}
+			if !due || mayLack {
 				continue
 			}
 			checked++

@@ -67,7 +67,7 @@ func TestLife(t *testing.T) {
 		c.startTenants()
 		stopQueries := c.queryContinuously(rand.New(rand.NewPCG(*seedFlag, 1)))
 		defer stopQueries()
-		x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 0)), longest: time.Hour, pause: time.Hour}
+		x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 0)), longest: time.Hour, pause: time.Hour, deletesSeries: slices.Contains(names, "series")}
 		var first gauges
 		if *daysFlag == 0 {
 			if *actionsFlag == "" { // All actions together last long enough for blocks to be written and to expire.

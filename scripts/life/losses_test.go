@@ -17,7 +17,9 @@ import (
 // loseDisk replaces the disk of a node as soon as the status is HEALTHY.
 func (x *chaos) loseDisk() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
+	x.deleteOrUndo()
 	x.replaceDisk(pick(x, x.nodes))
+	x.deleteOrUndo()
 	if x.oneIn(2) {
 		x.reshard()
 	}

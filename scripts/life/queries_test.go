@@ -113,7 +113,7 @@ func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
 	if !complete && len(answer.Warnings) == 0 {
 		return incomplete
 	}
-	want, expired := expectation{from: begin.UnixMilli(), to: end.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true}, t.horizon()
+	want, expired := expectation{from: begin.UnixMilli(), to: end.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true, hidden: true}, t.horizon()
 	if want.imported = readsBucket && n.hasGateway.Load(); !want.imported { // The node may have restarted.
 		want.from = max(want.from, expired)
 	}

@@ -13,6 +13,8 @@ import (
 // the latest changes. The others rejoin, except that one may be lost.
 func (x *chaos) recoverQuorum() {
 	x.recover()
+	x.deleteOrUndo()
+	x.sleep(time.Minute)
 	nodes, d := x.some(len(x.nodes)), damage{disks: x.random.IntN(2), recovered: true}
 	survivor, others := nodes[0], nodes[1:]
 	if x.oneIn(2) {
@@ -38,6 +40,7 @@ func (x *chaos) recoverQuorum() {
 // At least one of the old nodes returns with its samples.
 func (x *chaos) restoreCluster() {
 	x.recover()
+	x.deleteOrUndo()
 	backup := x.saveBackup()
 	if x.oneIn(2) {
 		x.operate("cluster", "set", pick(x, x.nodes).cfg.Name, "--weight", pick(x, []string{"50", "150"}))
@@ -66,6 +69,7 @@ func (c *cluster) saveBackup() (path string) {
 // makeChanges makes the changes that a recovery will lose: it changes shards, and may move a tenant
 // and create one, which it returns.
 func (x *chaos) makeChanges() (created *tenant) {
+	x.reported = x.loseDeleteOrUndo()
 	x.reshard()
 	x.setShards(x.tenants[len(x.tenants)-1], "all")
 	if x.oneIn(2) {
@@ -98,7 +102,10 @@ func (x *chaos) reassemble(first *node, returning []*node, size int, d damage) {
 	x.acceptLosses(d, x.checkHealthy)
 	if d.disks > 1 {
 		x.unknownUntil = time.Now()
+	} else if x.reported != nil {
+		x.reported()
 	}
+	x.reported = nil
 	x.readAll(first)
 	x.operate("tenant", "set", x.tenants[1].name, "--ring", x.tenants[1].ring)
 	for _, t := range x.tenants[:2] {
@@ -136,6 +143,7 @@ func (x *chaos) rollBackChanges() {
 		x.must(x.nodes[0], append(change.command, "-f", file)...)
 		x.sleep(x.scrape + x.upTo(2*x.scrape))
 	}
+	x.deleteOrUndo()
 	x.note("the backup is restored")
 	x.must(x.nodes[0], "snapshot", "restore", backup, "--prune")
 	x.sleep(x.scrape)

@@ -88,6 +88,7 @@ type tenant struct {
 	imported     []scrape // the part of the ledger that is never sent
 	deduplicated int      // number of duplicate samples that compactions have removed from the bucket
 	ledger       []scrape
+	deletions    []*deletion
 	next         int // index in the ledger field of the first scrape that still has to be sent
 	copies       int8
 	moved        bool // whether the tenant has ever changed its ring
