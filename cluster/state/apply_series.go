@@ -179,7 +179,8 @@ func recoverSeriesDeletions(e *edit, l *clusterpb.LostHistory, former *clusterpb
 	next := copyOf(t)
 	all := cmp.Or(next.Deletions, &clusterpb.SeriesDeletions{})
 	all.Records = slices.DeleteFunc(all.Records, func(d *clusterpb.SeriesDeletion) bool {
-		return d.GetFinal() == 0 && d.GetId() <= was.GetRevision() && indexOfDeletion(was, d.GetId()) < 0
+		// A deletion that became final after the recovery stays, because its erasure may have begun.
+		return d.GetFinal() <= l.GetAfter() && d.GetId() <= was.GetRevision() && indexOfDeletion(was, d.GetId()) < 0
 	})
 	for _, d := range copyOf(was).GetRecords() {
 		i, becameFinal := indexOfDeletion(all, d.GetId()), d.GetFinal() > l.GetAfter()
