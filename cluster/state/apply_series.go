@@ -182,7 +182,10 @@ func recoverSeriesDeletions(e *edit, l *clusterpb.LostHistory, former *clusterpb
 		// A deletion that became final after the recovery stays, because its erasure may have begun.
 		return d.GetFinal() <= l.GetAfter() && d.GetId() <= was.GetRevision() && indexOfDeletion(was, d.GetId()) < 0
 	})
+	reported := max(all.GetReported(), was.GetRevision())
 	for _, d := range copyOf(was).GetRecords() {
+		known := d.GetFinal() <= all.GetReported() && all.GetReported() < l.GetBefore() // from another report of this lost time
+		reported = max(reported, d.GetFinal())
 		i, becameFinal := indexOfDeletion(all, d.GetId()), d.GetFinal() > l.GetAfter()
 		if d.NodesErasedMs, d.BucketErasedMs = 0, 0; becameFinal {
 			d.Final = e.rev
@@ -193,11 +196,11 @@ func recoverSeriesDeletions(e *edit, l *clusterpb.LostHistory, former *clusterpb
 		case checkSelectors(d.GetSelectors()) != nil:
 		case i >= 0 && becameFinal && all.Records[i].GetFinal() == 0:
 			all.Records[i] = d
-		case i < 0 && (becameFinal || d.GetId() > max(l.GetAfter(), all.GetReported())):
+		case i < 0 && (becameFinal && !known || d.GetId() > max(l.GetAfter(), all.GetReported())):
 			all.Records = append(all.Records, d)
 		}
 	}
 	slices.SortFunc(all.Records, func(a, b *clusterpb.SeriesDeletion) int { return cmp.Compare(a.GetId(), b.GetId()) })
-	all.Revision, all.Reported, next.Deletions = e.rev, max(all.GetReported(), was.GetRevision()), all
+	all.Revision, all.Reported, next.Deletions = e.rev, reported, all
 	e.updateTenantWithData(next)
 }
