@@ -161,8 +161,10 @@ func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 // node can report that they were undeleted.
 func restartDeletionDelays(e *edit) {
 	until := min(e.timeMs+e.next.DeletionDelay(), maxTime)
-	e.replaceTenants(func(t *clusterpb.Tenant) *clusterpb.Tenant {
-		return withDueDeletions(t, until, func(d *clusterpb.SeriesDeletion) { d.FinalMs = until })
+	e.next.WalkTenantsWithData(func(t *clusterpb.Tenant) {
+		if next := withDueDeletions(t, until, func(d *clusterpb.SeriesDeletion) { d.FinalMs = until }); next != nil {
+			e.updateTenantWithData(next)
+		}
 	})
 	for _, ts := range e.next.expiredDeletions(until) {
 		next := copyOf(ts)
