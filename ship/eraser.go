@@ -205,7 +205,7 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 	case err != nil:
 		ids = append(ids, near...)
 	case found.isEmpty():
-	case reason == BlockForeign:
+	case reason == BlockForeign || reason == BlockDownsampled:
 		ids = slices.DeleteFunc(ids, func(id uint64) bool { return !slices.Contains(near, id) })
 	case reason != "":
 	case !found.erasable:
