@@ -69,6 +69,7 @@ func evictEnded(ctx context.Context, e *engine, set deleted.Set) error {
 	}
 	done, err := sel.evict(ctx, e)
 	if err == nil {
+		e.recallFetched() // the head can no longer refuse a second value for these series
 		e.cfg.Log.Info("evicted deleted series to blocks", "tenant", e.key.Tenant, "deleted", done.Found, "dropped", done.Series)
 	}
 	return err

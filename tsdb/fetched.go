@@ -121,7 +121,7 @@ func (e *engine) recallFetched() {
 		}
 	}
 	for _, b := range e.db.Blocks() {
-		if m := b.Meta(); (fromHead(m) || m.Compaction.FromOutOfOrder()) && !slices.Contains(e.archive.within(since, math.MaxInt64), spanOf(m)) {
+		if m := b.Meta(); !slices.Contains(e.archive.within(since, math.MaxInt64), spanOf(m)) {
 			add(b.Dir(), spanOf(m))
 		}
 	}
