@@ -84,6 +84,9 @@ type Tenant struct {
 	Routed uint64
 	// FsyncFrom is the revision from which replicas fsync the tenant's samples; 0 if they do not.
 	FsyncFrom uint64
+	// DeletionsFrom is the revision of the last change to the deletions of series. A replica that has not seen a
+	// deletion being forgotten would acknowledge samples in its range and discard them.
+	DeletionsFrom uint64
 	// FormerRoutes lists the rings and shards that the tenant used before, oldest first.
 	FormerRoutes []*clusterpb.Route
 	// Suspended is true if the tenant's writes are refused.
@@ -122,7 +125,7 @@ func (v *View) Knows(tenant string) bool {
 func (v *View) Relabels(t Tenant) bool { return v.SplitLabel != "" || len(t.Relabel) > 0 }
 
 // Need returns the revision that a replica must have seen to store the tenant's samples.
-func (t Tenant) Need() uint64 { return max(t.Incarnation, t.Routed, t.FsyncFrom) }
+func (t Tenant) Need() uint64 { return max(t.Incarnation, t.Routed, t.FsyncFrom, t.DeletionsFrom) }
 
 // IsNew reports whether the tenant does not exist yet.
 func (t Tenant) IsNew() bool { return t.Incarnation == 0 }

@@ -86,6 +86,7 @@ func tenantOf(st *state.State, rules *relabelCache, t *clusterpb.Tenant) view.Te
 		Shards:           int(t.GetRoute().GetShards()),
 		Routed:           t.GetRoute().GetFrom(),
 		FsyncFrom:        t.GetFsync().GetRevision(),
+		DeletionsFrom:    t.GetDeletions().GetRevision(),
 		FormerRoutes:     t.GetPastRoutes(),
 		Suspended:        t.GetState() == clusterpb.TenantState_TENANT_SUSPENDED,
 		OutOfOrderWindow: time.Duration(c.OutOfOrderWindow) * time.Millisecond,
