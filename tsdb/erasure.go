@@ -61,6 +61,9 @@ type tenantErasure struct {
 	adding sync.RWMutex
 	// clearHead makes closeIdle close an empty head at once, and call clearHeadFiles, which resets it.
 	clearHead atomic.Bool
+	// exemplars holds the erased deletions that have exemplars in the TSDB's buffer, which cannot remove any. They
+	// stay hidden after the deletions are forgotten.
+	exemplars atomic.Pointer[deleted.Set]
 }
 
 // An Erasure is the progress for some of a tenant's deletions. Later deletions wait for the next Erasure, so
@@ -106,6 +109,9 @@ func (x *Eraser) Erase(ctx context.Context, key Key) (erased map[uint64]uint64, 
 	if err := s.running.advance(ctx); err != nil {
 		return s.erased, err
 	}
+	if t.ifOpen(func(e *engine) { err = s.hideExemplars(ctx, e) }); err != nil {
+		return s.erased, err
+	}
 	erased = maps.Clone(s.erased)
 	maps.DeleteFunc(erased, forgotten)
 	for _, r := range s.running.set {
@@ -117,6 +123,22 @@ func (x *Eraser) Erase(ctx context.Context, key Key) (erased map[uint64]uint64, 
 	s.erased, s.running = erased, nil
 	x.DB.cfg.Log.Info("deleted series erased", "tenant", key.Tenant)
 	return erased, nil
+}
+
+func (s *tenantErasure) hiddenExemplars() deleted.Set {
+	return *cmp.Or(s.exemplars.Load(), &deleted.Set{})
+}
+
+func (s *tenantErasure) hideExemplars(ctx context.Context, e *engine) error {
+	q, err := e.db.ExemplarQuerier(ctx)
+	if err != nil {
+		return err
+	}
+	s.exemplars.Store(new(slices.DeleteFunc(slices.Concat(s.hiddenExemplars(), s.running.set), func(r deleted.Record) bool {
+		found, err := q.Select(r.MinTime, r.MaxTime, r.Matchers)
+		return err == nil && len(found) == 0
+	})))
+	return nil
 }
 
 // saveErased first fsyncs the directories, so that a power cut cannot restore removed files.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -88,6 +89,9 @@ func (b *erasureBed) requireErased() {
 	require.Empty(b.t, testkit.FilesContaining(b.t, b.cfg.Dir, leaked))
 	b.set = nil
 	b.requireKept()
+	exemplars, err := b.DB.Exemplars(b.t.Context(), acme, 0, math.MaxInt64, []*labels.Matcher{everySeries})
+	require.NoError(b.t, err)
+	require.Empty(b.t, exemplars)
 	closeDB(b.t, b.DB)
 	b.DB = reopenDB(b.t, b.cfg)
 	b.requireKept()

@@ -211,7 +211,7 @@ func (d *DB) Exemplars(ctx context.Context, key Key, mint, maxt int64, selectors
 	if err != nil {
 		return nil, fmt.Errorf("query exemplars: %w", err)
 	}
-	return d.cfg.Deletions(key).Exemplars(found), nil
+	return d.cfg.Deletions(key).Exemplars(t.erasure.hiddenExemplars().Exemplars(found)), nil
 }
 
 // openForRead opens the tenant's engine for reading; the caller must release it. If the tenant has

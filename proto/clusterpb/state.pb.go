@@ -1924,7 +1924,7 @@ type SeriesDeletions struct {
 	Records []*SeriesDeletion `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Revision at which a record was last added or removed.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The highest such revision that a node has reported after a cluster recovery.
+	// The highest revision of a change to the records that a node has reported after a cluster recovery.
 	Reported      uint64 `protobuf:"varint,3,opt,name=reported,proto3" json:"reported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
