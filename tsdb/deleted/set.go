@@ -63,8 +63,19 @@ func (s Set) For(ms []*labels.Matcher) Set {
 
 // Times returns the deleted times of a series, or nil.
 func (s Set) Times(ls labels.Labels) (times tombstones.Intervals) {
+	var name, value string // consecutive records often begin with the same label, which is then decoded once
 	for i := range s {
-		if r := &s[i]; r.Matches(ls) {
+		r := &s[i]
+		if len(r.Matchers) > 0 {
+			first := r.Matchers[0]
+			if first.Name != name {
+				name, value = first.Name, ls.Get(first.Name)
+			}
+			if !first.Matches(value) {
+				continue
+			}
+		}
+		if r.Matches(ls) {
 			times = times.Add(tombstones.Interval{Mint: r.MinTime, Maxt: r.MaxTime})
 		}
 	}
