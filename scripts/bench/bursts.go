@@ -91,6 +91,11 @@ func (c *comparison) run(ctx context.Context, nodes int) (err error) {
 	if err := c.fill(ctx); err != nil {
 		return err
 	}
+	for i := range c.deletions {
+		if _, err := c.clusters[0].Nodes[0].CLI(ctx, "series", "delete", "--tenant", c.tenants[0], fmt.Sprintf(`{pod=~"gone-%d-.*"}`, i)); err != nil {
+			return err
+		}
+	}
 	fmt.Fprintf(c.table, "work\tCPU time\tbaseline\tchange\t%.0f %% confidence interval\n", 100*confidence)
 	queries := reads[1:]
 	if c.fsync > 0 || !c.queries {

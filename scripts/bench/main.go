@@ -67,6 +67,7 @@ type options struct {
 	baselineShards  string
 	queries         bool
 	times           int
+	deletions       int
 	prometheus      string
 	thanos          string
 	victoriaMetrics string // directory of vmstorage, vminsert and vmselect
@@ -96,6 +97,7 @@ func main() {
 	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts or --scaling")
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
+	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
 	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")
