@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // A Raft follower checks for leader contact at random intervals of one to two heartbeat timeouts,
@@ -21,14 +19,14 @@ import (
 const (
 	suspectDivisor  = 4  // the first voter checks for a dead leader 1/4 of the heartbeat timeout after that timeout expires
 	turnDivisor     = 10 // each further voter checks for a dead leader 1/10 of the heartbeat timeout later
-	pollsPerTimeout = 20 // how often per heartbeat timeout a follower reads the time of its last contact with the leader
+	pollsPerTimeout = 20 // how often per heartbeat timeout a follower checks a leader that has fallen silent
 )
 
 // SuspectLeader forces Raft's leader check whenever the leader has been silent for too long. It
 // runs until ctx is done.
 func SuspectLeader(ctx context.Context, e *Engine, heartbeat time.Duration, log *slog.Logger) {
 	var checked time.Time // last leader contact after which a timeout check was forced, so that each silence causes only one
-	timing.Every(ctx, max(heartbeat/pollsPerTimeout, time.Millisecond), func() {
+	check := func() {
 		if e.Raft.State() != raft.Follower {
 			return
 		}
@@ -42,7 +40,15 @@ func SuspectLeader(ctx context.Context, e *Engine, heartbeat time.Duration, log 
 		if err := e.CheckLeader(); err != nil {
 			log.Warn("cannot force raft's leader check", "err", err)
 		}
-	})
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(max(time.Until(e.Raft.LastContact().Add(suspectAfter(heartbeat, 0))), heartbeat/pollsPerTimeout, time.Millisecond)):
+			check()
+		}
+	}
 }
 
 // suspectAfter returns how long the leader must be silent before a voter forces Raft to check for a

@@ -22,7 +22,7 @@ type Timing struct {
 	// for the disk in muster. Lease is Raft's leader lease timeout. Default 1s.
 	Heartbeat, Election, Lease time.Duration
 	// Commit is how often an idle leader sends its commit index to the followers. A change does not wait
-	// for it, and each message wakes up a node. Default 200ms.
+	// for it, and each message wakes up a node. Default 400ms.
 	Commit time.Duration
 	// SnapshotInterval (default 30s), SnapshotThreshold (1024 entries) and TrailingLogs (2048
 	// entries) control the compaction of the Raft log.
@@ -100,7 +100,7 @@ func (t Timing) WithDefaults() Timing {
 		{&t.Heartbeat, 2 * time.Second},
 		{&t.Election, defaultElection},
 		{&t.Lease, time.Second},
-		{&t.Commit, 200 * time.Millisecond},
+		{&t.Commit, 400 * time.Millisecond},
 		{&t.SnapshotInterval, 30 * time.Second},
 		{&t.Report, time.Second},
 		{&t.Round, time.Second},
