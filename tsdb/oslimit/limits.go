@@ -32,6 +32,10 @@ type Limits struct {
 	last        Usage
 	counted     time.Time // when file descriptors were last counted
 	countedMaps time.Time
+	// ampleDir had ampleBytes more than ampleReserve free at the time ampleAt.
+	ampleDir     string
+	ampleReserve int64
+	ampleAt      time.Time
 }
 
 // Usage holds the current and maximum numbers of file descriptors and memory maps. A maximum of 0
@@ -97,10 +101,29 @@ func (l *Limits) Add(files int64) {
 // or below the given reserve or the process is near its limits. A value that cannot be determined
 // is assumed to be sufficient.
 func (l *Limits) Check(dir string, reserve int64) error {
-	if reserve > 0 && l.FreeBytes(dir) <= reserve {
+	if reserve > 0 && !l.hasSpace(dir, reserve) {
 		return ErrDiskFull
 	}
 	return l.Usage().nearLimit()
+}
+
+// No disk writes ampleBytes within ampleTime, so appends need not ask the kernel again meanwhile.
+const ampleBytes, ampleTime = 8 << 30, 250 * time.Millisecond
+
+func (l *Limits) hasSpace(dir string, reserve int64) bool {
+	l.mu.Lock()
+	known := dir == l.ampleDir && reserve <= l.ampleReserve && time.Since(l.ampleAt) < ampleTime
+	l.mu.Unlock()
+	if known && l.FakeFree == nil {
+		return true
+	}
+	free := l.FreeBytes(dir)
+	if free-reserve > ampleBytes && free != math.MaxInt64 {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.ampleDir, l.ampleReserve, l.ampleAt = dir, reserve, time.Now()
+	}
+	return free > reserve
 }
 
 // FreeBytes returns the free disk space in dir, or math.MaxInt64 if it cannot be determined.
