@@ -39,7 +39,7 @@ func TestInvalidDeletionsDeleteNothing(t *testing.T) {
 	withTenantA(t, func(t *testing.T, b *testNode) {
 		for form, field := range map[string]string{
 			"start=": "start", "end=": "end", "end": "end", "dry_run": "dry_run", "now=": "now", "now=perhaps": "now",
-			"strat=5": "strat", "End=5": "End", "dry-run=true": "dry-run", "match=n": "match", "start=1&start=2": "start",
+			"begin=5": "begin", "End=5": "End", "dry-run=true": "dry-run", "match=n": "match", "start=1&start=2": "start",
 			"start=NaN": "start", "end=Inf": "end", "end=1700000000000": "end", "start=yesterday": "start", "start=5&end=4": "start",
 			"start=9000000000": "start", "start=5;end=6": "query", "end=%zz": "query", strings.Repeat("match[]=m&", 10): "match[]",
 		} {

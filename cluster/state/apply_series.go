@@ -108,7 +108,8 @@ func changeDeletion(e *edit, c *clusterpb.ChangeDeletion) (uint64, *clusterpb.Re
 		return 0, NotFound("tenant %s has no deletion %d: see `muster series deletions`", Quote(c.GetTenant()), c.GetId())
 	}
 	next := copyOf(t)
-	all, d, event := next.GetDeletions(), next.Deletions.Records[i], ""
+	all, d := next.GetDeletions(), next.Deletions.Records[i]
+	var event string
 	switch action := c.GetAction(); {
 	case action == clusterpb.ChangeDeletion_UNDO && d.GetFinal() != 0:
 		return 0, Unsafe("id", "deletion %d became final at %s, and cannot be undone", d.GetId(), TimeText(d.GetFinalMs()))
