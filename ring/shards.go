@@ -21,7 +21,7 @@ func ShardsFor(series float64, slots int) int {
 
 // A tenant's load is even if no store differs from its share by more than this fraction, or by this number of
 // series if that is more.
-const unevenFraction, unevenSeries = 0.05, 500
+const unevenFraction, unevenSeries = 0.05, SeriesPerShard
 
 // EvenShards returns the number of all slots if the given number of shards would already put a tenant on
 // every store, but load them unevenly. Otherwise it returns count. Any step in between would move series

@@ -48,8 +48,8 @@ func TestALargeTenantLoadsItsNodesEvenlyAndASmallTenantStaysOnThree(t *testing.T
 			in.Series = 100_000
 			large, err := in.spread(p, in.tenantLoads(table, AutoShards))
 			require.NoError(t, err)
-			require.InDelta(t, 1, large.Balance.Least, 0.06, "%d nodes, seed %d", nodes, in.Seed)
-			require.InDelta(t, 1, large.Balance.Most, 0.06, "%d nodes, seed %d", nodes, in.Seed)
+			require.InDelta(t, 1, large.Balance.Least, 0.08, "%d nodes, seed %d", nodes, in.Seed)
+			require.InDelta(t, 1, large.Balance.Most, 0.08, "%d nodes, seed %d", nodes, in.Seed)
 			in.Series = 2500
 			require.Equal(t, 1, in.tenantLoads(table, AutoShards)[0].Shards.Count)
 		}

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -13,27 +14,31 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// fullShards holds tenants of 5,000 series each.
+// fullShards holds tenants of 20,000 series each.
 type fullShards []tsdb.Key
 
 func (h fullShards) Keys() []tsdb.Key     { return h }
-func (fullShards) Series(tsdb.Key) uint64 { return 2 * ring.SeriesPerShard }
+func (fullShards) Series(tsdb.Key) uint64 { return 8 * ring.SeriesPerShard }
 func (fullShards) SeriesIn(_ tsdb.Key, held *tsdb.SlotSet) int64 {
-	return int64(2 * ring.SeriesPerShard * held.Share())
+	return int64(8 * ring.SeriesPerShard * held.Share())
 }
 
 func TestUnevenTenantsGetAllSlotsOneAtATime(t *testing.T) {
 	now := time.Now()
-	c := statetest.New(t, func() time.Time { return now }, nil)
+	c, store := statetest.From(t, func() time.Time { return now }, state.EmptyState()), statetest.StoreID("n1")
+	c.Apply(&clusterpb.InitCluster{
+		Name: "test", Id: strings.Repeat("0a", 16), StoreId: store[:], ReplicationFactor: 1, Slots: 16,
+		Member: &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: []byte(strings.Repeat("k", 32))},
+	})
 	c.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	var heads fullShards
 	for id := 'a'; len(heads) < 2; id++ {
-		if id := string(id); ring.ShardsOf(id, 2, 4).First == 0 {
+		if id := string(id); ring.ShardsOf(id, 8, 16).First == 0 {
 			c.Apply(&clusterpb.PutTenant{Id: id, Spec: &clusterpb.TenantSpec{Shards: new(int64(state.ShardsAuto))}})
 			heads = append(heads, tsdb.Key{Tenant: id, Incarnation: c.State().Revision()})
 		}
 	}
-	shards := NewShards(statetest.StoreID("n1"), heads)
+	shards := NewShards(store, heads)
 	fit := func(after time.Duration) (counts []uint32) {
 		now = now.Add(after)
 		c.Apply(&clusterpb.FitShards{Tenants: shards.Needed(c.State(), now)})
@@ -42,11 +47,13 @@ func TestUnevenTenantsGetAllSlotsOneAtATime(t *testing.T) {
 		}
 		return counts
 	}
-	require.Equal(t, []uint32{2, 2}, fit(0))
-	require.Equal(t, []uint32{2, 2}, fit(time.Hour))
+	require.Equal(t, []uint32{8, 8}, fit(0))
+	require.Equal(t, []uint32{8, 8}, fit(time.Hour))
 	c.Join("n2")
-	c.MoveSlot(0, "n2") // a quarter of the ring, but half of each tenant
-	require.Equal(t, []uint32{4, 2}, fit(0))
-	require.Equal(t, []uint32{4, 2}, fit(evenPause/2))
-	require.Equal(t, []uint32{4, 4}, fit(evenPause))
+	for slot := range 4 { // a quarter of the ring, but half of each tenant
+		c.MoveSlot(slot, "n2")
+	}
+	require.Equal(t, []uint32{16, 8}, fit(0))
+	require.Equal(t, []uint32{16, 8}, fit(evenPause/2))
+	require.Equal(t, []uint32{16, 16}, fit(evenPause))
 }
