@@ -23,6 +23,10 @@ func ShardsFor(series float64, slots int) int {
 // series if that is more.
 const unevenFraction, unevenSeries = 0.05, SeriesPerShard
 
+// dueShards is the share of a tenant's shards from which a store counts as reached, even if it has none. With
+// unequal weights, long ranges of slots lack the small stores, which would otherwise only ever lose series.
+const dueShards = 3
+
 // EvenShards returns the number of all slots if the given number of shards would already put a tenant on
 // every store, but load them unevenly. Otherwise it returns count. Any step in between would move series
 // again without keeping the tenant off a store.
@@ -32,8 +36,10 @@ func (t *Table) EvenShards(tenant string, count int, series float64) int {
 	}
 	shards := ShardsOf(tenant, count, len(t.slots))
 	own, all := countByStore(t.slots[shards.First:shards.First+count]), t.slotCounts()
-	if len(own) < len(all) {
-		return count
+	for store, slots := range all {
+		if own[store] == 0 && count*slots < dueShards*len(t.slots) {
+			return count
+		}
 	}
 	for store, slots := range all {
 		share := series * float64(slots) / float64(len(t.slots))

@@ -36,6 +36,24 @@ func TestAThousandTenantsOfMixedSizesLoadThirtyNodesEvenly(t *testing.T) {
 	}
 }
 
+func TestTenantsLoadNodesOfUnequalWeightsEvenly(t *testing.T) {
+	in := Input{Nodes: make([]Node, 12), RF: 2, Quorum: 2, Slots: 4096, Series: 10e6, Tenants: 100, Zipf: 1, Shards: AutoShards}
+	for i := range in.Nodes {
+		in.Nodes[i] = Node{Zone: i % 3, Weight: 100}
+		if i%2 == 1 {
+			in.Nodes[i].Weight = 200
+		}
+	}
+	sets, err := Slots(nil, in.Nodes, in.RF, in.Slots)
+	require.NoError(t, err)
+	for in.Seed = range 5 {
+		all, err := in.shardings(placed{in.Nodes, sets}, placed{in.Nodes, sets})
+		require.NoError(t, err)
+		require.InDelta(t, 1, all[0].Before.Balance.Least, 0.15, "seed %d", in.Seed)
+		require.InDelta(t, 1, all[0].Before.Balance.Most, 0.1, "seed %d", in.Seed)
+	}
+}
+
 func TestALargeTenantLoadsItsNodesEvenlyAndASmallTenantStaysOnThree(t *testing.T) {
 	for _, nodes := range []int{3, 5, 9} {
 		in := Input{Nodes: make([]Node, nodes), RF: 3, Quorum: 2, Slots: 4096, Tenants: 1, Zipf: 1}
