@@ -80,3 +80,31 @@ func TestViewOfAnOldClusterIsOfFloatsOnly(t *testing.T) {
 func TestTheWindowThatIsShownIsTheOneThatApplies(t *testing.T) {
 	require.Equal(t, view.MinWindow, admin.MinOutOfOrderWindow*time.Millisecond)
 }
+
+// A replica that has not seen a deletion being forgotten would acknowledge samples in its range and discard them.
+func TestWritesWaitForAForgottenDeletion(t *testing.T) {
+	st, index := state.EmptyState(), uint64(0)
+	apply := func(cmd *clusterpb.Command) {
+		index++
+		cmd.TimeMs = 1_800_000_000_000
+		next, res := st.Apply(index, cmd)
+		require.Nil(t, res.Refusal)
+		st = next
+	}
+	apply(&clusterpb.Command{Change: &clusterpb.Command_Init{Init: &clusterpb.InitCluster{
+		Name: "c", Id: strings.Repeat("0a", 16), ReplicationFactor: 1, Slots: 4, ClusterVersion: 6,
+		Member:  &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: make([]byte, 32)},
+		StoreId: []byte("0123456789abcdef"), Settings: state.DefaultSettings(),
+	}}})
+	apply(&clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: "a"}}})
+	apply(&clusterpb.Command{Change: &clusterpb.Command_DeleteSeries{DeleteSeries: &clusterpb.DeleteSeries{
+		Tenant: "a", EndMs: 1000, Now: true,
+		Selectors: []*clusterpb.SeriesSelector{{Matchers: []*clusterpb.SeriesMatcher{{Name: "job", Value: "node"}}}},
+	}}})
+	apply(&clusterpb.Command{Change: &clusterpb.Command_ChangeDeletion{ChangeDeletion: &clusterpb.ChangeDeletion{
+		Tenant: "a", Id: st.TenantWithData("a").GetDeletions().GetRecords()[0].GetId(), Action: clusterpb.ChangeDeletion_FORGET,
+	}}})
+	v := newViewBuilder([16]byte{1}, func() time.Duration { return 0 }, nil).build(st)
+	tenant, _ := v.Tenant("a")
+	require.Equal(t, v.Revision, tenant.Need())
+}
