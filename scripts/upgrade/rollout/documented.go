@@ -31,7 +31,9 @@ var documented = []string{
 	"token create --role viewer --ttl 30d", "token create --role king", "token list", "token revoke nobody", "token revoke MADE",
 	"cert show", "cert issue --role reader thanos --out DIR/thanos", "cert revoke 0", "cert renew --dry-run",
 	"snapshot save DIR/b.snapshot", "snapshot save DIR/b.snapshot", "snapshot inspect DIR/b.snapshot", "snapshot restore DIR/b.snapshot --dry-run",
-	"query -t team-a count(kept)", "query --all-tenants count(kept)by(tenant_id)", "query -t team-a kept[", "query kept",
+	// An upgrade may take longer than PromQL's lookback of five minutes.
+	"query -t team-a count(last_over_time(kept[2h]))", "query --all-tenants count(last_over_time(kept[2h]))by(tenant_id)",
+	"query -t team-a kept[", "query kept",
 	"ring delete doc", "tenant delete doc-a", "tenant delete doc-a",
 	"cluster bogus", "completion ksh",
 }
