@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
@@ -29,6 +30,9 @@ const (
 	identityPrefix = "muster/identity/"
 	markerSuffix   = ".txt"
 	markerText     = "muster recognizes its bucket by this object. Do not delete it.\n"
+	// minMarkerWait and maxMarkerWait bound the wait for other nodes' markers, which grows with the
+	// bucket's latency.
+	minMarkerWait, maxMarkerWait = 100 * time.Millisecond, 5 * time.Second
 
 	// identityFile is the name of the local file, next to the upload ledger, that records which
 	// bucket this node uploads to.
@@ -200,15 +204,25 @@ func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 }
 
 // findOrCreate returns the bucket's ID. If the bucket has none, it generates an ID and stores it as
-// a marker object.
+// a marker object. Another node may still be writing an older marker, so it waits and lists the
+// markers again. A marker that arrives even later is adopted at the next test write.
 func (i *identity) findOrCreate(ctx context.Context) (string, error) {
+	began := time.Now()
 	id, err := i.oldest(ctx, "")
 	if err != nil {
 		return "", fmt.Errorf("list %s: %w", identityPrefix, err)
 	}
-	if id != "" {
-		return id, nil
+	if id == "" {
+		id = ulid.Make().String()
+		if err := bucket.WriteAndRead(ctx, i.bucket, identityPrefix+id+markerSuffix, markerText); err != nil {
+			return "", err
+		}
 	}
-	id = ulid.Make().String()
-	return id, bucket.WriteAndRead(ctx, i.bucket, identityPrefix+id+markerSuffix, markerText)
+	select {
+	case <-ctx.Done():
+		return "", ctx.Err()
+	case <-time.After(min(minMarkerWait+2*time.Since(began), maxMarkerWait)):
+	}
+	oldest, _ := i.oldest(ctx, id) // as in recognize
+	return cmp.Or(oldest, id), nil
 }
