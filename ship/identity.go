@@ -30,9 +30,9 @@ const (
 	identityPrefix = "muster/identity/"
 	markerSuffix   = ".txt"
 	markerText     = "muster recognizes its bucket by this object. Do not delete it.\n"
-	// minMarkerWait and maxMarkerWait bound the wait for other nodes' markers, which grows with the
-	// bucket's latency.
-	minMarkerWait, maxMarkerWait = 100 * time.Millisecond, 5 * time.Second
+	// minMarkerWait is the shortest wait for other nodes' markers, and markerWindow is the age of a
+	// marker at which that wait ends.
+	minMarkerWait, markerWindow = 100 * time.Millisecond, 3 * time.Second
 
 	// identityFile is the name of the local file, next to the upload ledger, that records which
 	// bucket this node uploads to.
@@ -59,6 +59,7 @@ type identity struct {
 
 	resolving semaphore
 	confirmed atomic.Value // bucket ID as a string; empty until the marker object has been found
+	listed    atomic.Value // IDs of the markers in the last listing, as a []string
 }
 
 // id returns the bucket's ID, or "" if the bucket's marker object has not been found.
@@ -101,6 +102,12 @@ func (i *identity) resolve(ctx context.Context) error {
 		known = knownBucket{}
 	}
 	id, err := i.recognize(ctx, known)
+	// A new ID is saved before the wait, so that a node that stops meanwhile still knows its bucket.
+	if found := (knownBucket{id, i.location}); err == nil && id != known.ID && i.id() == "" && durable.WriteJSON(file, found) == nil {
+		if known, err = found, awaitOlderMarkers(ctx, id); err == nil {
+			id, err = i.recognize(ctx, known)
+		}
+	}
 	if errors.Is(err, errOtherBucket) {
 		i.confirmed.Store("")
 		i.ledger.doubted.Store(true)
@@ -117,6 +124,23 @@ func (i *identity) resolve(ctx context.Context) error {
 	}
 	i.confirmed.Store(id)
 	return nil
+}
+
+// awaitOlderMarkers gives other nodes time to finish writing a marker that is older than the given one,
+// whose age is an upper bound on the duration of its own write. A marker that arrives even later is
+// adopted at the next test write.
+func awaitOlderMarkers(ctx context.Context, id string) error {
+	marker, err := ulid.ParseStrict(id)
+	if err != nil {
+		return err
+	}
+	age := min(max(time.Since(marker.Timestamp()), 0), markerWindow)
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(min(minMarkerWait+2*age, markerWindow-age)):
+		return nil
+	}
 }
 
 // recognize returns the bucket's ID, or an error if this node's recorded uploads went to a
@@ -190,6 +214,7 @@ func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 		return "", err
 	}
 	slices.Sort(ids)
+	i.listed.Store(ids)
 	for _, id := range ids {
 		if id == present {
 			return id, nil
@@ -204,25 +229,15 @@ func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 }
 
 // findOrCreate returns the bucket's ID. If the bucket has none, it generates an ID and stores it as
-// a marker object. Another node may still be writing an older marker, so it waits and lists the
-// markers again. A marker that arrives even later is adopted at the next test write.
+// a marker object.
 func (i *identity) findOrCreate(ctx context.Context) (string, error) {
-	began := time.Now()
 	id, err := i.oldest(ctx, "")
 	if err != nil {
 		return "", fmt.Errorf("list %s: %w", identityPrefix, err)
 	}
-	if id == "" {
-		id = ulid.Make().String()
-		if err := bucket.WriteAndRead(ctx, i.bucket, identityPrefix+id+markerSuffix, markerText); err != nil {
-			return "", err
-		}
+	if id != "" {
+		return id, nil
 	}
-	select {
-	case <-ctx.Done():
-		return "", ctx.Err()
-	case <-time.After(min(minMarkerWait+2*time.Since(began), maxMarkerWait)):
-	}
-	oldest, _ := i.oldest(ctx, id) // as in recognize
-	return cmp.Or(oldest, id), nil
+	id = ulid.Make().String()
+	return id, bucket.WriteAndRead(ctx, i.bucket, identityPrefix+id+markerSuffix, markerText)
 }

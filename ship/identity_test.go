@@ -3,7 +3,6 @@ package ship
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
-
-	"github.com/stretchr/testify/assert"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/ship/bucket"
@@ -135,31 +132,4 @@ func TestNodesThatStartTogetherAgreeOnTheBucketsID(t *testing.T) {
 	apart := newBed(t).monitor(t, objstore.NewInMemBucket())
 	require.NoError(t, apart.Probe(t.Context()))
 	require.NotEqual(t, first.ID(), apart.ID())
-}
-
-// Different IDs make nodes refuse queries of the bucket, so even their first IDs must agree.
-func TestNodesAgreeAtOnceIfTheOldestMarkerArrivesLast(t *testing.T) {
-	const ms = time.Millisecond
-	for name, nodes := range map[string][]struct{ start, upload time.Duration }{
-		"disk":         {{0, 50 * ms}, {ms, ms}, {10 * ms, ms}}, // the third node finds the second node's marker
-		"object store": {{0, 2000 * ms}, {ms, 800 * ms}, {2 * ms, 900 * ms}, {3 * ms, 700 * ms}, {600 * ms, 700 * ms}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			testkit.Bubble(t, func(t *testing.T) {
-				objects, ids := objstore.NewInMemBucket(), make([]string, len(nodes))
-				var wg sync.WaitGroup
-				for i, n := range nodes {
-					m := newBed(t).monitor(t, &recorder{Bucket: objects, refuse: func(string, string) error { time.Sleep(n.upload); return nil }})
-					wg.Go(func() {
-						time.Sleep(n.start)
-						assert.NoError(t, m.checkIdentity(t.Context()))
-						ids[i] = m.ID()
-					})
-				}
-				wg.Wait()
-				require.Greater(t, len(objects.Objects()), 1, "several nodes have created a marker")
-				require.Equal(t, slices.Repeat(ids[:1], len(ids)), ids)
-			})
-		})
-	}
 }

@@ -64,6 +64,15 @@ func (b *MonitoredBucket) ID() string {
 	return b.identity.id()
 }
 
+// Markers returns the IDs that nodes may have used for this bucket before they agreed on one. The
+// caller must not modify the result.
+func (b *MonitoredBucket) Markers() (ids []string) {
+	if b.identity != nil {
+		ids, _ = b.identity.listed.Load().([]string)
+	}
+	return ids
+}
+
 var errProbeHangs = errors.New("a test write has not finished")
 
 // Failing returns when the bucket started failing and its latest error. The error is nil if the

@@ -68,6 +68,10 @@ func TestHeartbeatsPutACatalogueInDoubt(t *testing.T) {
 	require.NoError(t, c.Doubt("a", "x", members))
 	require.ErrorIs(t, c.Doubt("b", "x", members), ErrMissedImport)
 	require.ErrorContains(t, c.Doubt("a", "y", members), "different bucket than n2")
+	require.Error(t, c.Doubt("a", "w", members, "w", "x"), "n2 is up, and would adopt w in this bucket")
+	members[1].LastContactMs = time.Hour.Milliseconds()
+	require.NoError(t, c.Doubt("a", "w", members, "w", "x"))
+	require.Error(t, c.Doubt("a", "w", members, "w"), "n2 is down, and has uploaded elsewhere")
 }
 
 func TestANodeWithoutACatalogueKnowsThatItMissedAnImport(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -86,12 +87,14 @@ func (c *Catalogue) Size(tenant string, until int64) (blocks, size int64) {
 var ErrMissedImport = errors.New("this node's catalogue of the bucket is older than the last import")
 
 // Doubt returns an error if the members' heartbeats show that the catalogue, which describes the bucket
-// with the given ID, may lack blocks of a tenant.
-func (c *Catalogue) Doubt(tenant, bucketID string, members []*clusterpb.Health) error {
+// with the given ID and markers, may lack blocks of a tenant.
+func (c *Catalogue) Doubt(tenant, bucketID string, members []*clusterpb.Health, markers ...string) error {
 	for _, h := range members {
 		switch r := h.GetReport(); {
 		case r.GetCatalogue().GetImports()[tenant] > c.ListedMs:
 			return ErrMissedImport
+		case slices.Contains(markers, r.GetBucketId()) && !health.HeardWithin(h, health.ContactTimeout(h)):
+			// A member that is down cannot adopt an older marker.
 		case bucketID != "" && r.GetBucketId() != "" && r.GetBucketId() != bucketID:
 			return fmt.Errorf("this node's catalogue describes a different bucket than %s uploads to", r.GetNode())
 		}

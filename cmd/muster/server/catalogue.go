@@ -12,7 +12,7 @@ func (n *Node) newCatalogue() {
 		Bucket: n.bucket, Path: n.DataDir.Join("catalogue.json.gz"), Cluster: n.uploads.Cluster, Timing: n.cfg.Timing, Log: n.component("ship"),
 		Now: func() time.Time { return n.Cluster.Time() },
 		Doubt: func(c *catalogue.Catalogue, tenant string) error {
-			return c.Doubt(tenant, n.bucket.ID(), n.Cluster.Health())
+			return c.Doubt(tenant, n.bucket.ID(), n.Cluster.Health(), n.bucket.Markers()...)
 		},
 	}
 	n.Catalogue.Open()
