@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path"
@@ -18,6 +17,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -55,20 +55,14 @@ func (d *download) fetch(ctx context.Context, name string) error {
 	if err := os.MkdirAll(filepath.Join(d.dir, chunksName), 0o700); err != nil {
 		return err
 	}
-	object, err := d.bucket.Get(ctx, path.Join(d.ID.String(), name))
-	if err != nil {
-		if d.bucket.IsObjNotFoundErr(err) {
-			err = errMissingFile
-		}
-		return fmt.Errorf("%w (%s)", err, name)
+	err := bucket.Download(ctx, d.bucket, path.Join(d.ID.String(), name), to)
+	if err == nil {
+		return nil
 	}
-	defer object.Close()
-	file, err := os.Create(to)
-	if err != nil {
-		return err
+	if d.bucket.IsObjNotFoundErr(err) {
+		err = errMissingFile
 	}
-	_, err = io.Copy(file, object)
-	return errors.Join(err, file.Close())
+	return fmt.Errorf("%w (%s)", err, name)
 }
 
 // fetchIndex fetches the index and, if the listing found a valid one, meta.json.

@@ -1,7 +1,6 @@
 package bucket
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -104,7 +103,6 @@ func (b cancelableBucket) Attributes(ctx context.Context, name string) (objstore
 	return until(ctx, func() (objstore.ObjectAttributes, error) { return b.Bucket.Attributes(ctx, name) })
 }
 
-// Get buffers the entire object, because all callers read objects in full.
 func (b cancelableBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return readUntil(ctx, func() (io.ReadCloser, error) { return b.Bucket.Get(ctx, name) })
 }
@@ -113,19 +111,23 @@ func (b cancelableBucket) GetRange(ctx context.Context, name string, off, length
 	return readUntil(ctx, func() (io.ReadCloser, error) { return b.Bucket.GetRange(ctx, name, off, length) })
 }
 
+// readUntil streams an object through a pipe, whose reads fail as soon as ctx is canceled.
 func readUntil(ctx context.Context, open func() (io.ReadCloser, error)) (io.ReadCloser, error) {
-	data, err := until(ctx, func() ([]byte, error) {
-		r, err := open()
+	return until(ctx, func() (io.ReadCloser, error) {
+		object, err := open()
 		if err != nil {
 			return nil, err
 		}
-		defer r.Close()
-		return io.ReadAll(io.LimitReader(r, maxObject+1))
+		r, w := io.Pipe()
+		go func() {
+			defer object.Close()
+			stop := context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+			defer stop()
+			_, err := io.Copy(w, object)
+			w.CloseWithError(err)
+		}()
+		return r, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return io.NopCloser(bytes.NewReader(data)), nil
 }
 
 func (b cancelableBucket) Iter(ctx context.Context, dir string, f func(string) error, opts ...objstore.IterOption) error {

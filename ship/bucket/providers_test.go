@@ -213,9 +213,7 @@ func TestCallsOfEveryProviderEndWithTheirTime(t *testing.T) {
 			"look":   func(ctx context.Context) error { _, err := b.Attributes(ctx, "x"); return err },
 			"get":    func(ctx context.Context) error { _, err := b.Get(ctx, "x"); return err },
 			"list":   func(ctx context.Context) error { return b.Iter(ctx, "", func(string) error { return nil }) },
-			"part": func(ctx context.Context) error {
-				return b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) error { _, err := b.GetRange(ctx, "x", 0, 1); return err })
-			},
+			"part":   func(ctx context.Context) error { _, err := b.GetRange(ctx, "x", 0, 1); return err },
 			"delete": func(ctx context.Context) error { return b.Delete(ctx, "x") },
 		} {
 			if err := call(t.Context()); !errors.Is(err, ErrTimeout) || hangs.Err() != nil {

@@ -1,7 +1,6 @@
 package bucket
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +49,12 @@ func (b *Timed) withLimit(ctx context.Context, limit time.Duration, call func(ct
 	idle := time.AfterFunc(limit, cancel)
 	defer idle.Stop()
 	err := call(inner, func() { idle.Reset(limit) })
-	if err != nil && inner.Err() != nil && ctx.Err() == nil {
+	return b.report(ctx, err, inner.Err() != nil, limit)
+}
+
+// report explains and records the error of a request, which may have been canceled at its time limit.
+func (b *Timed) report(ctx context.Context, err error, canceled bool, limit time.Duration) error {
+	if err != nil && canceled && ctx.Err() == nil {
 		err = fmt.Errorf("%w within %s: %w", ErrTimeout, limit, err)
 	}
 	if err == nil || b.IsObjNotFoundErr(err) {
@@ -97,7 +101,7 @@ func (b *Timed) reason(ctx context.Context, name string, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	r, why := b.GetRange(ctx, name, 0, 1)
+	r, why := b.Bucket.GetRange(ctx, name, 0, 1)
 	if why == nil {
 		_ = r.Close()
 		return err
@@ -131,24 +135,11 @@ func (b *Timed) IterWithAttributes(ctx context.Context, dir string, f func(objst
 	})
 }
 
-// Get implements objstore.Bucket. It reads the entire object within the timeout.
-func (b *Timed) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	var data []byte
-	err := b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) (err error) {
-		data, err = Read(ctx, b.Bucket, name)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return io.NopCloser(bytes.NewReader(data)), nil
-}
-
 // maxObject limits the size, in bytes, of an object that is read into memory. Typical objects have
 // a few kilobytes.
 const maxObject = 64 << 20
 
-// Read returns the content of an object.
+// Read returns the content of a small object. Use Download for the files of a block.
 func Read(ctx context.Context, bucket objstore.Bucket, name string) ([]byte, error) {
 	r, err := bucket.Get(ctx, name)
 	if err != nil {
