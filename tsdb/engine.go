@@ -70,6 +70,7 @@ type engine struct {
 	endTurn  func() // releases the node-wide semaphore for writing blocks; nil before the first compaction
 
 	deletedEvictions deletedEvictions
+	eviction         atomic.Pointer[eviction] // nil unless series are being evicted
 
 	archive   *archive // older blocks, which are hidden from the TSDB
 	archiving bool     // whether the next block reload archives old blocks
@@ -124,6 +125,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 		e.events.damage = torn.Classify(cause)
 		_ = torn.Repairing.Set(dir) // openRepaired reports a disk that refuses markers
 	}
+	e.giveUp = func(error) { e.release() } // until a tenant owns the engine
 	e.logs.e, e.logs.turn = e, make(chan struct{}, 1)
 	e.settings.Store(&s)
 	e.unsynced.Store(true)
@@ -168,7 +170,7 @@ func (e *engine) openDB(windowed bool) error {
 	e.reads.openBlock = openBlockOf(e)
 	o.MaxExemplars = e.exemplars.size
 	e.counter = newSeriesCounter(e.cfg, e.key.Tenant)
-	o.SeriesLifecycleCallback = stoppedCounter{e.counter, e.loss.done}
+	o.SeriesLifecycleCallback = evictionCallback{stoppedCounter{e.counter, e.loss.done}, e}
 	e.ooo.window = minOOOWindow
 	if windowed {
 		o.OutOfOrderTimeWindow = e.ooo.window

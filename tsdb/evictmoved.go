@@ -13,15 +13,14 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
 // Evicted is the result of EvictMoved.
 type Evicted struct {
 	// Found is the number of head series whose slots have moved to another node.
 	Found int
-	// Series is the number of moved series that were dropped from the head. The rest received a
-	// sample during the eviction and stay until the next regular compaction.
+	// Series is the number of moved series that were dropped from the head. The rest have exemplars or
+	// received a sample during the eviction, and stay until the next regular compaction.
 	Series int
 }
 
@@ -78,7 +77,7 @@ func (d *DB) EvictMoved(ctx context.Context, key Key, threshold int, moved func(
 //     written to a second block later, which is harmless.
 //
 // The TSDB (v0.316.0) drops a series only if it has received no sample since step 3 started and has
-// no out-of-order samples.
+// no out-of-order samples. The type eviction has the rules for concurrent appends.
 func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash uint64) bool) (Evicted, error) {
 	// Check the number of head series first, because searching for moved series has to read all of
 	// them.
@@ -139,30 +138,22 @@ const msgBlockFailed = "persist head portion: "
 type selection struct {
 	hashes []uint64
 	refs   []storage.SeriesRef
-	// newest is the start time of the newest chunk of the selected series. That time
-	// falls into the last block that the eviction writes.
-	newest int64
 }
 
 // selectSeries finds the moved series in the head. The caller holds the cutting mutex, so that
 // their chunks are not compacted in the meantime.
 func selectSeries(ctx context.Context, head *promtsdb.Head, moved func(hash uint64) bool) (selection, error) {
-	sel := selection{newest: math.MinInt64}
+	var sel selection
 	ix, err := promtsdb.NewRangeHead(head, math.MinInt64, math.MaxInt64).Index()
 	if err != nil {
 		return sel, fmt.Errorf("open head index: %w", err)
 	}
 	defer ix.Close()
-	builder := labels.NewScratchBuilder(16)
-	var metas []chunks.Meta
 	err = walkHead(ctx, ix, 0, func(ref storage.SeriesRef, hash uint64) {
-		if !moved(hash) || ix.Series(ref, &builder, &metas) != nil {
-			return // the series has not moved, or was removed concurrently
+		if moved(hash) {
+			sel.refs = append(sel.refs, ref)
+			sel.hashes = append(sel.hashes, hash)
 		}
-		if len(metas) > 0 {
-			sel.newest = max(sel.newest, metas[len(metas)-1].MinTime)
-		}
-		sel.refs, sel.hashes = append(sel.refs, ref), append(sel.hashes, hash)
 	})
 	return sel, err
 }
@@ -200,22 +191,30 @@ const (
 // compactions. New queries are therefore paused, initially for one second, and then admitted for an
 // equally long time. TestAnEvictionEndsWhileQueriesRun covers this.
 func (e *engine) compactSelected(sel selection) error {
-	old, done := blockIDs(e.db), make(chan error, 1)
-	go func() {
-		done <- e.compact(context.Background(), func() error { return e.db.CompactSelectedSeries(sel.refs) })
-	}()
-	// The eviction writes blocks in time order, so all blocks are complete as soon as the block with the
-	// newest chunk appears.
-	last := func(m promtsdb.BlockMeta) bool {
-		return m.Compaction.FromSelectedSeries() && m.MinTime <= sel.newest && sel.newest < m.MaxTime
+	ctx := context.Background()
+	v, end := beginEviction(ctx, e)
+	defer end()
+	refs, err := v.add(ctx, e, sel)
+	if err != nil {
+		return err
 	}
-	for !hasNewBlock(e.db, old, last) {
-		if err, ended := waitFor(done, blockPoll); ended {
+	done := make(chan error, 1)
+	go func() {
+		done <- e.compact(ctx, func() error {
+			v.err = e.db.CompactSelectedSeries(refs)
+			close(v.logged)
+			return v.err
+		})
+	}()
+	// The TSDB writes one block per window. It has finished when it starts no further block.
+	for {
+		written := v.blocksWritten.Load()
+		if err, ended := waitFor(done, evictionGrace); ended {
 			return err
 		}
-	}
-	if err, ended := waitFor(done, evictionGrace); ended {
-		return err
+		if written > 0 && written == v.blocksStarted.Load() {
+			break
+		}
 	}
 	for span := firstQueryPause; ; span = min(2*span, longestQueryPause) {
 		e.readers.Lock()

@@ -120,6 +120,10 @@ func (p *exemplarPass) series(share ExemplarShare) {
 	for k := range list {
 		all[k] = list[k].Exemplar
 	}
+	hash := ls.Hash()
+	if v := p.engine.eviction.Load(); v != nil {
+		v.pin(hash)
+	}
 	_, err := p.sink.AppendExemplars(ref, ls, all)
 	if errors.Is(err, storage.ErrNotFound) {
 		p.setOutcome(list, SeriesLimit)
@@ -138,7 +142,6 @@ func (p *exemplarPass) series(share ExemplarShare) {
 			}
 		}
 	}
-	hash := ls.Hash()
 	for _, g := range list {
 		if p.out[g.i] != BadLabels {
 			g.series = hash

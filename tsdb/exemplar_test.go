@@ -275,8 +275,8 @@ func TestSeriesWithExemplarsAreCutAndEvicted(t *testing.T) {
 		require.NoError(t, err)
 		return len(blocks)
 	}
-	if got := count(); got != 1 {
-		t.Fatalf("%d blocks after one series was evicted", got)
+	if got := count(); got != 0 {
+		t.Fatalf("%d blocks, although a series with exemplars stays in the head", got)
 	}
 	expectHeld(t, db, `{__name__="m"}`, sample{at, 1}, sample{at + 1000, 2})
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1", at+1000))
@@ -285,7 +285,7 @@ func TestSeriesWithExemplarsAreCutAndEvicted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := count(); got != 2 {
+	if got := count(); got != 1 {
 		t.Fatalf("%d blocks after all was cut", got)
 	}
 	expectHeld(t, db, `{__name__="m"}`, sample{at, 1}, sample{at + 1000, 2})

@@ -159,7 +159,7 @@ func (v *inventory) afterOpen(e *engine) {
 	if e == nil {
 		return
 	}
-	head := manifest.Head{WALSince: e.headSince(), WBLSince: min(e.db.Head().MinOOOTime(), e.cfg.Now().UnixMilli())}
+	head := manifest.Head{WALSince: e.headSince(), WBLSince: min(e.db.Head().MinOOOTime(), e.cfg.Now().UnixMilli()), Checked: true}
 	if v.Head != nil {
 		head.WBLSince = max(head.WBLSince, v.Head.WBLSince)
 	}
@@ -287,7 +287,6 @@ func (v *inventory) unlistHead() error {
 // If the disk has no room for the blocks, salvage returns the old engine, which then serves queries but
 // refuses samples. A later write reopens it.
 func (t *tenant) salvage(e *engine) (*engine, error) {
-	e.giveUp = func(error) { e.release() }
 	active, err := limitedSeries(t.d.ctx, e)
 	if err == nil {
 		err = torn.SaveSeries(t.dir, active)

@@ -176,6 +176,14 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	if e, err = t.openRepaired(s, closed); err != nil {
 		return nil, err
 	}
+	if t.files.logsUnchecked() {
+		err := e.recoverWrite(func() error { return restoreSkipped(d.ctx, e) })
+		if errors.Is(err, ErrGivenUp) {
+			return nil, err
+		} else if err != nil {
+			return nil, errors.Join(err, e.close())
+		}
+	}
 	if lostLogs || torn.Incomplete.IsSet(t.dir) {
 		repaired := trimmed || e.events.repaired.Load()
 		if e, err = t.salvage(e); err != nil {

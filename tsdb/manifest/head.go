@@ -43,6 +43,9 @@ type Head struct {
 	// in the WAL and only in the write-behind log (WBL), respectively.
 	WALSince int64 `json:"wal_since"`
 	WBLSince int64 `json:"wbl_since"`
+	// Checked means that a replay of the logs skips no sample (see package walcheck). Releases up to 0.5.0
+	// drop the field when they open the TSDB.
+	Checked bool `json:"checked,omitempty"`
 }
 
 // Lost records which directories of a head are missing files.
