@@ -309,17 +309,16 @@ func (s *deferredSample) refusedBy(err error) bool {
 	return s.newest || s.tooOld || errors.Is(err, storage.ErrOutOfOrderSample) || errors.Is(err, storage.ErrOutOfBounds)
 }
 
-// appendAgain appends a deferred sample by its labels, because the series may have been created or
+// appendAgain appends a deferred sample. It uses the labels if the series has been created or
 // removed since the first attempt.
 func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptions) error {
 	if s.start != 0 && !s.startIsNew { // reject it if out of order, because it must first be compared with the stored samples
 		opts.RejectOutOfOrder = true
 	}
-	ls, ok := keepLabels(s.labels)
-	if !ok {
+	if s.ref == 0 && !canonical(s.labels) {
 		return promtsdb.ErrInvalidSample
 	}
-	_, err := app.Append(0, ls, 0, s.t, s.v, s.h, s.fh, opts)
+	_, err := app.Append(s.ref, viewString(s.labels), 0, s.t, s.v, s.h, s.fh, opts)
 	return err
 }
 
@@ -381,6 +380,9 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 			out[first.i] = first.classify(err)
 			first.refused = out[first.i] == Failed && first.refusedBy(err)
 		}
+	}
+	if len(wait) == 0 {
+		return groups[now:], e.commit(app)
 	}
 	return append(wait, groups[now:]...), e.commit(app)
 }

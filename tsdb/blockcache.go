@@ -30,6 +30,7 @@ const idleBlockTime = time.Minute
 type BlockCache struct {
 	limits *oslimit.Limits
 	hashes hashIndexes
+	tables seriesTables
 
 	mu     sync.Mutex
 	blocks map[string]*openBlock // open blocks, keyed by directory
@@ -51,7 +52,7 @@ type openBlock struct {
 
 // NewBlockCache returns an empty cache that stays within the given process limits.
 func NewBlockCache(limits *oslimit.Limits) *BlockCache {
-	return &BlockCache{limits: limits, blocks: map[string]*openBlock{}}
+	return &BlockCache{limits: limits, blocks: map[string]*openBlock{}, tables: seriesTables{limits: limits, blocks: map[string]*searchedBlock{}}}
 }
 
 // change runs f with mu held, then closes the blocks that f added to the unused list.
@@ -160,6 +161,7 @@ func (c *BlockCache) release(b *openBlock) {
 // Drop removes the block in dir from the cache because the block is being deleted or moved. Current
 // readers can continue to use it.
 func (c *BlockCache) Drop(dir string) {
+	c.tables.drop(dir)
 	c.change(func() {
 		if b := c.blocks[dir]; b != nil {
 			c.drop(b)
@@ -170,6 +172,7 @@ func (c *BlockCache) Drop(dir string) {
 // closeIdle closes blocks that have not been read for idleBlockTime.
 func (c *BlockCache) closeIdle(now time.Time) {
 	c.hashes.dropIdle(now)
+	c.tables.dropIdle(now.Add(-idleBlockTime))
 	c.change(func() {
 		for _, b := range c.blocks {
 			if b.readers == 0 && now.Sub(b.lastRead) >= idleBlockTime {
@@ -181,6 +184,7 @@ func (c *BlockCache) closeIdle(now time.Time) {
 
 // Close closes all blocks. A block that is being read is closed when its last reader finishes.
 func (c *BlockCache) Close() {
+	c.tables.dropIdle(time.Now())
 	c.change(func() {
 		c.closed = true
 		for _, b := range c.blocks {

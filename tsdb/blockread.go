@@ -29,9 +29,26 @@ func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner Block
 	case blockdir.Rulings.Is(b.Meta()):
 		return rulingsQuerier{q}, nil
 	case blockdir.Fetched.Is(b.Meta()):
-		return vote.Copies{ChunkQuerier: q}, nil
+		q = vote.Copies{ChunkQuerier: q}
 	}
-	return q, nil
+	return plainQuerier{q, b}, nil
+}
+
+// plainQuerier is the querier of a block without rulings, whose chunks may also be read directly.
+type plainQuerier struct {
+	storage.ChunkQuerier
+	block *promtsdb.Block
+}
+
+// plainBlock returns the block of a querier, or nil if it must be read through the querier.
+func plainBlock(q storage.ChunkQuerier) *promtsdb.Block {
+	if cached, ok := q.(*querier); ok {
+		q = cached.ChunkQuerier
+	}
+	if plain, ok := q.(plainQuerier); ok && plain.block.Meta().Stats.NumTombstones == 0 {
+		return plain.block
+	}
+	return nil
 }
 
 type checkedBlock struct {
@@ -199,7 +216,8 @@ func openBlockOf(e *engine) func(*promtsdb.Block, int64, int64) (storage.ChunkQu
 		owner := e.owner.Load()
 		switch {
 		case owner == nil:
-			return promtsdb.NewBlockChunkQuerier(b, mint, maxt)
+			q, err := promtsdb.NewBlockChunkQuerier(b, mint, maxt)
+			return plainQuerier{q, b}, err
 		case owner.isDamaged(b.Meta().ULID):
 			return storage.NoopChunkedQuerier(), nil
 		default:

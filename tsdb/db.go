@@ -158,6 +158,9 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 		waiting := late
 		if err = waiting.await(ctx); err == nil {
 			err = d.appendWith(ctx, key, func(ctx context.Context, e *engine) (err error) {
+				for k := range waiting.samples {
+					waiting.samples[k].ref = 0 // the TSDB may have been reopened
+				}
 				late, err = e.appendRefused(ctx, waiting.samples, repeat, out)
 				return err
 			})

@@ -3,11 +3,9 @@ package tsdb
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
@@ -24,12 +22,13 @@ func (e *engine) readBack(ctx context.Context, refused []deferredSample, repeat 
 	if e.cfg.headRead != nil {
 		e.cfg.headRead()
 	}
-	if err == nil && len(missing) > 0 {
-		err = r.blocks(ctx, e, missing)
+	if err == nil {
+		err = searchBlocks(ctx, e, missing, func(k int, it chunkenc.Iterator) error { return r.compare(missing[k], it) })
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read back: %w", err)
 	}
+	absent = make([]deferredSample, 0, len(missing))
 	for _, s := range refused {
 		if !s.startIsNew {
 			s.start = 0
@@ -70,6 +69,7 @@ func (r readBack) head(e *engine, refused []deferredSample) (missing [][]deferre
 	if err != nil {
 		return nil, err
 	}
+	missing = make([][]deferredSample, 0, len(refused))
 	for len(refused) > 0 {
 		n := 1
 		for n < len(refused) && refused[n].compareSeries(&refused[0]) == 0 {
@@ -88,7 +88,7 @@ func (r readBack) head(e *engine, refused []deferredSample) (missing [][]deferre
 				return nil, err
 			}
 		}
-		if isMissing(group) {
+		if isMissing(group) && (group[0].ref != 0 || canonical(group[0].labels)) {
 			missing = append(missing, group)
 		}
 	}
@@ -98,43 +98,6 @@ func (r readBack) head(e *engine, refused []deferredSample) (missing [][]deferre
 // isMissing reports whether any sample of the group has not been found yet.
 func isMissing(group []deferredSample) bool {
 	return slices.ContainsFunc(group, func(s deferredSample) bool { return !s.held })
-}
-
-// blocks searches the blocks for the refused samples that were not found in the head.
-func (r readBack) blocks(ctx context.Context, e *engine, groups [][]deferredSample) (err error) {
-	mint, maxt := timeRange(groups[0])
-	for _, group := range groups {
-		from, to := timeRange(group)
-		mint, maxt = min(mint, from), max(maxt, to)
-	}
-	blocks, head, err := e.openParts(mint, maxt)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, closeAll(append(blocks, head))) }()
-	if len(blocks) == 0 {
-		return nil
-	}
-	for _, group := range groups {
-		want, ok := keepLabels(group[0].labels)
-		if !ok {
-			continue
-		}
-		var matchers []*labels.Matcher
-		want.Range(func(l labels.Label) {
-			matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
-		})
-		for _, q := range blocks {
-			it, err := findSeries(ctx, q, want, matchers, group)
-			if err == nil {
-				err = r.compare(group, it)
-			}
-			if err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // compare checks a group of samples against an iterator over the stored samples of their series,
@@ -156,29 +119,6 @@ func (r readBack) compare(group []deferredSample, it chunkenc.Iterator) error {
 		s.differs = s.differs || !same && (!r.zeroes || !there.isZero())
 	}
 	return it.Err()
-}
-
-// findSeries returns an iterator over a block's samples of the series with exactly the given
-// labels, in the time range of group. It returns nil if there are none.
-func findSeries(ctx context.Context, q storage.ChunkQuerier, want labels.Labels, matchers []*labels.Matcher, group []deferredSample) (chunkenc.Iterator, error) {
-	mint, maxt := timeRange(group)
-	set := q.Select(ctx, false, &storage.SelectHints{Start: mint, End: maxt, DisableTrimming: true}, matchers...)
-	for set.Next() {
-		// The matchers also select series that have additional labels.
-		if !labels.Equal(set.At().Labels(), want) {
-			continue
-		}
-		all, err := storage.ExpandChunks(set.At().Iterator(nil))
-		if err != nil {
-			return nil, err
-		}
-		var samples []chunkenc.Iterator
-		for _, c := range all {
-			samples = append(samples, c.Chunk.Iterator(nil))
-		}
-		return chain(samples), nil
-	}
-	return nil, set.Err()
 }
 
 // chain merges several iterators into one, and returns nil if there are none.

@@ -2,11 +2,8 @@ package tsdb
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
@@ -36,39 +33,23 @@ func (d *DB) ReadSeries(ctx context.Context, key Key, series [][]byte, mint, max
 	if err != nil {
 		return fmt.Errorf("read series: %w", err)
 	}
+	spans := make([][]deferredSample, len(series))
 	for k, ls := range series {
-		span := []deferredSample{{labels: string(ls), t: mint}, {t: maxt}}
+		spans[k] = []deferredSample{{labels: string(ls), t: mint}, {t: maxt}}
 		for _, index := range head.indexes {
-			if it := head.find(index, span); it != nil {
+			if it := head.find(index, spans[k]); it != nil {
 				visit(k, it)
 			}
 		}
 	}
 	// List the blocks after reading the head, so that samples that a compaction truncates from the
 	// head are already in a listed block.
-	blocks, headQuerier, err := e.openParts(mint, maxt)
+	err = searchBlocks(ctx, e, spans, func(k int, it chunkenc.Iterator) error {
+		visit(k, it)
+		return nil
+	})
 	if err != nil {
-		return fmt.Errorf("read series: %w", err)
-	}
-	return errors.Join(visitInBlocks(ctx, blocks, series, mint, maxt, visit), closeAll(append(blocks, headQuerier)))
-}
-
-func visitInBlocks(ctx context.Context, blocks []storage.ChunkQuerier, series [][]byte, mint, maxt int64, visit func(int, chunkenc.Iterator)) error {
-	for k := 0; k < len(series) && len(blocks) > 0; k++ {
-		want := viewLabels(series[k])
-		var matchers []*labels.Matcher
-		want.Range(func(l labels.Label) {
-			matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
-		})
-		for _, q := range blocks {
-			it, err := findSeries(ctx, q, want, matchers, []deferredSample{{t: mint}, {t: maxt}})
-			if err != nil {
-				return fmt.Errorf("read series in a block: %w", err)
-			}
-			if it != nil {
-				visit(k, it)
-			}
-		}
+		return fmt.Errorf("read series in a block: %w", err)
 	}
 	return nil
 }
