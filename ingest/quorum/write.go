@@ -72,8 +72,22 @@ type shareReply struct {
 
 // Write sends a batch to its replicas, and returns when the result of every sample is known or the
 // quorum timeout expires. Replicas that have not responded by then still receive and store their
-// shares.
+// shares. While the replicas are overloaded, the batch first waits; see congestion.
 func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
+	samples := r.Batch.Samples
+	if r.Deferred != nil || samples == 0 {
+		return q.write(ctx, r)
+	}
+	flow := flowOf(&r)
+	r.Deferred = q.congestion.enter(ctx, flow, samples)
+	result := q.write(ctx, r)
+	if r.Deferred == nil {
+		q.congestion.leave(flow, samples, samples-result.Deferred)
+	}
+	return result
+}
+
+func (q *Writer) write(ctx context.Context, r Request) *account.Result {
 	w := &write{Request: r, writer: q, quorum: newTracker(r.Batch), replies: newReplyQueue(), failures: map[string]int{}}
 	defer w.end()
 	if r.Deferred != nil {

@@ -49,6 +49,8 @@ type Writer struct {
 	Starts StartCache
 	full   fullTenants
 
+	congestion congestion
+
 	life context.Context // cancelled by Close
 	end  context.CancelFunc
 	// startCtx is cancelled when Close stops waiting for appends that have not started.
@@ -65,6 +67,7 @@ var errUnknownStore = errors.New("unknown store")
 // New returns a Writer; reg may be nil.
 func New(cfg Config, reg prometheus.Registerer) *Writer {
 	q := &Writer{cfg: cfg, metrics: newMetrics(reg), work: pool.NewWorkers()}
+	q.congestion = congestion{timeout: cfg.QuorumTimeout, flows: map[flowKey]*flow{}}
 	q.life, q.end = context.WithCancel(context.Background())
 	q.startCtx, q.cancelStart = context.WithCancel(context.Background())
 	q.peers = peer.NewSender(q.life, cfg.Peers, cfg.Dialer)
