@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 const (
@@ -51,8 +52,10 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 		return
 	}
 	planned := idsOf(jobs)
+	work = pace.WithProgress(work, func() { s.progress.Add(1) })
 	for _, j := range jobs {
-		if ctx.Err() != nil {
+		// An ID also ages while a backlog of large windows is built. The next scan assigns new IDs.
+		if ctx.Err() != nil || s.cfg.Now().Sub(j.id.Timestamp()) >= 2*maxIDAge {
 			break
 		}
 		uploaded, err := s.build(work, state, j)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // ShippedTo returns the ID of the bucket that has all of this node's samples of a tenant in [mint,
@@ -55,7 +56,7 @@ func SharedBucket(sets []*RemoteSeries) (id string) {
 }
 
 // OpenBlock returns the series of one local block, sorted by the labels that they have in the bucket.
-// The series are valid until the closer is called.
+// The series are valid until the closer is called. It reports progress only from the calling goroutine.
 type OpenBlock func(ctx context.Context, key tsdb.Key, id ulid.ULID, exactNames bool) (storage.ChunkSeriesSet, io.Closer, error)
 
 // ServeBlocks lets members read single blocks, in order to merge and upload them. Call it before the
@@ -72,12 +73,14 @@ func (r *Reader) sendBlock(ctx context.Context, req *peerpb.SelectRequest, send 
 	if r.openBlock == nil {
 		return status.Error(codes.FailedPrecondition, "this node has no bucket")
 	}
+	// Verifying a large block takes longer than the builder waits for a response. A failed send recurs below.
+	b := batcher{send: send, lastSent: time.Now()}
+	ctx = pace.WithProgress(ctx, func() { _ = b.keepAlive() })
 	set, block, err := r.openBlock(ctx, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}, id, req.ExactNames)
 	if err != nil {
 		return err
 	}
 	defer block.Close()
-	b := batcher{send: send, lastSent: time.Now()}
 	if err := b.sendAll(ctx, set); err != nil {
 		return err
 	}

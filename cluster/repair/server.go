@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
@@ -21,6 +22,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/diff"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // Data is this node's own store. It is implemented by *tsdb.DB.
@@ -78,6 +80,8 @@ type Server struct {
 	// digestSem allows one digest computation at a time, so that other members cannot saturate this
 	// node's CPUs.
 	digestSem chan struct{}
+	// steps increases while any digest computation makes progress.
+	steps atomic.Uint64
 }
 
 // NewServer returns the Repair service. The state function returns the latest control state, and
@@ -128,50 +132,62 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
-	slots, data := slotsOf(r.GetSlots()), s.data
+	data := s.data
 	if len(r.GetStore()) > 0 {
 		if data = s.keptStore(r.GetStore()); data == nil {
 			return status.Error(codes.NotFound, "the requested store is not kept on this node")
 		}
 	}
+	ctx := pace.WithProgress(stream.Context(), func() { s.steps.Add(1) })
 	for _, t := range r.GetTenants() {
 		key := tsdb.Key{Tenant: t.GetTenant(), Incarnation: t.GetIncarnation()}
-		out := &peerpb.TenantDigest{OfChunks: r.GetOfChunks()}
-		select {
-		case s.digestSem <- struct{}{}:
-		case <-stream.Context().Done():
-			return stream.Context().Err()
-		}
-		before, watermarks := data.Status(key), s.marks.Answer(key)
-		var all map[int64]diff.Digest
-		var err error
-		out.Deletions = finalDeletions(s.state(), key, in)
-		if !s.withholds(key, in) {
-			all, err = digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
-		}
-		<-s.digestSem
-		if out.Deletions != finalDeletions(s.state(), key, in) {
-			out.Deletions = math.MaxUint64 // unknown, and equal to no checksum
-		}
-		out.Store = read.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
-		if len(r.GetStore()) == 0 {
-			out.Store.Watermarks = watermarks
-		}
+		stop := s.keepAlive(r, stream)
+		out, err := s.digestTenant(ctx, r, data, key, in)
+		stop()
 		if err != nil {
-			out.Error = err.Error()
-		}
-		out.Minutes = slices.Sorted(maps.Keys(all))
-		for _, n := range out.Minutes {
-			out.Samples, out.Sums = append(out.Samples, all[n].Samples), append(out.Sums, all[n].Sum)
-			if !out.OfChunks {
-				out.ValueSums = append(out.ValueSums, all[n].Values)
-			}
+			return err
 		}
 		if err := stream.Send(out); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// digestTenant waits for its turn and computes one tenant's response. It fails only if ctx ends during the wait.
+func (s *Server) digestTenant(ctx context.Context, r *peerpb.DigestsRequest, data readable, key tsdb.Key, in diff.Minutes) (*peerpb.TenantDigest, error) {
+	out := &peerpb.TenantDigest{OfChunks: r.GetOfChunks()}
+	select {
+	case s.digestSem <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	before, watermarks := data.Status(key), s.marks.Answer(key)
+	var all map[int64]diff.Digest
+	var err error
+	out.Deletions = finalDeletions(s.state(), key, in)
+	if !s.withholds(key, in) {
+		all, err = digest(ctx, data, key, in, slotsOf(r.GetSlots()), r.GetOfChunks())
+	}
+	<-s.digestSem
+	if out.Deletions != finalDeletions(s.state(), key, in) {
+		out.Deletions = math.MaxUint64 // unknown, and equal to no checksum
+	}
+	out.Store = read.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // merge the lost ranges from before and after the read: opening the tenant may reveal a loss, and another may be repaired meanwhile
+	if len(r.GetStore()) == 0 {
+		out.Store.Watermarks = watermarks
+	}
+	if err != nil {
+		out.Error = err.Error()
+	}
+	out.Minutes = slices.Sorted(maps.Keys(all))
+	for _, n := range out.Minutes {
+		out.Samples, out.Sums = append(out.Samples, all[n].Samples), append(out.Sums, all[n].Sum)
+		if !out.OfChunks {
+			out.ValueSums = append(out.ValueSums, all[n].Values)
+		}
+	}
+	return out, nil
 }
 
 // keptStore returns the departed node's store with the given ID, or nil if this node does not keep

@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
 // defaultRecvTimeout is how long to wait for a member's next stream message. A member's disk can
-// hang while its connection stays open. The timeout is much longer than a large digest takes to
-// compute.
+// hang while its connection stays open. A member that makes progress sends keepalives.
 const defaultRecvTimeout = 5 * time.Minute
 
 var errRecvTimeout = errors.New("timed out waiting for a response")
@@ -52,4 +53,34 @@ func (s timeoutStream) RecvMsg(m any) error {
 		return errRecvTimeout
 	}
 	return err
+}
+
+// keepaliveInterval is the time between two keepalives of a Digests stream.
+const keepaliveInterval = defaultRecvTimeout / 10
+
+// keepAlive sends keepalives while the running digest computation makes progress, which may be another request's
+// that this request waits for. The caller must not use the stream until stop has returned.
+func (s *Server) keepAlive(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) (stop func()) {
+	if !r.GetKeepalives() {
+		return func() {}
+	}
+	quit, done := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			before := s.steps.Load()
+			select {
+			case <-quit:
+				return
+			case <-time.After(keepaliveInterval):
+			}
+			if s.steps.Load() != before {
+				_ = stream.Send(&peerpb.TenantDigest{Keepalive: true}) // an error recurs when the digest is sent
+			}
+		}
+	}()
+	return func() {
+		close(quit)
+		<-done
+	}
 }

@@ -171,7 +171,9 @@ type DigestsRequest struct {
 	Store []byte `protobuf:"bytes,4,opt,name=store,proto3" json:"store,omitempty"`
 	// Requests digests of the stored chunks, which need no decoding (diff.ChunkDigestOf). Older
 	// releases ignore this field.
-	OfChunks      bool `protobuf:"varint,5,opt,name=of_chunks,json=ofChunks,proto3" json:"of_chunks,omitempty"`
+	OfChunks bool `protobuf:"varint,5,opt,name=of_chunks,json=ofChunks,proto3" json:"of_chunks,omitempty"`
+	// Allows responses with TenantDigest.keepalive. Older releases ignore this field.
+	Keepalives    bool `protobuf:"varint,6,opt,name=keepalives,proto3" json:"keepalives,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +239,13 @@ func (x *DigestsRequest) GetStore() []byte {
 func (x *DigestsRequest) GetOfChunks() bool {
 	if x != nil {
 		return x.OfChunks
+	}
+	return false
+}
+
+func (x *DigestsRequest) GetKeepalives() bool {
+	if x != nil {
+		return x.Keepalives
 	}
 	return false
 }
@@ -308,7 +317,9 @@ type TenantDigest struct {
 	// Like sums, but over the values too. Empty for digests of chunks, and from older releases.
 	ValueSums []uint64 `protobuf:"fixed64,7,rep,packed,name=value_sums,json=valueSums,proto3" json:"value_sums,omitempty"`
 	// Checksum of the final deletions whose samples the digests omit; 0 if there are none.
-	Deletions     uint64 `protobuf:"fixed64,8,opt,name=deletions,proto3" json:"deletions,omitempty"`
+	Deletions uint64 `protobuf:"fixed64,8,opt,name=deletions,proto3" json:"deletions,omitempty"`
+	// Marks a response without a digest, which shows that the member is making progress.
+	Keepalive     bool `protobuf:"varint,9,opt,name=keepalive,proto3" json:"keepalive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +410,13 @@ func (x *TenantDigest) GetDeletions() uint64 {
 	return 0
 }
 
+func (x *TenantDigest) GetKeepalive() bool {
+	if x != nil {
+		return x.Keepalive
+	}
+	return false
+}
+
 var File_peerpb_repair_proto protoreflect.FileDescriptor
 
 const file_peerpb_repair_proto_rawDesc = "" +
@@ -413,16 +431,19 @@ const file_peerpb_repair_proto_rawDesc = "" +
 	"\bquiet_ms\x18\x03 \x01(\x03R\aquietMs\x12!\n" +
 	"\fwritten_from\x18\x04 \x01(\x03R\vwrittenFrom\x12\x1d\n" +
 	"\n" +
-	"written_to\x18\x05 \x01(\x03R\twrittenTo\"\xd5\x01\n" +
+	"written_to\x18\x05 \x01(\x03R\twrittenTo\"\xf5\x01\n" +
 	"\x0eDigestsRequest\x123\n" +
 	"\atenants\x18\x01 \x03(\v2\x19.muster.peer.v1.TenantKeyR\atenants\x12.\n" +
 	"\x05times\x18\x02 \x03(\v2\x18.muster.peer.v1.IntervalR\x05times\x12+\n" +
 	"\x05slots\x18\x03 \x01(\v2\x15.muster.peer.v1.SlotsR\x05slots\x12\x14\n" +
 	"\x05store\x18\x04 \x01(\fR\x05store\x12\x1b\n" +
-	"\tof_chunks\x18\x05 \x01(\bR\bofChunks\"E\n" +
+	"\tof_chunks\x18\x05 \x01(\bR\bofChunks\x12\x1e\n" +
+	"\n" +
+	"keepalives\x18\x06 \x01(\bR\n" +
+	"keepalives\"E\n" +
 	"\tTenantKey\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xf9\x01\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x97\x02\n" +
 	"\fTenantDigest\x12\x18\n" +
 	"\aminutes\x18\x01 \x03(\x03R\aminutes\x12\x18\n" +
 	"\asamples\x18\x02 \x03(\x04R\asamples\x12\x12\n" +
@@ -432,7 +453,8 @@ const file_peerpb_repair_proto_rawDesc = "" +
 	"\tof_chunks\x18\x06 \x01(\bR\bofChunks\x12\x1d\n" +
 	"\n" +
 	"value_sums\x18\a \x03(\x06R\tvalueSums\x12\x1c\n" +
-	"\tdeletions\x18\b \x01(\x06R\tdeletions2\x9c\x01\n" +
+	"\tdeletions\x18\b \x01(\x06R\tdeletions\x12\x1c\n" +
+	"\tkeepalive\x18\t \x01(\bR\tkeepalive2\x9c\x01\n" +
 	"\x06Repair\x12G\n" +
 	"\x06Missed\x12\x1d.muster.peer.v1.MissedRequest\x1a\x1e.muster.peer.v1.MissedResponse\x12I\n" +
 	"\aDigests\x12\x1e.muster.peer.v1.DigestsRequest\x1a\x1c.muster.peer.v1.TenantDigest0\x01B/Z-github.com/muster-metrics/muster/proto/peerpbb\x06proto3"

@@ -159,6 +159,16 @@ func (m *DigestsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Keepalives {
+		i--
+		if m.Keepalives {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.OfChunks {
 		i--
 		if m.OfChunks {
@@ -287,6 +297,16 @@ func (m *TenantDigest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Keepalive {
+		i--
+		if m.Keepalive {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
 	}
 	if m.Deletions != 0 {
 		i -= 8
@@ -457,6 +477,9 @@ func (m *DigestsRequest) SizeVT() (n int) {
 	if m.OfChunks {
 		n += 2
 	}
+	if m.Keepalives {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -517,6 +540,9 @@ func (m *TenantDigest) SizeVT() (n int) {
 	}
 	if m.Deletions != 0 {
 		n += 9
+	}
+	if m.Keepalive {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -974,6 +1000,26 @@ func (m *DigestsRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.OfChunks = bool(v != 0)
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Keepalives", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Keepalives = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -1481,6 +1527,26 @@ func (m *TenantDigest) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Deletions = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Keepalive", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Keepalive = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -11,15 +11,8 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-const (
-	// RequestTimeout is the timeout for a bucket request.
-	RequestTimeout = time.Minute
-	// minUploadRate is the minimum upload rate, in bytes per second, used to extend RequestTimeout for large
-	// objects.
-	minUploadRate = 64 << 10
-	// unknownSize is the assumed size of an upload of unknown size.
-	unknownSize = 1 << 30
-)
+// RequestTimeout is the timeout for a bucket request.
+const RequestTimeout = time.Minute
 
 // Timed is a bucket with a deadline for every call that muster makes.
 type Timed struct {
@@ -63,22 +56,6 @@ func (b *Timed) report(ctx context.Context, err error, canceled bool, limit time
 	err = b.proxy.explain(fmt.Errorf("%w", err)) // drop the provider's error formatting, which would log a stack trace
 	b.failed(ctx, err)
 	return err
-}
-
-// Upload implements objstore.Bucket, with a timeout that grows with the object's size.
-func (b *Timed) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
-	size, err := objstore.TryToGetSize(r)
-	if err != nil {
-		size = unknownSize
-	}
-	return b.withLimit(ctx, b.Limit+time.Duration(size/minUploadRate)*time.Second, func(ctx context.Context, _ func()) error {
-		err := b.Bucket.Upload(ctx, name, r, opts...)
-		if err != nil && b.IsObjNotFoundErr(err) {
-			// Do not wrap the error: a missing bucket must not be mistaken for a missing object.
-			return fmt.Errorf("the bucket was not found: %s", err.Error())
-		}
-		return err
-	})
 }
 
 // Delete implements objstore.Bucket.

@@ -112,13 +112,20 @@ func (b Block) probeFiles() ([]string, error) {
 }
 
 // readFile reads an entire file and discards its content.
-func readFile(name string) error {
+func readFile(ctx context.Context, name string) error {
+	const stepBytes = 4 << 20
 	f, err := os.Open(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	_, err = io.Copy(io.Discard, f)
+	for err == nil && ctx.Err() == nil {
+		_, err = io.CopyN(io.Discard, f, stepBytes)
+		pace.Progress(ctx)
+	}
+	if err == nil || errors.Is(err, io.EOF) {
+		return ctx.Err()
+	}
 	return err
 }
 
@@ -132,7 +139,7 @@ func (b Block) readAll(ctx context.Context) error {
 	}
 	for _, f := range files {
 		throttle.Wait()
-		if err := readFile(filepath.Join(b.Dir, f)); err != nil {
+		if err := readFile(ctx, filepath.Join(b.Dir, f)); err != nil {
 			return err
 		}
 	}
@@ -155,7 +162,7 @@ func (b Block) readAll(ctx context.Context) error {
 		return err
 	}
 	return eachSeries(ctx, ix, func(metas []chunks.Meta) error {
-		throttle.Wait()
+		throttle.Step(ctx)
 		for _, m := range metas {
 			if _, _, err := samples.ChunkOrIterable(m); err != nil {
 				return err
@@ -180,6 +187,7 @@ func readPostings(ctx context.Context, ix promtsdb.IndexReader) error {
 			return err
 		}
 		for some := range slices.Chunk(values, postingsBatch) {
+			pace.Progress(ctx)
 			if _, err := ix.Postings(ctx, name, some...); err != nil {
 				return err
 			}

@@ -125,7 +125,7 @@ func (w *Writer) writeIndex(ctx context.Context) (err error) {
 		throttle pace.Throttle
 	)
 	for ref := range storage.SeriesRef(w.meta.Stats.NumSeries) {
-		throttle.Wait()
+		throttle.Step(ctx)
 		if err := r.next(); err != nil {
 			return err
 		}

@@ -89,7 +89,7 @@ func sumSeries(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chos
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		throttle.Wait()
+		throttle.Step(ctx)
 		s := set.At()
 		hash := s.Labels().Hash()
 		if !chosen(hash) {

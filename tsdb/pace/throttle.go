@@ -1,4 +1,4 @@
-// Package pace throttles background work, to leave CPU time for writes.
+// Package pace throttles background work, to leave CPU time for writes, and reports its progress.
 package pace
 
 import "time"
