@@ -55,7 +55,7 @@ test: ## also run cluster tests on a virtual clock and a smoke test of the binar
 test-all: build ## also use the race detector, and test real senders, the console, packages, containers and old releases; installs its dependencies
 	@[ "$$(id -u)" = 0 ] && command -v dpkg >/dev/null || echo "packages, containers and examples for new machines cannot be tested: that needs root and dpkg" >&2
 	@scripts/toolchain.sh
-	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium
+	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium minio
 	@scripts/packages/machine.sh $(BUILD)/machine
 	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster GORACE=atexit_sleep_ms=0 $(GO) test -vet=off -race -tags integration -timeout 60m ./...
 	$(GO) test -vet=off -tags gcs -run Provider ./ship/bucket

@@ -3,7 +3,8 @@
 # already on the PATH:
 #   scripts/programs.sh BUILD PROGRAM...
 # The programs come from Debian packages, which are unpacked rather than installed so that no
-# service starts. Unavailable programs are reported, and their tests are skipped.
+# service starts. Debian has no MinIO, which comes from conda-forge if micromamba is installed.
+# Unavailable programs are reported, and their tests are skipped.
 set -uo pipefail
 
 # unpack NAME extracts a package, and any libraries missing on this machine, into the directory NAME.
@@ -18,13 +19,24 @@ unpack() {
   done
 }
 
+install_minio() {
+  command -v micromamba >/dev/null || { echo "install it, or micromamba"; return 1; }
+  rm -rf minio && micromamba create -y -q -p "$PWD/minio" --override-channels -c conda-forge minio-server && ln -sf ../minio/bin/minio bin/minio
+}
+
+skip() {
+  echo "SKIP: no $1 ($(tail -1 "$1.log")); tests with a real $1 are skipped" >&2
+}
+
 mkdir -p "$1/bin" && cd "$1" || exit
 shift
 for name; do
   package=$name
   [ "$name" = promtool ] && package=prometheus
   if command -v "$name" >/dev/null || [ -x "bin/$name" ]; then continue; fi
-  if { [ -x "bin/$package" ] || unpack "$package" || { [ "$(id -u)" = 0 ] && apt-get update -qq && unpack "$package"; }; } >"$name.log" 2>&1; then
+  if [ "$name" = minio ]; then
+    install_minio >minio.log 2>&1 || skip minio
+  elif { [ -x "bin/$package" ] || unpack "$package" || { [ "$(id -u)" = 0 ] && apt-get update -qq && unpack "$package"; }; } >"$name.log" 2>&1; then
     cat >"bin/$name" <<END
 #!/bin/sh
 # Starts $name with its own libraries.
@@ -37,7 +49,7 @@ exec env LD_LIBRARY_PATH="\$libraries" "\$program" "\$@"
 END
     chmod +x "bin/$name"
   else
-    echo "SKIP: no $name ($(tail -1 "$name.log")); tests with a real $name are skipped" >&2
+    skip "$name"
   fi
 done
 exit 0

@@ -178,13 +178,19 @@ func (i *identity) checkUsed(ctx context.Context) error {
 	if i.ledger.LastUpload().IsZero() {
 		return nil
 	}
-	used := false
-	for _, dir := range []string{uploadsPrefix, identityPrefix, SnapshotPrefix, ""} {
-		err := i.bucket.Iter(ctx, dir, func(name string) error {
-			_, err := ulid.ParseStrict(strings.TrimSuffix(name, objstore.DirDelim))
-			used = used || dir != "" || err == nil
-			return nil
-		})
+	dirs := []string{identityPrefix, SnapshotPrefix, uploadsPrefix}
+	err := i.bucket.Iter(ctx, "", func(name string) error {
+		if _, isBlock := blockOf(name); isBlock {
+			dirs = append(dirs, name)
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("list the bucket: %w", err)
+	}
+	for _, dir := range dirs {
+		used := false
+		err := eachFile(ctx, i.bucket, dir, func(string) { used = true })
 		if err != nil {
 			return fmt.Errorf("list the bucket: %w", err)
 		}

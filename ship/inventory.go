@@ -64,10 +64,11 @@ func (n *Inventory) Resume(from *catalogue.Catalogue) {
 // A listing is not atomic, and the Compactor uploads a block before it marks that block's inputs. List
 // therefore finds the marks first, and the blocks in a second pass.
 func (n *Inventory) List(ctx context.Context) error {
-	files, listed := map[ulid.ULID]listedBlock{}, map[ulid.ULID]listedBlock{}
+	var listed map[ulid.ULID]listedBlock
+	files := map[ulid.ULID]listedBlock{}
 	err := n.eachObject(ctx, func(name string, modifiedMs int64) {
 		dir, file, _ := strings.Cut(name, objstore.DirDelim)
-		if id, err := ulid.ParseStrict(dir); err == nil {
+		if id, err := ulid.ParseStrict(dir); err == nil && isFile(name) {
 			l := files[id]
 			if l.marked = l.marked || file == deletionMark; file == metaName {
 				l.hasMeta, l.modifiedMs = true, modifiedMs
@@ -76,12 +77,7 @@ func (n *Inventory) List(ctx context.Context) error {
 		}
 	})
 	if err == nil {
-		err = n.Bucket.Iter(ctx, "", func(name string) error {
-			if id, err := ulid.ParseStrict(strings.TrimSuffix(name, objstore.DirDelim)); err == nil {
-				listed[id] = files[id]
-			}
-			return nil
-		})
+		listed, err = n.listBlocks(ctx, files)
 	}
 	if errors.Is(err, fs.ErrNotExist) { // a file was renamed or deleted while its directory was listed
 		err = ErrRelist
@@ -105,6 +101,24 @@ func (n *Inventory) List(ctx context.Context) error {
 	}
 	n.header, n.listed, n.blocks, n.examined = n.Header, listed, blocks, examined
 	return nil
+}
+
+// listBlocks returns the blocks that have files now, each with its entry from the first pass.
+func (n *Inventory) listBlocks(ctx context.Context, first map[ulid.ULID]listedBlock) (map[ulid.ULID]listedBlock, error) {
+	listed, allKnown := map[ulid.ULID]listedBlock{}, true
+	add := func(name string) {
+		if id, isBlock := blockOf(name); isBlock {
+			l, known := first[id]
+			listed[id], allKnown = l, allKnown && known
+		}
+	}
+	err := n.Bucket.Iter(ctx, "", func(name string) error { add(name); return nil })
+	if err != nil || allKnown {
+		return listed, err
+	}
+	// A directory is either new or empty. There may be too many empty directories to examine each.
+	clear(listed)
+	return listed, eachFile(ctx, n.Bucket, "", add)
 }
 
 // eachObject calls f for all objects. The time is 0 if the provider's listings have none.

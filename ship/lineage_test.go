@@ -3,6 +3,7 @@ package ship
 import (
 	"context"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,7 +23,7 @@ type listing struct {
 	*objstore.InMemBucket
 	t         *testing.T
 	inventory *Inventory
-	between   func() // called between the two passes of a listing; may be nil
+	between   func() // called before each pass of a listing but the first; may be nil
 }
 
 func newListing(t *testing.T) *listing {
@@ -98,7 +99,7 @@ func TestACompactionDuringAListingHidesNoSamples(t *testing.T) {
 		l.put(to, "a", input)
 		require.NoError(t, l.Delete(t.Context(), from.String()+"/"+metaName))
 	}
-	l.between = func() { compact(input, output) }
+	l.between = sync.OnceFunc(func() { compact(input, output) })
 	require.NotNil(t, l.catalogue().Find("a", output))
 
 	l.between = nil

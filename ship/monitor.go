@@ -30,9 +30,10 @@ const (
 // same bucket to which this node uploaded its earlier blocks.
 type MonitoredBucket struct {
 	*bucket.Timed
-	probe    string    // name of the object used for test writes
+	probe    string    // prefix of the names for test writes
 	identity *identity // verifies the bucket's ID; nil until a Shipper uses the bucket
 	probing  semaphore
+	tested   bucket.TestObject // guarded by probing
 
 	mu         sync.Mutex
 	callErr    error     // error of the last failed request; only a successful test write clears it
@@ -42,7 +43,7 @@ type MonitoredBucket struct {
 	probed     time.Time // when the last test write succeeded
 }
 
-// Monitor wraps a bucket. probe names an object for test writes, which only this node uses.
+// Monitor wraps a bucket. probe is the prefix of the names of this node's test writes.
 func Monitor(bkt objstore.Bucket, probe string) *MonitoredBucket {
 	b := &MonitoredBucket{probe: probe, probing: newSemaphore()}
 	b.Timed = bucket.NewTimed(bkt, b.noteCall)
@@ -138,7 +139,7 @@ func (b *MonitoredBucket) Run(ctx context.Context, failed func(error)) {
 }
 
 // Probe checks the bucket's identity, writes an object, reads it back and deletes it. If deletions
-// are forbidden, one object for each node remains.
+// are forbidden, one object remains for each start of the node.
 func (b *MonitoredBucket) Probe(ctx context.Context) error {
 	if err := b.probing.acquire(ctx); err != nil {
 		return err
@@ -164,13 +165,10 @@ func (b *MonitoredBucket) testWrite(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := bucket.WriteAndRead(ctx, b.Timed, b.probe, "A test write of muster; it may be deleted. "+rand.Text()+"\n"); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, b.Limit)
-	defer cancel()
-	_ = b.Timed.Bucket.Delete(ctx, b.probe)
-	return nil
+	// The deletion bypasses b.Timed, so that a forbidden deletion is no failure of the bucket.
+	return b.tested.Use(ctx, b.Timed.Bucket, b.probe, func(name string) error {
+		return bucket.WriteAndRead(ctx, b.Timed, name, "A test write of muster; it may be deleted. "+rand.Text()+"\n")
+	})
 }
 
 // checkIdentity returns an error unless the bucket is currently the same bucket to which this node

@@ -85,27 +85,29 @@ func (p *policed) Iter(ctx context.Context, dir string, f func(string) error, op
 	return p.Bucket.Iter(ctx, dir, f, opts...)
 }
 
-// The S3 policy in docs/examples must allow uploading and recording a block, marking it after its
-// tenant's deletion, identifying the bucket, and test writes.
-func TestTheDocumentedPolicyIsEnough(t *testing.T) {
+func withDocumentedPolicy(t *testing.T, b objstore.Bucket) *policed {
 	text, err := os.ReadFile("../docs/examples/s3-policy.json")
 	must(t, err)
 	var policy struct{ Statement []statement }
 	must(t, json.Unmarshal(text, &policy))
+	return &policed{b, policy.Statement}
+}
+
+// The S3 policy in docs/examples must allow uploading and recording a block, marking it after its
+// tenant's deletion, identifying the bucket, and test writes.
+func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 	b, p := purging(t)
-	bucket := &policed{b.bucket.Bucket, policy.Statement}
+	bucket := withDocumentedPolicy(t, b.bucket.Bucket)
 	b.bucket.Bucket = bucket
 
 	id := b.upload(t, 0, 0, 1)
-	_, err = p.run(t, Purge{Tenant: "a", Through: 7}, nil)
+	_, err := p.run(t, Purge{Tenant: "a", Through: 7}, nil)
 	must(t, err)
 	if !b.marked(id) {
 		t.Error("the block is not marked")
 	}
 	must(t, b.monitor(t, bucket).Probe(t.Context()))
-	if found, err := bucket.Exists(t.Context(), "muster/probe/n1"); found || err != nil {
-		t.Errorf("the probe is left behind: %v", err)
-	}
+	must(t, eachFile(t.Context(), bucket, "muster/probe/", func(name string) { t.Errorf("%s is left behind", name) }))
 	if err := bucket.Delete(t.Context(), id.String()+"/meta.json"); !errors.Is(err, errDenied) {
 		t.Errorf("the policy lets a node delete blocks: %v", err)
 	}

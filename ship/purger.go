@@ -12,6 +12,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship/bucket"
 )
 
 // Purger writes Thanos deletion marks for the blocks of deleted tenants and for expired blocks
@@ -30,6 +32,8 @@ type Purger struct {
 	Inventory *Inventory
 	// Now returns the current time. Default time.Now.
 	Now func() time.Time
+
+	clock bucket.TestObject // see bucketTime
 
 	mu sync.Mutex // guards checked during concurrent marking
 	// checked holds the blocks that Expire has marked (true) or has left alone (false), and imports
@@ -212,10 +216,9 @@ func (p *Purger) now() time.Time {
 // most its deletion and no-compact marks.
 func (p *Purger) isGone(ctx context.Context, id ulid.ULID) (bool, error) {
 	gone := true
-	err := p.Bucket.Iter(ctx, id.String()+objstore.DirDelim, func(name string) error {
+	err := eachFile(ctx, p.Bucket, id.String()+objstore.DirDelim, func(name string) {
 		base := path.Base(name)
 		gone = gone && (base == deletionMark || base == noCompactMark)
-		return nil
 	})
 	return gone, err
 }

@@ -97,12 +97,14 @@ func (p *Purger) hasClusterLabel(m catalogue.Meta) bool {
 // bucketTime returns the modification time that the bucket gives to a new object. It is independent
 // of the members' clocks, which can all be wrong together.
 func (p *Purger) bucketTime(ctx context.Context) (time.Time, error) {
-	name := "muster/probe/clock-" + p.Uploads.Store
-	if err := p.Bucket.Upload(ctx, name, strings.NewReader("A test write of muster; it may be deleted.\n")); err != nil {
-		return time.Time{}, err
-	}
-	attrs, err := p.Bucket.Attributes(ctx, name)
-	_ = p.Bucket.Delete(ctx, name) // the next call overwrites an object that remains
+	var attrs objstore.ObjectAttributes
+	err := p.clock.Use(ctx, p.Bucket, "muster/probe/clock-"+p.Uploads.Store, func(name string) error {
+		err := p.Bucket.Upload(ctx, name, strings.NewReader("A test write of muster; it may be deleted.\n"))
+		if err == nil {
+			attrs, err = p.Bucket.Attributes(ctx, name)
+		}
+		return err
+	})
 	if attrs.LastModified.IsZero() {
 		return farFuture, err
 	}
@@ -182,7 +184,7 @@ func (p *Purger) PruneRecords(ctx context.Context, now time.Time) error {
 		return fmt.Errorf("list the upload records: %w", err)
 	}
 	for _, name := range unused {
-		if err := p.Bucket.Delete(ctx, name); err != nil && !p.Bucket.IsObjNotFoundErr(err) {
+		if err := deleteRecord(ctx, p.Bucket, name); err != nil {
 			return fmt.Errorf("delete %s: %w", name, err)
 		}
 	}

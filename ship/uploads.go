@@ -23,7 +23,7 @@ import (
 // because other clusters may have tenants and nodes with the same names, and the ledger can be lost
 // with its disk. The objects are named
 //
-//	muster/uploads/<cluster>/<tenant>/<incarnation>/<store>/<year-month>.json
+//	muster/uploads/<cluster>/<tenant>/<incarnation>/<store>[.<part>]/<year-month>.json
 //
 // Each store (a node's data directory) writes only its own objects. A block is recorded before its
 // upload starts and before the last check that its tenant exists. The records read after a tenant's
@@ -79,35 +79,77 @@ func (u *Uploads) Note(ctx context.Context, src Source, made, uploading []ulid.U
 		r := of(id)
 		r.Blocks, r.Uploading = append(r.Blocks, id), append(r.Uploading, id)
 	}
-	folder := u.folder(src.Tenant) + strconv.FormatUint(src.Incarnation, 10) + "/" + u.Store + "/"
+	folder := u.folder(src.Tenant) + strconv.FormatUint(src.Incarnation, 10) + "/" + u.Store
 	for month, r := range months {
-		if err := u.add(ctx, folder+month+".json", r); err != nil {
+		if err := u.add(ctx, folder, month, r); err != nil {
 			return fmt.Errorf("record uploads of tenant %s: %w", src.Tenant, err)
 		}
 	}
 	return nil
 }
 
-// add merges a list of block IDs into an upload record object in the bucket. After a crash, the
-// next scan repeats this before uploading any block.
-func (u *Uploads) add(ctx context.Context, name string, r *uploadRecord) error {
-	old, err := u.read(ctx, name)
-	if err != nil && !u.Bucket.IsObjNotFoundErr(err) {
-		return err
+// maxRecordBlocks is the number of blocks at which a record continues in a new part. Each block adds two versions
+// of the object, and a bucket with versioning may limit them. A month of two-hour blocks fits in one part.
+const maxRecordBlocks = 400
+
+// partName returns the name of a record's part. Older releases read further parts as the records of other stores.
+func partName(folder, month string, part int) string {
+	if part > 0 {
+		folder += "." + strconv.Itoa(part)
 	}
-	next := uploadRecord{Version: 1, Blocks: append(slices.Clone(old.Blocks), r.Blocks...), Uploading: slices.Clone(r.Uploading)}
-	for _, list := range []*[]ulid.ULID{&next.Blocks, &next.Uploading} {
-		slices.SortFunc(*list, ulid.ULID.Compare)
-		*list = slices.Compact(*list)
+	return folder + "/" + month + ".json"
+}
+
+// add merges a list of block IDs into the last part of an upload record. After a crash, the next scan
+// repeats this before uploading any block. An earlier part may still list an upload as running, which
+// causes at most an unnecessary deletion mark.
+func (u *Uploads) add(ctx context.Context, folder, month string, r *uploadRecord) error {
+	added := uploadRecord{Version: 1, Blocks: sortedIDs(r.Blocks), Uploading: sortedIDs(r.Uploading)}
+	var last uploadRecord
+	parts := 0
+	for ; ; parts++ {
+		part, err := u.read(ctx, partName(folder, month, parts))
+		if err != nil && u.Bucket.IsObjNotFoundErr(err) {
+			break
+		} else if err != nil {
+			return err
+		}
+		last = part
+		added.Blocks = slices.DeleteFunc(added.Blocks, func(id ulid.ULID) bool { return slices.Contains(part.Blocks, id) })
 	}
-	if slices.Equal(old.Blocks, next.Blocks) && slices.Equal(old.Uploading, next.Uploading) {
+	if len(added.Blocks) == 0 && slices.Equal(last.Uploading, added.Uploading) {
 		return nil
 	}
-	data, err := json.Marshal(next)
+	if parts > 0 && (len(last.Blocks) < maxRecordBlocks || len(added.Blocks) == 0) {
+		merged := added
+		merged.Blocks = sortedIDs(slices.Concat(last.Blocks, added.Blocks))
+		if err := u.write(ctx, partName(folder, month, parts-1), merged); !bucket.IsVersionLimit(err) {
+			return err
+		}
+	}
+	return u.write(ctx, partName(folder, month, parts), added)
+}
+
+func sortedIDs(ids []ulid.ULID) []ulid.ULID {
+	return slices.Compact(slices.SortedFunc(slices.Values(ids), ulid.ULID.Compare))
+}
+
+func (u *Uploads) write(ctx context.Context, name string, r uploadRecord) error {
+	data, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
 	return u.Bucket.Upload(ctx, name, bytes.NewReader(data))
+}
+
+// deleteRecord deletes an upload record. A record without room for a delete marker stays, and PruneRecords
+// deletes it once its old versions have expired.
+func deleteRecord(ctx context.Context, b objstore.Bucket, name string) error {
+	err := b.Delete(ctx, name)
+	if err == nil || b.IsObjNotFoundErr(err) || bucket.IsVersionLimit(err) {
+		return nil
+	}
+	return err
 }
 
 func (u *Uploads) read(ctx context.Context, name string) (r uploadRecord, err error) {
@@ -202,7 +244,7 @@ func (u *Uploads) Forget(ctx context.Context, tenant string, through uint64) err
 		return fmt.Errorf("forget uploads of tenant %s: %w", tenant, err)
 	}
 	for _, name := range names {
-		if err := u.Bucket.Delete(ctx, name); err != nil && !u.Bucket.IsObjNotFoundErr(err) {
+		if err := deleteRecord(ctx, u.Bucket, name); err != nil {
 			return fmt.Errorf("forget uploads of tenant %s: %w", tenant, err)
 		}
 	}

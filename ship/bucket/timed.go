@@ -54,7 +54,10 @@ func (b *Timed) report(ctx context.Context, err error, canceled bool, limit time
 		return err
 	}
 	err = b.proxy.explain(fmt.Errorf("%w", err)) // drop the provider's error formatting, which would log a stack trace
-	b.failed(ctx, err)
+	// A limit on versions concerns one name, and is no failure of the bucket.
+	if !IsVersionLimit(err) {
+		b.failed(ctx, err)
+	}
 	return err
 }
 

@@ -1,7 +1,6 @@
 package catalogue
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,7 +16,6 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/cluster/timing"
-	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -55,8 +53,6 @@ type Cache struct {
 	metas   map[ulid.ULID]Meta
 	sources int // size of metas, in block IDs
 }
-
-func (c *Cache) object() string { return "muster/catalogue/" + c.Cluster() + ".json.gz" }
 
 // Latest returns the newest catalogue regardless of its age, or nil. The cache may be nil.
 func (c *Cache) Latest() *Catalogue {
@@ -108,14 +104,12 @@ func (c *Cache) Open() {
 
 // Run polls the bucket for new catalogues until ctx is canceled.
 func (c *Cache) Run(ctx context.Context) error {
-	var loaded objstore.ObjectAttributes
+	var loaded string
 	for wait := minPollInterval; ; {
 		if c.Cluster() != "" {
-			attrs, err := c.Bucket.Attributes(ctx, c.object()) // the status reports errors of the bucket
-			changed := attrs.Size != loaded.Size || !attrs.LastModified.Equal(loaded.LastModified) || attrs.LastModified.IsZero()
-			if err == nil && changed {
-				if err = c.Load(ctx); err == nil {
-					loaded, wait = attrs, pollInterval
+			if stamp := c.stamp(ctx); stamp != "" && stamp != loaded {
+				if err := c.Load(ctx); err == nil {
+					loaded, wait = stamp, pollInterval
 				} else if ctx.Err() == nil {
 					c.Log.Warn("failed to load the catalogue", "err", err)
 				}
@@ -130,20 +124,6 @@ func (c *Cache) Run(ctx context.Context) error {
 	}
 }
 
-// Load reads the catalogue in the bucket, and keeps it unless the cache has a newer one.
-func (c *Cache) Load(ctx context.Context) error {
-	data, err := bucket.Read(ctx, c.Bucket, c.object())
-	if err != nil {
-		return fmt.Errorf("read %s: %w", c.object(), err)
-	}
-	cat, err := decode(data)
-	if err != nil {
-		return fmt.Errorf("decode %s: %w; the next listing replaces it", c.object(), err)
-	}
-	c.keep(cat, data)
-	return nil
-}
-
 // Publish keeps a catalogue and writes it to the bucket, unless the cache has a newer one. The object is
 // replaced atomically, so a crash leaves the former catalogue.
 func (c *Cache) Publish(ctx context.Context, cat *Catalogue) error {
@@ -151,7 +131,7 @@ func (c *Cache) Publish(ctx context.Context, cat *Catalogue) error {
 	if err != nil || !c.keep(cat, data) {
 		return err
 	}
-	return c.Bucket.Upload(ctx, c.object(), bytes.NewReader(data))
+	return c.upload(ctx, cat.ListedMs, data)
 }
 
 // keep reports whether a catalogue is the newest, and stores it if so.

@@ -29,34 +29,18 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/miniotest"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
 )
 
-// newS3Bucket returns the configuration of an empty bucket: in SeaweedFS if weed is on the PATH, and
-// otherwise in a directory.
+// newS3Bucket returns the configuration of an empty bucket: with versioning in MinIO if minio is on the PATH,
+// and otherwise in a directory.
 func newS3Bucket(t *testing.T) string {
-	dir := t.TempDir()
-	if _, err := exec.LookPath("weed"); err != nil {
-		return fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", dir)
+	if _, err := exec.LookPath("minio"); err != nil {
+		return fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", t.TempDir())
 	}
-	args := []string{"server", "-s3", "-dir=" + dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=50", "-s3.port.iceberg=0"}
-	address := ""
-	for _, part := range []string{"master.port.grpc", "master.port", "volume.port.grpc", "volume.port", "filer.port.grpc", "filer.port", "s3.port.grpc", "s3.port"} {
-		address = freeAddress(t, "127.0.0.1")
-		_, port, _ := net.SplitHostPort(address)
-		args = append(args, "-"+part+"="+port)
-	}
-	cmd := exec.CommandContext(t.Context(), "weed", args...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test-secret")
-	require.NoError(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() })
-	conf := fmt.Sprintf("{type: S3, config: {bucket: metrics, endpoint: %q, region: us-east-1, insecure: true, access_key: test, secret_key: test-secret}}", address)
-	bucket := openBucket(t, conf)
-	testkit.Eventually(t, "the S3 server stores an object, which creates the bucket", func() error {
-		return bucket.Upload(t.Context(), "ready", strings.NewReader("ready"))
-	})
-	return conf
+	return miniotest.Start(t).NewBucket(t, true)
 }
 
 func openBucket(t *testing.T, conf string) objstore.Bucket {

@@ -1,0 +1,97 @@
+package catalogue
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/muster-metrics/muster/ship/bucket"
+)
+
+// The catalogue is one object, which every listing overwrites. While a bucket with versioning refuses further
+// versions of that object, each catalogue is written as a new overflow object instead.
+const objectPrefix, objectSuffix = "muster/catalogue/", ".json.gz"
+
+func (c *Cache) object() string      { return objectPrefix + c.Cluster() + objectSuffix }
+func (c *Cache) overflowDir() string { return objectPrefix + c.Cluster() + "/" }
+
+// listOverflow returns the names of the overflow objects, oldest first.
+func (c *Cache) listOverflow(ctx context.Context) (names []string, err error) {
+	err = c.Bucket.Iter(ctx, c.overflowDir(), func(name string) error {
+		if strings.HasSuffix(name, objectSuffix) {
+			names = append(names, name)
+		}
+		return nil
+	})
+	slices.Sort(names)
+	return names, err
+}
+
+// upload writes a catalogue, and then deletes the former overflow objects. Those that a crash or an error leaves
+// behind are deleted by the next call.
+func (c *Cache) upload(ctx context.Context, listedMs int64, data []byte) error {
+	former, _ := c.listOverflow(ctx)
+	name := c.object()
+	err := c.Bucket.Upload(ctx, name, bytes.NewReader(data))
+	if bucket.IsVersionLimit(err) {
+		name = fmt.Sprintf("%s%015d%s", c.overflowDir(), listedMs, objectSuffix)
+		err = c.Bucket.Upload(ctx, name, bytes.NewReader(data))
+	}
+	if err != nil {
+		return err
+	}
+	for _, old := range former {
+		if old != name && c.Bucket.Delete(ctx, old) != nil {
+			break
+		}
+	}
+	return nil
+}
+
+// stamp returns a text that changes with the catalogue in the bucket, or "" if there is none or the bucket fails.
+// The status reports errors of the bucket.
+func (c *Cache) stamp(ctx context.Context) string {
+	attrs, err := c.Bucket.Attributes(ctx, c.object())
+	if err != nil && !c.Bucket.IsObjNotFoundErr(err) {
+		return ""
+	}
+	overflow, _ := c.listOverflow(ctx)
+	if err != nil {
+		return strings.Join(overflow, " ")
+	}
+	if attrs.LastModified.IsZero() {
+		attrs.LastModified = c.Now()
+	}
+	return fmt.Sprint(attrs.Size, attrs.LastModified.UnixNano(), overflow)
+}
+
+// Load reads the catalogue in the bucket, and keeps it unless the cache has a newer one.
+func (c *Cache) Load(ctx context.Context) error {
+	overflow, err := c.listOverflow(ctx)
+	if err != nil {
+		err = fmt.Errorf("list %s: %w", c.overflowDir(), err)
+	} else if len(overflow) > 0 {
+		err = c.load(ctx, overflow[len(overflow)-1])
+	}
+	// The main object is newer if its old versions have expired since.
+	mainErr := c.load(ctx, c.object())
+	if err == nil && len(overflow) == 0 {
+		return mainErr
+	}
+	return err
+}
+
+func (c *Cache) load(ctx context.Context, name string) error {
+	data, err := bucket.Read(ctx, c.Bucket, name)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", name, err)
+	}
+	cat, err := decode(data)
+	if err != nil {
+		return fmt.Errorf("decode %s: %w; the next listing replaces it", name, err)
+	}
+	c.keep(cat, data)
+	return nil
+}

@@ -1,0 +1,34 @@
+package ship
+
+import (
+	"context"
+	"path"
+	"strings"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/thanos-io/objstore"
+)
+
+// isFile reports whether a name in a recursive listing is a file. Some object stores also list the directories
+// of a block, with or without a final slash.
+func isFile(name string) bool {
+	return strings.Contains(name, objstore.DirDelim) && !strings.HasSuffix(name, objstore.DirDelim) && path.Base(name) != chunksName
+}
+
+// eachFile calls f for all files below a directory. A listed directory proves nothing: a bucket with versioning
+// may list it long after its last object was deleted.
+func eachFile(ctx context.Context, b objstore.Bucket, dir string, f func(name string)) error {
+	return b.Iter(ctx, dir, func(name string) error {
+		if isFile(name) {
+			f(name)
+		}
+		return nil
+	}, objstore.WithRecursiveIter())
+}
+
+// blockOf returns the block to which a listed file or directory belongs, if any.
+func blockOf(name string) (ulid.ULID, bool) {
+	dir, _, _ := strings.Cut(name, objstore.DirDelim)
+	id, err := ulid.ParseStrict(dir)
+	return id, err == nil
+}
