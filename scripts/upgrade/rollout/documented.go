@@ -58,6 +58,12 @@ var documentedSince = map[string][]string{
 		"tenant set doc-s --retention 1d --now", "tenant token create doc-s --access read", "tenant token revoke doc-s MADE", "tenant delete doc-s --now",
 		"cluster accept-loss --dry-run",
 	},
+	"a43bd5b": {
+		"tenant create doc-d --durability fsync", "tenant show doc-d", "tenant set doc-d --durability default",
+		"series delete --tenant team-a kept --dry-run", "series delete --tenant doc-d up", "series deletions --tenant doc-d",
+		"series undelete --tenant doc-d 1", "series forget --tenant doc-d 1", "bucket import --tenant doc-d DIR --dry-run",
+		"tenant delete doc-d --now",
+	},
 }
 
 // transientFields matches the output fields that are present only if there is something to report.
