@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/muster-metrics/muster/ship/merge"
-	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
@@ -47,10 +46,10 @@ type pass struct {
 	dryRun     bool              // run merge.Check instead of merge.Write
 }
 
-// built is a block that is ready for upload. It has no samples if the bucket already has them all.
+// built is a window that is ready for upload. It has no parts if the bucket already has all samples.
 type built struct {
-	blockdir.Block
-	content string  // equal for two blocks only if their files are equal
+	parts   []merge.Part
+	content string  // equal for two builds only if their files are equal
 	inputs  []input // the blocks that were read to their end
 }
 
@@ -76,7 +75,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	if busy && !j.forced && !j.overdue || !slices.ContainsFunc(inputs, s.isOwnWaiting) {
 		return false, nil
 	}
-	j.filter = s.filterFor(state.src, j)
+	j.filter, j.names = s.filterFor(state.src, j), exported.NamesOf(state.src.Labels)
 	dir := filepath.Join(s.scratchDir(), j.id.String())
 	defer os.RemoveAll(dir)
 	p, lastTry := pass{checkSpace: s.cfg.CheckSpace}, j.forced || j.failures >= maxMergeFailures
@@ -101,7 +100,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	if err != nil {
 		return false, err
 	}
-	if uploaded = b.Stats.NumSamples > 0; uploaded {
+	if uploaded = len(b.parts) > 0; uploaded {
 		if err := s.uploadBuilt(ctx, state.src, j, b); err != nil {
 			return false, err
 		}
@@ -242,13 +241,13 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	for i, in := range inputs {
 		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Fetched: in.Fetched, VoteOnly: in.voteOnly, Samples: in.Samples}
 		if in.node != s.cfg.Node {
-			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID, j.exactNames())
+			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID, j.form().IsExact())
 			if sets[i].Series = series; err != nil {
 				return built{}, &merge.InputError{Index: i, Err: err}
 			}
 			continue
 		}
-		series, block, err := s.OpenBlock(ctx, j.key(), in.ID, j.exactNames())
+		series, block, err := s.OpenBlock(ctx, j.key(), in.ID, j.form().IsExact())
 		if sets[i].Series = series; err != nil {
 			return built{}, &merge.InputError{Index: i, Err: err}
 		}
@@ -258,7 +257,16 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		return built{}, merge.Check(ctx, append(sets, merge.Input{Series: storage.EmptyChunkSeriesSet(), VoteOnly: true}), o)
 	}
 	result, err := merge.Write(ctx, dir, j.id, sets, o)
-	return built{result.Block, fmt.Sprint(result.Checksum), inputs}, err
+	b := built{content: fmt.Sprint(result.Checksum), inputs: inputs}
+	if err != nil || result.Stats.NumSamples == 0 {
+		return b, err
+	}
+	whole := merge.Part{Block: result.Block, Form: j.inputForm()}
+	b.parts = []merge.Part{whole}
+	if j.form() == exported.Plain {
+		b.parts, err = merge.Split(ctx, whole, j.names, o)
+	}
+	return b, err
 }
 
 // ownBlock returns the first of this node's waiting blocks that can be uploaded unmerged. A block with an
@@ -305,26 +313,48 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job,
 		return built{}, err
 	}
 	names, _, err := b.querier.LabelNames(ctx, nil)
-	collides := slices.ContainsFunc(exported.NamesOf(src.Labels).Affected(j.exactNames()), func(name string) bool { return slices.Contains(names, name) })
+	collides := slices.ContainsFunc(j.names.Affected(j.form().IsExact()), func(name string) bool { return slices.Contains(names, name) })
 	found, searchErr := j.filter.search(ctx, b.Dir, true)
 	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.isEmpty() {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
 	}
 	_ = os.RemoveAll(dir) // frees the space of a failed copy during the upload
-	return built{b.Block, in.ID.String(), []input{in}}, nil
+	return built{[]merge.Part{{Block: b.Block, Form: j.form()}}, in.ID.String(), []input{in}}, nil
 }
 
 var errInputsChanged = errors.New("the blocks have changed since an upload failed, so the next attempt uses a new block ID")
 
 var errNewDeletion = errors.New("a deletion of series became final during the upload, so the block is built again")
 
-// uploadBuilt uploads a block under the job's ID and verifies the upload.
+// uploadBuilt uploads the parts of a window. After a crash between two parts, all local blocks still wait,
+// and the next build uploads the first part a second time.
 func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) error {
 	if j.content = cmp.Or(j.content, b.content); j.content != b.content {
 		j.id, j.content = ulid.ULID{}, ""
 		return errInputsChanged
 	}
-	want, err := metaOf(b.Block, j.id, src.Labels, s.cfg.Now())
+	j.variants = nil
+	for _, part := range b.parts {
+		if id := j.idFor(part.Form); id != j.id {
+			j.variants = append(j.variants, id)
+		}
+	}
+	if len(j.variants) > 0 {
+		if err := j.announce(ctx); err != nil {
+			return err
+		}
+	}
+	for _, part := range b.parts {
+		if err := s.uploadPart(ctx, src, j, part, len(b.inputs)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// uploadPart uploads one block and verifies the upload.
+func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Part, inputs int) error {
+	want, err := metaOf(b.Block, j.idFor(b.Form), src.labelsFor(b.Form), s.cfg.Now())
 	if err != nil {
 		return err
 	}
@@ -346,7 +376,7 @@ func (s *Shipper) uploadBuilt(ctx context.Context, src Source, j job, b built) e
 	if err != nil {
 		return bucketError{err}
 	}
-	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", j.id.String(), "inputs", len(b.inputs),
+	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", want.ULID.String(), "inputs", inputs,
 		"samples", b.Stats.NumSamples, "mint", b.MinTime, "maxt", b.MaxTime)
 	return nil
 }
@@ -363,7 +393,7 @@ func (s *Shipper) notify(ctx context.Context, w Window, bucket string, b built) 
 			shipped[in.node] = append(shipped[in.node], in.ID)
 		}
 	}
-	if b.Stats.NumSamples == 0 {
+	if len(b.parts) == 0 {
 		s.m.found.Add(float64(len(shipped[s.cfg.Node])))
 	}
 	err := s.MarkShipped(Notice{w, bucket, shipped[s.cfg.Node]})

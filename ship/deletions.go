@@ -77,7 +77,7 @@ func (all Deletions) Final() (set deleted.Set, _ error) {
 type deletionFilter struct {
 	records deleted.Set
 	names   exported.Names
-	exact   bool          // see catalogue.Block.ExactNames
+	form    exported.Form
 	extra   labels.Labels // the block's other external labels, which queries show as labels of each series
 }
 
@@ -85,16 +85,11 @@ type deletionFilter struct {
 // a block without exact names has an exported_ form of the tenant or replica label.
 func (f deletionFilter) written(ls labels.Labels) []labels.Labels {
 	f.extra.Range(func(l labels.Label) { ls = labels.NewBuilder(ls).Set(l.Name, l.Value).Labels() })
-	all := []labels.Labels{f.names.Restore(ls, nil)}
-	for kept := 1; !f.exact && kept < 1<<len(f.names) && !labels.Equal(all[0], ls); kept++ {
-		all = append(all, f.names.Restore(ls, func(original, _ string, _ labels.Labels) bool {
-			return kept>>slices.Index(f.names, original)&1 == 1
-		}))
-	}
-	return all
+	return f.names.Candidates(ls, f.form)
 }
 
-// times returns the times of a series that are deleted whichever way it was written.
+// times returns the times of a series that are deleted whichever way it was written. Queries hide more,
+// but a guess must not destroy samples.
 func (f deletionFilter) times(ls labels.Labels) tombstones.Intervals {
 	if len(f.records) == 0 {
 		return nil
@@ -120,7 +115,7 @@ func (s *Shipper) filterFor(src Source, j job) deletionFilter {
 	if s.cfg.Deletions == nil {
 		return deletionFilter{}
 	}
-	return deletionFilter{records: s.cfg.Deletions(j.key()).Final(), names: exported.NamesOf(src.Labels), exact: j.exactNames()}
+	return deletionFilter{records: s.cfg.Deletions(j.key()).Final(), names: exported.NamesOf(src.Labels), form: j.inputForm()}
 }
 
 // includes reports whether f applies all deletions of another filter.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/deleted"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 const secret = "hunter2"
@@ -93,7 +94,7 @@ func TestUploadsOmitFinalDeletions(t *testing.T) {
 func TestUploadsApplyDeletionsToWrittenLabels(t *testing.T) {
 	for _, name := range []string{"tenant_id", "exported_tenant_id"} {
 		b := newBed(t, "a")
-		b.shipper.cfg.ExactNames = func() bool { return true }
+		b.shipper.cfg.Form = func() exported.Form { return exported.Marked }
 		b.shipper.cfg.Deletions = func(tsdb.Key) deleted.Set { return compile(t, deletionOf(1, name, ".+", 0, 2*hour)) }
 		all := []labels.Labels{labels.FromStrings("__name__", "up", "tenant_id", secret), labels.FromStrings("__name__", "up", "exported_tenant_id", "x")}
 		writeSeries(t, b.sources[0].Dir, 0, all, func(int, int) float64 { return 1 })

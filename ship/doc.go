@@ -14,7 +14,8 @@
 //  2. The builder is the first of these nodes by a hash of tenant, window and node. It records a new
 //     block ID in the bucket (uploads.go), and confirms that the tenant still exists.
 //  3. It reads all members' blocks of the window, writes the series that have unshipped
-//     samples as one block, and verifies that block against its inputs (package merge).
+//     samples as one block, and verifies that block against its inputs (package merge). If series have
+//     exported_ labels, it splits the block by their form, and repeats step 2 for the parts.
 //  4. It uploads the block, with meta.json last, and reads meta.json and the object sizes back.
 //  5. It notifies each member of the waiting blocks that it has read to the end, and the member adds
 //     them to its ledger.

@@ -41,7 +41,7 @@ type download struct {
 }
 
 func (t *tenantEraser) newDownload(b catalogue.Block) *download {
-	filter := deletionFilter{records: t.records, names: exported.NamesOf(t.of.Target.Source().Labels), exact: b.ExactNames}
+	filter := deletionFilter{records: t.records, names: exported.NamesOf(t.of.Target.Source().Labels), form: b.Form}
 	return &download{Block: b, bucket: t.Bucket, dir: filepath.Join(t.Dir, b.ID.String()), filter: filter}
 }
 
@@ -151,7 +151,7 @@ func (d *download) copyKept(ctx context.Context) (merge.Result, error) {
 // metaOfCopy returns the meta.json of a block's copy. The copy keeps the time range, so that it covers the
 // original and takes its place in the Compactor's plans.
 func (d *download) metaOfCopy(kept blockdir.Block, now time.Time) (Meta, error) {
-	m, err := metaOf(kept, catalogue.NewRewriteID(now, d.ExactNames), labels.FromMap(d.meta.Thanos.Labels), now)
+	m, err := metaOf(kept, catalogue.NewRewriteID(now, d.Form), labels.FromMap(d.meta.Thanos.Labels), now)
 	sources := d.meta.Compaction.Sources
 	if len(sources) == 0 {
 		sources = []ulid.ULID{d.ID}

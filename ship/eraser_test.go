@@ -23,6 +23,7 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 func erasureOf(all ...Deletion) Erasure {
@@ -57,7 +58,7 @@ func secretBlock(t *testing.T, asSymbol bool) blockdir.Block {
 // put records and uploads a block without a replica label, so that only the record shows its owner.
 func (b eraseBed) put(block blockdir.Block, changes ...func(*Meta)) ulid.ULID {
 	time.Sleep(time.Millisecond)
-	m, err := metaOf(block, catalogue.WithExactNames(ulid.Make()), labels.FromStrings("tenant_id", "a"), time.Now())
+	m, err := metaOf(block, catalogue.WithForm(ulid.Make(), exported.Marked), labels.FromStrings("tenant_id", "a"), time.Now())
 	require.NoError(b.t, err)
 	require.NoError(b.t, b.uploads.Note(b.t.Context(), importTarget.Source(), m.Compaction.Sources, nil))
 	for _, change := range changes {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 func TestTheBuilderDecidesWhetherABlockHasExactNames(t *testing.T) {
@@ -16,7 +17,9 @@ func TestTheBuilderDecidesWhetherABlockHasExactNames(t *testing.T) {
 			c := newCluster(t, t.TempDir(), 2)
 			for i, n := range c.nodes {
 				own(t, n.src.Dir, labels.FromStrings("__name__", "m", "exported_tenant_id", "x"))
-				n.cfg.ExactNames = func() bool { return exact == (i == 0) }
+				if exact == (i == 0) {
+					n.cfg.Form = func() exported.Form { return exported.Marked }
+				}
 				n.cfg.CheckSpace = func(int64) error { return space }
 			}
 			_, err := c.nodes[0].Sync(t.Context())
@@ -27,12 +30,13 @@ func TestTheBuilderDecidesWhetherABlockHasExactNames(t *testing.T) {
 			}
 			wantLines(t, opened(t, onlyBlock(t, c.root())), want)
 			id := blocksOf(t, c.root())[0]
-			require.Equal(t, exact, id == catalogue.WithExactNames(id))
+			require.Equal(t, exact, id == catalogue.WithForm(id, exported.Marked))
 		}
 	}
 }
 
-func TestExactNamesKeepEveryMixOfLabelsDistinct(t *testing.T) {
+// labelMixes returns a series for each subset of the names that matter for renaming and sorting.
+func labelMixes() []labels.Labels {
 	names := []string{"A", "__written_names__", "a", "exported_exported_tenant_id", "exported_receive_replica", "exported_tenant_id", "receive_replica", "tenant_id"}
 	var all []labels.Labels
 	for mix := range 1 << len(names) {
@@ -44,8 +48,12 @@ func TestExactNamesKeepEveryMixOfLabelsDistinct(t *testing.T) {
 		}
 		all = append(all, b.Labels())
 	}
-	b := newBed(t, "shop")
-	b.shipper.cfg.ExactNames = func() bool { return true }
+	return all
+}
+
+func TestExactNamesKeepEveryMixOfLabelsDistinct(t *testing.T) {
+	b, all := newBed(t, "shop"), labelMixes()
+	b.shipper.cfg.Form = func() exported.Form { return exported.Marked }
 	own(t, b.sources[0].Dir, all...)
 	b.sync(t)
 	require.Len(t, opened(t, onlyBlock(t, b.root)), len(all))

@@ -43,6 +43,8 @@ type ImportBlock struct {
 	Marked bool
 	// Deleted holds the tenant's final deletions, whose samples Send omits.
 	Deleted deleted.Set
+	// Present is a result of Importer.Present. Send omits the parts that it lists.
+	Present map[string][2]int64
 
 	target ImportTarget
 }
@@ -76,59 +78,82 @@ func FindImports(dir string, to ImportTarget, given map[string]string) (found []
 	return found, err
 }
 
-func (b ImportBlock) key() string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map()))
+// key identifies the block, or with a suffix one of its parts.
+func (b ImportBlock) key(suffix string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), suffix))
 	return hex.EncodeToString(sum[:importKeyBytes])
 }
 
-// IsIn reports whether a result of Importer.Present has the block. Keys are short, so it also compares times.
-func (b ImportBlock) IsIn(present map[string][2]int64) bool {
-	span, found := present[b.key()]
+// IsIn reports whether a result of Importer.Present has the block.
+func (b ImportBlock) IsIn(present map[string][2]int64) bool { return b.hasKey(present, b.key("")) }
+
+// hasKey also compares times, because keys are short.
+func (b ImportBlock) hasKey(present map[string][2]int64, key string) bool {
+	span, found := present[key]
 	return found && span[0] < b.MaxTime && b.MinTime < span[1]
 }
 
-// Send rewrites the block in a temporary directory, and calls send with a stream for Importer.Receive. It
-// returns the number of samples, and sends nothing if tombstones and deletions cover them all.
+// Send rewrites the block in a temporary directory, and calls send with a stream for Importer.Receive, once
+// for each form of its series. Only the last part has the block's key, so an interrupted import is resumed.
+// Send returns the number of samples, and sends nothing if tombstones and deletions cover them all.
 func (b ImportBlock) Send(ctx context.Context, send func(io.Reader) error) (uint64, error) {
 	tmp, err := os.MkdirTemp("", "muster-import-")
 	if err != nil {
 		return 0, err
 	}
 	defer os.RemoveAll(tmp)
-	out, err := b.rewrite(ctx, filepath.Join(tmp, "block"))
-	if err != nil || out.Stats.NumSamples == 0 {
+	parts, err := b.rewrite(ctx, filepath.Join(tmp, "block"))
+	if err != nil {
 		return 0, err
 	}
+	var samples uint64
+	for i, part := range parts {
+		key := b.key("")
+		if i < len(parts)-1 {
+			key = b.key(fmt.Sprint(part.Form.Origins))
+		}
+		if b.hasKey(b.Present, key) {
+			continue
+		}
+		samples += part.Stats.NumSamples
+		if err := b.sendPart(part, key, send); err != nil {
+			return samples, err
+		}
+	}
+	return samples, nil
+}
+
+func (b ImportBlock) sendPart(out merge.Part, key string, send func(io.Reader) error) error {
 	m, err := metaOf(out.Block, b.ULID, b.target.Source().Labels, time.Time{})
 	if err != nil {
-		return 0, err
+		return err
 	}
-	header, err := json.Marshal(importHeader{Target: b.target, Key: b.key(), ExactNames: b.hasExactNames(), Meta: m})
+	header, err := json.Marshal(importHeader{Target: b.target, Key: key, ExactNames: out.Form == exported.Marked, Form: out.Form, Meta: m})
 	if err != nil {
-		return 0, err
+		return err
 	}
-	parts := []io.Reader{bytes.NewReader(header)}
+	files := []io.Reader{bytes.NewReader(header)}
 	for _, f := range m.Thanos.Files[:len(m.Thanos.Files)-1] { // meta.json is last
 		file, err := os.Open(filepath.Join(out.Dir, f.RelPath))
 		if err != nil {
-			return 0, err
+			return err
 		}
 		defer file.Close()
-		parts = append(parts, file)
+		files = append(files, file)
 	}
-	return out.Stats.NumSamples, send(io.MultiReader(parts...))
+	return send(io.MultiReader(files...))
 }
 
 // rewrite copies the block to dir with its new labels and without deleted samples, and verifies the copy.
-func (b ImportBlock) rewrite(ctx context.Context, dir string) (merge.Result, error) {
+func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, error) {
 	block, err := promtsdb.OpenBlock(nil, b.Dir, nil, nil)
 	if err != nil {
-		return merge.Result{}, err
+		return nil, err
 	}
 	defer block.Close()
 	q, err := promtsdb.NewBlockChunkQuerier(block, math.MinInt64, math.MaxInt64)
 	if err != nil {
-		return merge.Result{}, err
+		return nil, err
 	}
 	defer q.Close()
 	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
@@ -136,10 +161,20 @@ func (b ImportBlock) rewrite(ctx context.Context, dir string) (merge.Result, err
 	if b.Stats.NumTombstones == 0 {
 		in.Samples = b.Stats.NumSamples
 	}
-	return merge.Write(ctx, dir, b.ULID, []merge.Input{in}, merge.Options{
+	names := exported.NamesOf(b.target.Source().Labels)
+	o := merge.Options{
 		Merge: dedup.MergeChunks, SegmentBytes: min(block.Size()+minSegmentBytes, maxSegmentBytes), Progress: func(int64) error { return nil },
-		Deleted: deletionFilter{records: b.Deleted, names: exported.NamesOf(b.target.Source().Labels), exact: b.hasExactNames()}.times,
-	})
+		Deleted: deletionFilter{records: b.Deleted, names: names, form: b.relabelledForm()}.times,
+	}
+	out, err := merge.Write(ctx, dir, b.ULID, []merge.Input{in}, o)
+	if err != nil || out.Stats.NumSamples == 0 {
+		return nil, err
+	}
+	whole := merge.Part{Block: out.Block, Form: b.relabelledForm()}
+	if !b.target.BlockForms {
+		return []merge.Part{whole}, nil
+	}
+	return merge.Split(ctx, whole, names, o)
 }
 
 // relabel adds and renames labels, and sorts the series again.
@@ -149,25 +184,36 @@ func (b ImportBlock) relabel(ctx context.Context, set storage.ChunkSeriesSet) st
 	if names.Least(exported.NamesOf(b.Added)...) < from {
 		from = ""
 	}
-	rename := names.Rename
-	if b.target.ExactNames && !b.mayBeRenamed() {
-		rename = names.RenameExactly
+	form, rename := exported.Plain, names.Rename
+	if b.relabelledForm() == exported.Marked {
+		form, rename = b.form(), names.RenameExactly
 	}
 	return exported.Sorted(ctx, classicChunks{set}, from, func(ls labels.Labels) labels.Labels {
 		builder.Reset(b.Added)
-		ls.Range(func(l labels.Label) { builder.Set(l.Name, l.Value) })
+		names.Restore(ls, form, nil).Range(func(l labels.Label) { builder.Set(l.Name, l.Value) })
 		rename(builder)
 		return builder.Labels()
 	}, nil)
 }
 
-// mayBeRenamed reports whether muster may have uploaded the block, which renamed its labels.
-func (b ImportBlock) mayBeRenamed() bool { return b.Thanos.Labels[b.target.Labels.Tenant] != "" }
+// form returns the form of the original block. Without a tenant label, muster cannot have renamed anything.
+func (b ImportBlock) form() exported.Form {
+	if b.Thanos.Labels[b.target.Labels.Tenant] == "" {
+		return exported.Plain
+	}
+	sources := slices.DeleteFunc(slices.Clone(b.Compaction.Sources), catalogue.IsRewriteID)
+	if len(sources) == 0 {
+		return catalogue.FormOf(b.ULID)
+	}
+	return catalogue.FormOf(sources...)
+}
 
-// hasExactNames reports whether the rewritten block records the written names of all labels.
-func (b ImportBlock) hasExactNames() bool {
-	isPlain := func(id ulid.ULID) bool { return id != catalogue.WithExactNames(id) }
-	return b.target.ExactNames && (!b.mayBeRenamed() || !slices.ContainsFunc(b.Compaction.Sources, isPlain))
+// relabelledForm returns the form of the series from relabel.
+func (b ImportBlock) relabelledForm() exported.Form {
+	if b.target.ExactNames && b.form().IsExact() {
+		return exported.Marked
+	}
+	return exported.Guessed
 }
 
 // classicChunks converts Prometheus' chunk encodings with start timestamps, which the StoreAPI lacks.

@@ -18,6 +18,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // ImportTarget is the tenant for which a client rewrites blocks.
@@ -30,22 +31,25 @@ type ImportTarget struct {
 	ExactNames bool `json:"exact_names"`
 	// LastFinal is Deletions.LastFinal, so that a node refuses a block to which a deletion was not applied.
 	LastFinal uint64 `json:"last_final,omitzero"`
+	// BlockForms is true if all members read the form of a block's series from its ID.
+	BlockForms bool `json:"block_forms,omitzero"`
 }
 
 // Source returns the tenant with its external labels.
 func (t ImportTarget) Source() Source {
-	return Source{Tenant: t.Tenant, Incarnation: t.Incarnation, Labels: labels.FromStrings(t.Labels.Tenant, t.Tenant, t.Labels.Replica, t.Cluster)}
+	return Source{Tenant: t.Tenant, Incarnation: t.Incarnation, Labels: labels.FromStrings(t.Labels.Tenant, t.Tenant, t.Labels.Replica, t.Cluster), ReplicaLabel: t.Labels.Replica}
 }
 
 // importHeader is the JSON object that precedes a block's chunk files and index.
 type importHeader struct {
-	Target     ImportTarget `json:"target"`
-	Key        string       `json:"key"`
-	ExactNames bool         `json:"exact_names"`
-	Meta       Meta         `json:"meta"`
+	Target     ImportTarget  `json:"target"`
+	Key        string        `json:"key"`
+	ExactNames bool          `json:"exact_names"` // release 0.5.0's field for the form exported.Marked
+	Form       exported.Form `json:"form"`
+	Meta       Meta          `json:"meta"`
 }
 
-// An import key follows the time in a ULID, and leaves room for catalogue.WithExactNames.
+// An import key follows the time in a ULID, and leaves room for catalogue.WithForm.
 const importKeyOffset, importKeyBytes = 6, 6
 
 // maxImportHeaderBytes fits the names of 10,000 chunk files, or 5 TiB.
@@ -143,10 +147,12 @@ func (h importHeader) metaFor(tenant string, now time.Time) (Meta, error) {
 		return Meta{}, fmt.Errorf("%w: wrong key, tenant or time range", ErrBadImport)
 	}
 	id := ulid.MustNew(ulid.Timestamp(now), nil)
-	if copy(id[importKeyOffset:], key); h.ExactNames {
-		id = catalogue.WithExactNames(id)
+	copy(id[importKeyOffset:], key)
+	if h.ExactNames {
+		h.Form = exported.Marked
 	}
-	m := Meta{h.Meta.BlockMeta, Thanos{Labels: h.Target.Source().Labels.Map(), Source: "receive", Files: h.Meta.Thanos.Files}}
+	id = catalogue.WithForm(id, h.Form)
+	m := Meta{h.Meta.BlockMeta, Thanos{Labels: h.Target.Source().labelsFor(catalogue.FormOf(id)).Map(), Source: "receive", Files: h.Meta.Thanos.Files}}
 	m.ULID, m.Version, m.Compaction = id, 1, promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}
 	var names []string
 	for i := range max(len(m.Thanos.Files)-2, 1) {

@@ -25,9 +25,10 @@ import (
 
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-var importTarget = ImportTarget{"c", "a", 1, catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}, true, 0}
+var importTarget = ImportTarget{"c", "a", 1, catalogue.Labels{Tenant: "tenant_id", Replica: "receive_replica"}, true, 0, false}
 
 // foreignBlock returns a block with ten samples in each series, of which a tombstone deletes four.
 func foreignBlock(t *testing.T) ImportBlock {
@@ -114,7 +115,7 @@ func TestAnImportRewritesLabelsTombstonesAndEncodings(t *testing.T) {
 	b, dir := &importBucket{InMemBucket: objstore.NewInMemBucket()}, t.TempDir()
 	id, err := b.importer().Receive(t.Context(), "a", bytes.NewReader(importStream(t, foreignBlock(t))))
 	require.NoError(t, err)
-	require.Equal(t, catalogue.WithExactNames(id), id)
+	require.Equal(t, catalogue.WithForm(id, exported.Marked), id)
 	require.NoError(t, os.Mkdir(filepath.Join(dir, chunksName), 0o700))
 	for _, name := range []string{"chunks/000001", indexName, metaName} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), b.Objects()[path.Join(id.String(), name)], 0o600))

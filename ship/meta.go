@@ -16,7 +16,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // Meta is a block's meta.json in the bucket: Prometheus' block metadata plus a section for Thanos'
@@ -127,4 +129,10 @@ func sameBlock(a, b Meta) (bool, error) {
 		return false, err
 	}
 	return bytes.Equal(x, y), nil
+}
+
+// labelsFor returns the external labels of the tenant's blocks of a form.
+func (s Source) labelsFor(f exported.Form) labels.Labels {
+	replica := catalogue.ReplicaFor(s.Labels.Get(s.ReplicaLabel), f)
+	return labels.NewBuilder(s.Labels).Set(s.ReplicaLabel, replica).Labels()
 }

@@ -26,6 +26,8 @@ type Source struct {
 	// Labels are the external labels with which the tenant's blocks are uploaded. They must not be
 	// empty.
 	Labels labels.Labels
+	// ReplicaLabel is the name of the label whose value is the cluster's ID.
+	ReplicaLabel string
 	// Adopted lists additional directories with blocks of this tenant that were taken over from
 	// nodes that have left the cluster. These blocks are uploaded too.
 	Adopted []AdoptedDir

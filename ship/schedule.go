@@ -2,6 +2,7 @@ package ship
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // standBack returns how long a node leaves a window to other members after it failed to build it: ten
@@ -46,6 +48,8 @@ type attempt struct {
 	// out may still reach the bucket.
 	id      ulid.ULID
 	content string
+	// variants holds the IDs of the parts whose form differs from the form of id.
+	variants []ulid.ULID
 	// awaited is the member that should build the window, and since is when that member
 	// last reported progress.
 	awaited candidate
@@ -117,6 +121,10 @@ type job struct {
 	overdue bool
 	// filter holds the deletions that were final when the build started.
 	filter deletionFilter
+	// names holds the names of the tenant's external labels.
+	names exported.Names
+	// announce records the IDs of all running jobs, and confirms that the tenant still exists.
+	announce func(context.Context) error
 }
 
 // dueJobs returns a tenant's due windows, or all of its windows if forced is true, oldest first. It

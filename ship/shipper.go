@@ -20,6 +20,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/deleted"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // Config configures a Shipper.
@@ -47,8 +48,9 @@ type Config struct {
 	Check func(context.Context, Source, ulid.ULID) error
 	// AwaitsCut reports whether a tenant has samples up to maxt that are not in a block yet. It may be nil.
 	AwaitsCut func(key tsdb.Key, maxt int64) bool
-	// ExactNames reports whether new blocks may have the label exported.Mark. Nil means false.
-	ExactNames func() bool
+	// Form returns the form of new blocks: exported.Plain for one block per form, or the exported.Marked or
+	// exported.Guessed of older cluster versions. Nil means Guessed.
+	Form func() exported.Form
 	// Deletions returns a tenant's deletions of series, of which uploads apply the final ones. It may be nil.
 	Deletions func(tsdb.Key) deleted.Set
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/exported"
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
@@ -46,18 +47,24 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 			r.errs.add(j.err) // keep reporting the failure until the window is shipped
 		}
 	}
-	// Record uploads before checking that the tenant exists, so that deleting it finds them all.
-	r.fail(s.recordUploads(ctx, state, jobs))
-	if r.unconfirmed = s.confirm(ctx, state, jobs); r.unconfirmed != nil {
+	var planned []ulid.ULID
+	announce := func(ctx context.Context) error {
+		planned = append(planned, idsOf(jobs)...)
+		// Record uploads before checking that the tenant exists, so that deleting it finds them all.
+		r.fail(s.recordUploads(ctx, state, jobs))
+		r.unconfirmed = s.confirm(ctx, state, jobs)
+		return r.unconfirmed
+	}
+	if announce(ctx) != nil {
 		return
 	}
-	planned := idsOf(jobs)
 	work = pace.WithProgress(work, func() { s.progress.Add(1) })
 	for _, j := range jobs {
 		// An ID also ages while a backlog of large windows is built. The next scan assigns new IDs.
-		if ctx.Err() != nil || s.cfg.Now().Sub(j.id.Timestamp()) >= 2*maxIDAge {
+		if ctx.Err() != nil || r.unconfirmed != nil || s.cfg.Now().Sub(j.id.Timestamp()) >= 2*maxIDAge {
 			break
 		}
+		j.announce = announce
 		uploaded, err := s.build(work, state, j)
 		if uploaded {
 			r.uploaded++
@@ -79,23 +86,39 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 // assignID gives the job a new block ID, unless it can still use the ID of its previous attempt.
 func (s *Shipper) assignID(j job) {
 	if now := s.cfg.Now(); now.Sub(j.id.Timestamp()).Abs() >= maxIDAge {
-		j.id, j.content = ulid.MustNewDefault(now), ""
-		if s.cfg.ExactNames != nil && s.cfg.ExactNames() {
+		j.id, j.content, j.variants = ulid.MustNewDefault(now), "", nil
+		if s.cfg.Form != nil {
 			// With the default entropy, IDs of one millisecond may differ only in the bytes that are replaced.
-			j.id = catalogue.WithExactNames(ulid.MustNew(ulid.Timestamp(now), rand.Reader))
+			j.id = catalogue.WithForm(ulid.MustNew(ulid.Timestamp(now), rand.Reader), s.cfg.Form())
 		}
 	}
 }
 
-// exactNames reports whether the job's block records written label names. It depends only on the block
-// ID, so the two agree even if the cluster version rises between attempts.
-func (j job) exactNames() bool { return j.id == catalogue.WithExactNames(j.id) }
+// form returns the job's Config.Form. It depends only on the block ID, so the two agree even if the cluster
+// version rises between attempts.
+func (j job) form() exported.Form { return catalogue.FormOf(j.id) }
+
+// inputForm returns the form of the series while they are merged.
+func (j job) inputForm() exported.Form {
+	if j.form().IsExact() {
+		return exported.Marked
+	}
+	return exported.Guessed
+}
+
+// idFor returns the ID of the job's block of a form.
+func (j job) idFor(f exported.Form) ulid.ULID {
+	if f == j.form() {
+		return j.id
+	}
+	return catalogue.WithForm(j.id, f)
+}
 
 // idsOf returns the block IDs of the jobs that have one.
 func idsOf(jobs []job) (ids []ulid.ULID) {
 	for _, j := range jobs {
 		if !j.id.IsZero() {
-			ids = append(ids, j.id)
+			ids = append(append(ids, j.id), j.variants...)
 		}
 	}
 	return ids
@@ -134,7 +157,7 @@ func (s *Shipper) confirm(ctx context.Context, state *sourceState, jobs []job) (
 	if time.Since(state.confirmedAt) >= confirmationTTL {
 		state.confirmed = nil
 	}
-	if s.cfg.Confirm != nil && slices.ContainsFunc(jobs, func(j job) bool { return !slices.Contains(state.confirmed, j.id) }) {
+	if s.cfg.Confirm != nil && slices.ContainsFunc(idsOf(jobs), func(id ulid.ULID) bool { return !slices.Contains(state.confirmed, id) }) {
 		if err = s.cfg.Confirm(ctx, state.src); err == nil {
 			state.confirmed, state.confirmedAt = idsOf(jobs), time.Now()
 		} else {

@@ -95,7 +95,10 @@ type Config struct {
 	TenantSeries func(ctx context.Context, ids []string) (series map[string]int64, missing []string)
 	// CountSeries counts the series for the dry run of a deletion. If it is nil, nothing is counted.
 	CountSeries SeriesCounter
-	Log         *slog.Logger
+	// GuessesNames reports whether a tenant's blocks that overlap [mint, maxt] may not record their written
+	// label names. Nil means false.
+	GuessesNames func(tenant string, mint, maxt int64) bool
+	Log          *slog.Logger
 }
 
 // api holds the dependencies and helpers that all route handlers share.

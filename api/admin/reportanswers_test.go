@@ -39,7 +39,7 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		"GET /api/v1/imports/{id}":          admin.ImportProgress{Warnings: missing},
 		"POST /api/v1/imports/{id}":         admin.ImportListing{Present: map[string][2]int64{"0123456789ab": {1, 2}}},
 		admin.ImportBlockRoute:              admin.ImportedBlock{},
-		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Target: ship.ImportTarget{LastFinal: 1}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
+		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Target: ship.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
 		"POST /api/v1/erasures/{id}":        admin.ErasureReport{Erased: []uint64{1}},
 		"GET /api/v1/usage":                 usage.List{Tenants: []usage.Tenant{one}, Missing: missing},
 		"GET /api/v1/tenants/{id}/usage": usage.OneTenant{

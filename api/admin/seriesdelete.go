@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // SeriesCounter returns, for each metric name, the number of a tenant's series that match any selector
@@ -27,6 +29,8 @@ type DeletedSeries struct {
 	Deletion *SeriesDeletion `json:"deletion,omitempty"`
 	// Matched is set for a dry run.
 	Matched *MatchedSeries `json:"matched,omitempty"`
+	// Warnings name the series that are hidden although the selectors may not match them.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // MatchedSeries counts the series in which a deletion would hide samples.
@@ -74,7 +78,7 @@ func (a *seriesAPI) deleteSeries(status int) http.Handler {
 			a.fail(w, r, withRequest(err, id))
 			return
 		}
-		out := DeletedSeries{Outcome: outcomeOf(answer)}
+		out := DeletedSeries{Outcome: outcomeOf(answer), Warnings: a.guessWarnings(c, selectors)}
 		w.Header().Set("Muster-Revision", strconv.FormatUint(out.Revision, 10))
 		if dry {
 			a.preview(w, r, out, c, selectors)
@@ -88,6 +92,19 @@ func (a *seriesAPI) deleteSeries(status int) http.Handler {
 		out.Deletion = a.findDeletion(a.node.State(), c.GetTenant(), out.ID)
 		send(w, status, out)
 	})
+}
+
+// guessWarnings returns a warning if the selectors use a label whose written name may be a guess.
+func (a *seriesAPI) guessWarnings(c *clusterpb.DeleteSeries, selectors [][]*labels.Matcher) (warnings []string) {
+	settings := a.node.State().Settings()
+	for _, name := range []string{settings.GetTenantLabel(), settings.GetReplicaLabel()} {
+		used := slices.ContainsFunc(slices.Concat(selectors...), func(m *labels.Matcher) bool { return exported.Names{name}.Involves(m.Name) })
+		if used && a.cfg.GuessesNames != nil && a.cfg.GuessesNames(c.GetTenant(), c.GetStartMs(), c.GetEndMs()) {
+			warnings = append(warnings, fmt.Sprintf("some blocks in the bucket may not record whether a series was written with %[1]s or exported_%[1]s, "+
+				"so the deletion hides both forms in these blocks; to count and erase both, give a selector for each name", name))
+		}
+	}
+	return warnings
 }
 
 // preview responds to a dry run that the control state has accepted.

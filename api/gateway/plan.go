@@ -13,6 +13,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // recentMs is the age up to which samples are normally not uploaded yet. Queries of these times work
@@ -129,7 +130,7 @@ func (p *Plan) skipOtherCluster(b *catalogue.Block) bool {
 func (p *Plan) add(b *catalogue.Block, lost []ring.Period, oldest func() int64) {
 	n := need{Block: b, own: b.Owner == p.Tenant.incarnation && !b.Imported}
 	n.period, _ = coverage.Intersect(p.period, b.Period())
-	if n.own && b.Replica != p.Tenant.Cluster && !b.ExactNames { // releases before 0.4.0 did not record what a former retention deleted
+	if n.own && b.Replica != p.Tenant.Cluster && b.Form.Origins == exported.Guessed.Origins { // releases before 0.4.0 did not record what a former retention deleted
 		first := oldest()
 		n.own = first != math.MinInt64 && first <= n.period.Begin
 	}

@@ -56,7 +56,7 @@ func (c *Client) newSurvey(p *Plan) *survey {
 	}
 	if p.unchecked != nil && !c.allClusters {
 		s.probe.selectors = [][]*storepb.LabelMatcher{
-			{tenant, {Name: p.Tenant.ReplicaLabel, Value: p.Tenant.Cluster}},
+			{tenant, {Name: p.Tenant.ReplicaLabel, Type: storepb.LabelMatcher_RE, Value: catalogue.ReplicaPattern(p.Tenant.Cluster)}},
 			{tenant, {Name: p.Tenant.ReplicaLabel, Type: storepb.LabelMatcher_NRE, Value: fmt.Sprintf("[0-9a-f]{%d}", len(p.Tenant.Cluster))}},
 		}
 	}
@@ -165,7 +165,7 @@ func (c *Client) read(ctx context.Context, sel Selection, method string, send fu
 func (p *Plan) uncheckedBlocks(views []view) (all []need) {
 	for i := 0; p.unchecked != nil && i < len(views); i++ {
 		for id := range views[i].blocks {
-			b := cmp.Or(p.catalogue.Find(p.Tenant.ID, id), &catalogue.Block{ID: id, ExactNames: id == catalogue.WithExactNames(id)})
+			b := cmp.Or(p.catalogue.Find(p.Tenant.ID, id), &catalogue.Block{ID: id, Form: catalogue.FormOf(id)})
 			if !p.hidesAll(b) {
 				all = append(all, need{Block: b, period: p.period})
 			}

@@ -2,9 +2,7 @@ package gateway
 
 import (
 	"slices"
-	"strings"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -22,25 +20,14 @@ func (t Tenant) added() exported.Names {
 
 // mayBeRenamed reports whether an upload may have removed or added a label with this name.
 func (t Tenant) mayBeRenamed(name string) bool {
-	if name == exported.Mark {
-		return true
-	}
-	for found := true; found; name, found = strings.CutPrefix(name, model.ExportedLabelPrefix) {
-		if name == t.Label || name == t.ReplicaLabel {
-			return true
-		}
-	}
-	return false
+	return name == exported.Mark || t.added().Involves(name)
 }
 
 // restore reverses the renaming in the labels of a series without external labels. Older blocks store
 // a series that was written with exported_tenant_id like a series that was written with tenant_id, so
 // Selection.WroteAs decides between the two.
 func (r request) restore(ls labels.Labels) labels.Labels {
-	if r.exactNames {
-		return r.Tenant.added().Restore(ls, nil)
-	}
-	return r.Tenant.added().Restore(ls, r.WroteAs)
+	return r.Tenant.added().Restore(ls, r.form, r.WroteAs)
 }
 
 // split returns disjoint lists of matchers for the gateways, which together select at least the

@@ -10,8 +10,8 @@ import (
 )
 
 func TestOnlyUnmarkedSeriesOfOlderBlocksNeedAGuess(t *testing.T) {
-	for _, exact := range []bool{false, true} {
-		r, guesses := request{exactNames: exact}, 0
+	for form, exact := range map[exported.Form]bool{{}: false, exported.Guessed: false, exported.Marked: true} {
+		r, guesses := request{form: form}, 0
 		r.Plan = &Plan{Tenant: Tenant{Label: "t", ReplicaLabel: "r"}}
 		r.WroteAs = func(string, string, labels.Labels) bool { guesses++; return false }
 		require.Equal(t, `{exported_t="x", r="y"}`, r.restore(labels.FromStrings(exported.Mark, "1,0", "exported_r", "y", "exported_t", "x")).String())

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/proto/field"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // request is the part of a selection that reads some blocks from one gateway.
@@ -28,8 +29,8 @@ type request struct {
 	span   ring.Period // time range of the blocks
 	// hides is true if the samples before Tenant.NotBefore must be dropped.
 	hides bool
-	// exactNames is true if the blocks record the names with which their labels were written.
-	exactNames bool
+	// form restores the written labels of all blocks.
+	form exported.Form
 
 	store    storepb.StoreClient
 	received func(bytes int) // must be called for each message
@@ -46,9 +47,9 @@ func (s Selection) requests(views []view, needs []need) [][]request {
 		}
 		from, _ := serving(views, n)
 		for _, v := range from {
-			i := slices.IndexFunc(all[v], func(r request) bool { return r.hides == hides && r.exactNames == n.ExactNames })
+			i := slices.IndexFunc(all[v], func(r request) bool { return r.hides == hides && r.form == n.Form })
 			if i < 0 {
-				i, all[v] = len(all[v]), append(all[v], request{Selection: s, blocks: map[ulid.ULID]bool{}, period: n.period, span: n.period, hides: hides, exactNames: n.ExactNames})
+				i, all[v] = len(all[v]), append(all[v], request{Selection: s, blocks: map[ulid.ULID]bool{}, period: n.period, span: n.period, hides: hides, form: n.Form})
 			}
 			r := &all[v][i]
 			if r.span = hull(r.span, n.Period()); n.MaxTime == 0 { // the catalogue does not have the block

@@ -92,7 +92,7 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 // calls may repeat a series.
 func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skipChunks bool, take func(labels.Labels, []Chunk) error) error {
 	parts, later := r.Tenant.split(r.Matchers)
-	hidden, needsChunks := r.Deleted.For(r.Matchers), false
+	hidden, needsChunks := r.Deleted.For(r.certain(r.Matchers)), false
 	for _, ms := range parts {
 		req := r.seriesRequest(withName(slices.Concat(ms, inBlock)), skipChunks)
 		err := r.stream(ctx, req, func(resp *storepb.SeriesResponse) error {
@@ -101,8 +101,8 @@ func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skip
 				batch = []*storepb.Series{one}
 			}
 			for _, one := range batch {
-				ls, all, err := r.decode(one)
-				if times := hidden.Times(ls); times != nil && err == nil {
+				stored, all, err := r.decode(one)
+				if times := r.hiddenTimes(hidden, stored); times != nil && err == nil {
 					if skipChunks {
 						needsChunks = needsChunks || !deleted.Covers(times, r.period.Begin, r.period.End)
 						continue
@@ -112,7 +112,11 @@ func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skip
 				if err != nil {
 					return err
 				}
-				if len(all) == 0 && !skipChunks || slices.ContainsFunc(later, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) }) {
+				if len(all) == 0 && !skipChunks {
+					continue
+				}
+				ls := r.restore(stored)
+				if slices.ContainsFunc(later, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) }) {
 					continue
 				}
 				if err := take(ls, all); err != nil {
@@ -164,7 +168,7 @@ func (r request) stream(ctx context.Context, req *storepb.SeriesRequest, handle 
 	return err
 }
 
-// decode validates a series from a gateway, and returns its original labels and its chunks.
+// decode validates a series from a gateway, and returns its labels in the block and its chunks.
 func (r request) decode(in *storepb.Series) (labels.Labels, []Chunk, error) {
 	if !slices.ContainsFunc(in.GetLabels(), func(l *storepb.Label) bool { return l.GetName() == r.Tenant.Label && l.GetValue() == r.Tenant.ID }) {
 		return labels.EmptyLabels(), nil, fmt.Errorf("it sent a series without the label %s=%q", r.Tenant.Label, r.Tenant.ID)
@@ -179,7 +183,7 @@ func (r request) decode(in *storepb.Series) (labels.Labels, []Chunk, error) {
 		}
 	}
 	b.Sort()
-	ls, out := r.restore(b.Labels()), make([]Chunk, 0, len(in.GetChunks()))
+	ls, out := b.Labels(), make([]Chunk, 0, len(in.GetChunks()))
 	for _, c := range in.GetChunks() {
 		one, err := chunkOf(c)
 		switch {

@@ -3,6 +3,7 @@ package prom
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
@@ -16,7 +17,7 @@ import (
 func TestABlockWithExactNamesIsReadAsWritten(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		block := blockOf("a", "n1")
-		block.ID = catalogue.WithExactNames(block.ID)
+		block.ID = catalogue.WithForm(block.ID, exported.Marked)
 		for _, pairs := range []string{"tenant_id x", "exported_tenant_id x", "tenant_id y exported_exported_tenant_id z", "exported_receive_replica r", "tenant_id w __written_names__ 0,0"} {
 			s := seriesAt(pairs, 20*oneDay)
 			renamed := labels.NewBuilder(s.Labels)
@@ -40,4 +41,41 @@ func TestABlockWithExactNamesIsReadAsWritten(t *testing.T) {
 		all := ask(t, m.api.AllTenants(), "series", `match[]={exported_tenant_id="x"}`)
 		require.JSONEq(t, `[{"__name__":"m","exported_tenant_id":"x","tenant_id":"a"}]`, all.requireComplete(t))
 	})
+}
+
+func TestTheFormOfABlockNeedsNoGuess(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		inForm := func(o exported.Origin, ages ...time.Duration) apitest.Block {
+			f := exported.Form{Origins: [2]exported.Origin{exported.Absent, o}, Unmarked: true}
+			block := blockOf("a", catalogue.ReplicaFor(ownCluster, f), seriesAt("exported_tenant_id x", ages...))
+			block.ID = catalogue.WithForm(block.ID, f)
+			return block
+		}
+		b := gatewayCluster(t, 3, apitest.NewGateway(t, inForm(exported.Last, 20*oneDay), inForm(exported.Kept, 21*oneDay, 20*oneDay)))
+		b.AddTenant("a")
+		m := b.members[0]
+		requireValue(t, m, "a", `sum(count_over_time({tenant_id="x"}[30d]))`, 1)
+		requireValue(t, m, "a", `sum(count_over_time({exported_tenant_id="x"}[30d]))`, 2)
+		require.NotContains(t, fmt.Sprint(m.query("a", countAll).Infos), "exported_")
+		b.deleteSeries("tenant_id", "x", 100*oneDay, 0)
+		requireValue(t, m, "a", countAll, 2)
+	})
+}
+
+func TestADeletionHidesBothFormsOfAGuessedName(t *testing.T) {
+	for _, name := range []string{"tenant_id", "exported_tenant_id"} {
+		testkit.Bubble(t, func(t *testing.T) {
+			b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "receive-0",
+				seriesAt("exported_tenant_id gone", 21*oneDay), seriesAt("exported_tenant_id partly", 22*oneDay, 21*oneDay))))
+			b.AddTenant("a")
+			b.deleteSeries(name, "gone", 100*oneDay, 0)
+			b.deleteSeries(name, "partly", 22*oneDay, 22*oneDay)
+			m := b.members[0]
+			for _, selector := range []string{`m`, `m{exported_tenant_id=""}`, `{tenant_id=~".+"}`} {
+				requireValue(t, m, "a", "sum(count_over_time("+selector+"[30d]))", 1)
+				require.JSONEq(t, `[{"__name__":"m","tenant_id":"partly"}]`, listed(t, m, "a", "series", selector))
+			}
+			require.JSONEq(t, `["partly"]`, listed(t, m, "a", "label/tenant_id/values", ""))
+		})
+	}
 }

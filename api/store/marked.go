@@ -12,13 +12,13 @@ import (
 )
 
 const countsTwiceWarning = "series that were written with an exported_ tenant or replica label have the additional label " + exported.Mark +
-	" in the bucket, and count twice with a Store Gateway: start the Querier with --query.replica-label=" + exported.Mark
+	" in the blocks of release 0.5.0, and count twice with a Store Gateway: start the Querier with --query.replica-label=" + exported.Mark
 
 // mayCountTwice reports whether a request selects a series that has exported.Mark in the bucket, and comes
 // from a Querier that deduplicates replicas but keeps that label.
 func (s *Server) mayCountTwice(ctx context.Context, v tenantView, q storage.ChunkQuerier, req *seriesQuery, inner []*labels.Matcher) (bool, error) {
 	st := s.cfg.State()
-	if s.cfg.Uploaded == nil || !st.Supports(state.ExactNames) || req.skipChunks ||
+	if s.cfg.HasMarks == nil || !st.Supports(state.ExactNames) || req.skipChunks ||
 		!slices.Contains(req.drop, st.Settings().GetReplicaLabel()) || slices.Contains(req.drop, exported.Mark) {
 		return false, nil
 	}
@@ -31,12 +31,15 @@ func (s *Server) mayCountTwice(ctx context.Context, v tenantView, q storage.Chun
 		if len(values) == 0 {
 			continue
 		}
+		if !s.cfg.HasMarks(v.key, req.mint, req.maxt) {
+			return false, nil
+		}
 		for _, part := range names.Split(inner, "") {
 			set := q.Select(ctx, true, &storage.SelectHints{Start: req.mint, End: req.maxt, Func: "series"}, slices.Concat(part.Matchers, exported.Having(name))...)
 			for set.Next() {
 				b.Reset(set.At().Labels())
 				if names.RenameExactly(b); b.Get(exported.Mark) != "" {
-					return v.kept != nil || s.cfg.Uploaded(v.key, req.mint, req.maxt), nil
+					return true, nil
 				}
 			}
 			if err := set.Err(); err != nil {

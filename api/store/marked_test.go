@@ -15,7 +15,7 @@ import (
 
 func TestAQuerierThatWouldCountAMarkedSeriesTwiceIsWarned(t *testing.T) {
 	b := newTestServer(t, func(c *Config, _ *Data) {
-		c.Uploaded = func(_ tsdb.Key, mint, _ int64) bool { return mint < 50 }
+		c.HasMarks = func(_ tsdb.Key, mint, _ int64) bool { return mint < 50 }
 	})
 	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.ExactNames)})
 	b.write(b.AddTenant("shop"),

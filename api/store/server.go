@@ -72,9 +72,9 @@ type Config struct {
 	// Adopted provides this node's copies of the stores of nodes that have left the cluster. It is nil if
 	// this node keeps none.
 	Adopted AdoptedStores
-	// Uploaded reports whether the bucket has any of this node's blocks of a tenant that overlap [mint,
-	// maxt]. It is nil if the node has no bucket.
-	Uploaded func(key tsdb.Key, mint, maxt int64) bool
+	// HasMarks reports whether a tenant's blocks in the bucket that overlap [mint, maxt] may have the label
+	// exported.Mark. It is nil if the node has no bucket.
+	HasMarks func(key tsdb.Key, mint, maxt int64) bool
 	// Concurrency is the maximum number of concurrent calls per caller; further calls wait. The
 	// limit for all callers together is twice as high. Default 32.
 	Concurrency int

@@ -100,6 +100,9 @@ const (
 	BucketLosses Feature = 6
 	// DeletedSeries lets operators delete series. An older node would return their samples.
 	DeletedSeries Feature = 6
+	// BlockForms records the written names of renamed labels in block IDs instead of the reserved label of
+	// ExactNames. An older node would have to guess these names.
+	BlockForms Feature = 7
 )
 
 // Supports reports whether the cluster version enables the feature.

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"time"
 
@@ -18,12 +16,14 @@ import (
 
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // Block describes a block in the bucket, regardless of who uploaded it. Times are Unix milliseconds.
 type Block struct {
 	ID ulid.ULID `json:"id"`
 	// Tenant and Replica are the values of these external labels, and Stream is a hash of all of them.
+	// Replica is the cluster's ID for all forms; see ReplicaFor.
 	Tenant  string `json:"tenant,omitzero"`
 	Replica string `json:"replica,omitzero"`
 	Stream  uint64 `json:"stream,string"`
@@ -53,7 +53,9 @@ type Block struct {
 	Marked bool `json:"marked,omitzero"`
 	// External is true if neither a receiver nor the Compactor uploaded the block.
 	External bool `json:"external,omitzero"`
-	// ExactNames is true if the IDs of all sources come from WithExactNames.
+	// Form is the result of FormOf.
+	Form exported.Form `json:"form,omitzero"`
+	// ExactNames is true if Form is exported.Marked. Release 0.5.0 has only this field.
 	ExactNames bool `json:"exact_names,omitzero"`
 }
 
@@ -63,27 +65,16 @@ func (b *Block) Period() ring.Period { return ring.Period{Begin: b.MinTime, End:
 // IsLive reports whether the block is neither marked nor superseded by a compaction.
 func (b *Block) IsLive() bool { return !b.Marked && (b.CoveredBy.IsZero() || b.Resolution > 0) }
 
-// WithExactNames returns the ID for a block that records the names with which its labels were written.
-// The last four bytes become a checksum of the others. Unlike any field of meta.json, the IDs of a
-// block's sources survive compaction.
-func WithExactNames(id ulid.ULID) ulid.ULID {
-	binary.BigEndian.PutUint32(id[12:], crc32.ChecksumIEEE(id[:12]))
-	return id
-}
-
 // rewriteTag follows the time in the ID of a block's copy without deleted series.
 const rewriteTag = "\xe7\xa5\xed\x01"
 
 // NewRewriteID returns the ID for a block's copy without deleted series. Thanos prefers the copy only if it has
 // more sources than the original, so this ID becomes a source. It stands for no samples, and ReadMeta omits it:
-// the copy has the original's owner, and a gateway may serve either block. With exact names, only 16 bits are
-// random.
-func NewRewriteID(now time.Time, exactNames bool) ulid.ULID {
+// the copy has the original's owner, and a gateway may serve either block. Only 16 bits are random.
+func NewRewriteID(now time.Time, f exported.Form) ulid.ULID {
 	id := ulid.MustNew(ulid.Timestamp(now), rand.Reader)
-	if copy(id[6:], rewriteTag); exactNames {
-		return WithExactNames(id)
-	}
-	return id
+	copy(id[6:], rewriteTag)
+	return WithForm(id, f)
 }
 
 // IsRewriteID reports whether an ID comes from NewRewriteID.
@@ -143,13 +134,14 @@ func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Lab
 	if slices.SortFunc(sources, ulid.ULID.Compare); len(sources) == 0 {
 		sources = []ulid.ULID{id}
 	}
+	form := FormOf(sources...)
 	b := Block{
-		ID: id, Tenant: t.Labels[names.Tenant], Replica: t.Labels[names.Replica], Stream: model.LabelsToSignature(t.Labels),
+		ID: id, Tenant: t.Labels[names.Tenant], Replica: ReplicaFor(t.Labels[names.Replica], form), Stream: model.LabelsToSignature(t.Labels),
 		MinTime: m.MinTime, MaxTime: m.MaxTime, Resolution: t.Downsample.Resolution, Bytes: int64(len(text)),
 		UploadedMs: cmp.Or(max(t.UploadTime.UnixMilli(), 0), int64(id.Time())),
 		Sources:    max(len(m.Compaction.Sources), 1), FirstMs: int64(sources[0].Time()), LastMs: int64(sources[len(sources)-1].Time()),
 		Compacted: len(sources) > 1 || sources[0] != id, External: t.Source != "receive" && t.Source != "compactor",
-		ExactNames: !slices.ContainsFunc(sources, func(s ulid.ULID) bool { return s != WithExactNames(s) }),
+		Form: form, ExactNames: form == exported.Marked,
 	}
 	for _, f := range t.Files {
 		b.Bytes += f.Size

@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // Header describes the listing from which a catalogue was made. Times are cluster time in Unix
@@ -138,6 +139,9 @@ func decode(data []byte) (*Catalogue, error) {
 			return nil, err
 		}
 		b.Tenant, b.Replica = unique.Make(b.Tenant).Value(), unique.Make(b.Replica).Value()
+		if b.ExactNames {
+			b.Form = exported.Marked
+		}
 		blocks = append(blocks, b)
 	}
 }

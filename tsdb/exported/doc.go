@@ -13,8 +13,8 @@
 //
 // Series without a colliding label are not renamed. If a tenant stores the same series in the forms
 // of both the second and the third example, the two are shown as one series with the samples of
-// both. In the bucket, the third form has the reserved label Mark, so that Names.Restore can return
-// the written labels.
+// both. In the bucket, they are in separate blocks, whose Form lets Names.Restore return the written
+// labels.
 //
 // Names.Rename performs the renaming. Names.Split translates matchers on shown labels into matchers
 // on stored labels. Sorted orders renamed series by their shown labels.

@@ -8,7 +8,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// Mark is the reserved label that records in the bucket how a series' labels were renamed.
+// Mark is the reserved label that records how a series' labels were renamed. It keeps series distinct while
+// blocks are merged. Only cluster version 6 uploads it.
 //
 // Its value is a comma-separated list with one depth for each added label, in the order of their names.
 // The depth n means that the series' own label has the nth exported_ name, and 0 that the series was
@@ -59,25 +60,6 @@ func (n Names) Marking() []string {
 		all = append(all, n.After(name), n.After(n.After(name)))
 	}
 	return all
-}
-
-// Restore reverses RenameExactly. If the labels may come from Rename instead, wroteAs must report whether
-// a series without a mark was written with the label name and without the label original. Otherwise
-// wroteAs is nil.
-func (n Names) Restore(ls labels.Labels, wroteAs func(original, name string, ls labels.Labels) bool) labels.Labels {
-	if written, ok := n.restoreMarked(ls); ok {
-		return written
-	}
-	for _, original := range slices.Backward(n) {
-		last := ""
-		for name := n.After(original); ls.Has(name); name = n.After(name) {
-			last = name
-		}
-		if last != "" && (wroteAs == nil || !wroteAs(original, last, ls)) {
-			ls = labels.NewBuilder(ls).Del(last).Set(original, ls.Get(last)).Labels()
-		}
-	}
-	return ls
 }
 
 // restoreMarked returns the written labels of a marked series. It reports false unless RenameExactly can

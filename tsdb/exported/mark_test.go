@@ -15,7 +15,7 @@ func TestEverySeriesIsRestoredAsWritten(t *testing.T) {
 			b := labels.NewBuilder(ls).Set(Mark, rapid.SampledFrom([]string{"", "", "x", ",", "0,0", "0,1", "1,0,x"}).Draw(rt, "own mark"))
 			written := b.Labels()
 			n.RenameExactly(b)
-			require.Equal(rt, written.String(), n.Restore(b.Labels(), nil).String())
+			require.Equal(rt, written.String(), n.Restore(b.Labels(), Marked, nil).String())
 			require.True(rt, labels.Equal(written, b.Labels()) || !matches(Lacking(n.Affected(true)...), written))
 			require.Equal(rt, shown(n, ls).String(), b.Del(Mark).Labels().String(), "only the mark differs from the StoreAPI's labels")
 		}
@@ -24,7 +24,7 @@ func TestEverySeriesIsRestoredAsWritten(t *testing.T) {
 
 func TestATenantsOwnMarkInAnOlderBlockIsKept(t *testing.T) {
 	for _, own := range []string{"x", "0", "a,b", "0,1", "0,7", "0,-1", "0,00", "0,0,"} {
-		got := Names{"r", "t"}.Restore(labels.FromStrings(Mark, own, "exported_t", "x"), nil)
+		got := Names{"r", "t"}.Restore(labels.FromStrings(Mark, own, "exported_t", "x"), Marked, nil)
 		require.Equal(t, labels.FromStrings(Mark, own, "t", "x").String(), got.String())
 	}
 }

@@ -92,7 +92,7 @@ func (im *importRun) run(dir string) error {
 		return err
 	}
 	for i, b := range blocks {
-		b.Deleted = final
+		b.Deleted, b.Present = final, listing.Present
 		if err := im.upload(b, fmt.Sprintf("%d/%d", i+1, len(blocks))); err != nil {
 			f := &failure{Code: exitFailed, Text: err.Error(), cause: err}
 			errors.As(err, &f)
@@ -201,12 +201,15 @@ func (im *importRun) upload(b ship.ImportBlock, position string) error {
 	im.notef("%s %s %s: %s to %s, %d series%s\n", verb, position, b.ULID,
 		time.UnixMilli(b.MinTime).UTC().Format(time.RFC3339), time.UnixMilli(b.MaxTime).UTC().Format(time.RFC3339), b.Stats.NumSeries, added)
 	samples, err := b.Send(im.c.Context, func(stream io.Reader) error {
-		if im.Imported++; im.DryRun {
+		if im.DryRun {
 			return nil
 		}
 		return im.cl.do(im.c.Context, request{method: http.MethodPost, path: im.path() + "/blocks", stream: stream, streamType: "application/octet-stream"}, nil)
 	})
-	if im.Samples += samples; err == nil && samples == 0 {
+	im.Samples += samples
+	if samples > 0 {
+		im.Imported++
+	} else if err == nil {
 		im.skip(b, "it is empty, or all its samples are deleted")
 	}
 	return err

@@ -88,6 +88,9 @@ func (s stdio) deletedSeries(c *cli.Context, a admin.DeletedSeries) {
 		s.matchedSeries(m)
 		done = fmt.Sprintf("deleted samples of %d series of tenant %s", m.Series, tenant)
 	}
+	for _, w := range a.Warnings {
+		printWarning(s.err, w)
+	}
 	s.changed(done, a.Outcome)
 	d := a.Deletion
 	if d == nil {

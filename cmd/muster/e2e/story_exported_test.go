@@ -62,7 +62,7 @@ func TestATenantsOwnTenantLabel(t *testing.T) {
 	})
 }
 
-func TestALateBlockRepeatsAMarkedSeriesOfThreeReplicas(t *testing.T) {
+func TestALateBlockRepeatsAnExportedSeriesOfThreeReplicas(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
 		b := slottedBed(t, 3, 3, fewSlots, func(c *server.Config) {
@@ -85,7 +85,7 @@ func TestALateBlockRepeatsAMarkedSeriesOfThreeReplicas(t *testing.T) {
 		got, err := inBucket(bucket)
 		require.NoError(t, err)
 		require.Len(t, got, 2)
-		require.Contains(t, fmt.Sprint(got), `__written_names__="0,0", exported_tenant_id="x"`)
+		require.Contains(t, fmt.Sprint(got), `{__name__="m", exported_tenant_id="x"`)
 	})
 }
 

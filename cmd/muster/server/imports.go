@@ -75,7 +75,7 @@ func importTargetOf(st *state.State, t *clusterpb.Tenant) ship.ImportTarget {
 	return ship.ImportTarget{
 		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(), ExactNames: st.Supports(state.ExactNames),
 		Labels:    catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
-		LastFinal: ship.DeletionsOf(t).LastFinal(),
+		LastFinal: ship.DeletionsOf(t).LastFinal(), BlockForms: st.Supports(state.BlockForms),
 	}
 }
 
@@ -85,9 +85,12 @@ func (im *imports) confirm(ctx context.Context, want ship.ImportTarget) error {
 			break
 		}
 	}
-	if now, err := im.target(ctx, want.Tenant); err != nil {
+	now, err := im.target(ctx, want.Tenant)
+	if err != nil {
 		return err
-	} else if now != want {
+	}
+	now.BlockForms = now.BlockForms && want.BlockForms // the CLI of release 0.5.0 lacks the field
+	if now != want {
 		return admin.Conflict("the tenant was replaced, a deletion of its series became final, or the cluster's labels or version changed during the import", "repeat the command")
 	}
 	return im.confirmUpload(ctx, want.Source())

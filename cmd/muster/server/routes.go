@@ -100,6 +100,7 @@ func (n *Node) operatorRoutes() http.Handler {
 		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
 		TenantSeries:     n.usage.Series,
 		CountSeries:      n.prom.CountSeries,
+		GuessesNames:     n.guessesNames,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
 		ReadTimeout:      t.Wait, ChangeTimeout: t.Ask + t.Wait,
 	})))

@@ -76,7 +76,7 @@ func Sources(st *state.State, db OpenTenants, stores AdoptedStores) []ship.Sourc
 		out = append(out, ship.Source{
 			Tenant: key.Tenant, Incarnation: key.Incarnation, Dir: db.Path(key),
 			Labels:  labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), st.Cluster().GetId()),
-			Adopted: adoptedDirs[key],
+			Adopted: adoptedDirs[key], ReplicaLabel: settings.GetReplicaLabel(),
 		})
 	}
 	return out
