@@ -146,6 +146,7 @@ func (s *hashScan) build(ctx context.Context, ix promtsdb.IndexReader) (bytes in
 		err = cmp.Or(s.series(all.At(), &builder, nil), ctx.Err())
 		builder.Overwrite(&ls)
 		hashes = append(hashes, ls.Hash())
+		pace.Progress(ctx)
 	}
 	if err = cmp.Or(err, all.Err()); err != nil {
 		s.symbols = nil
