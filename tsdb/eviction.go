@@ -29,7 +29,7 @@ type eviction struct {
 	pins    storage.AppenderV2
 	pinning bool
 
-	blocksStarted, blocksWritten atomic.Int32 // these include blocks that turn out to be empty
+	written atomic.Bool // whether the TSDB has written a block, and has not started another
 
 	logged chan struct{} // closed when the TSDB has logged the tombstones, or has failed with err
 	err    error

@@ -206,17 +206,14 @@ func (e *engine) compactSelected(sel selection) error {
 			return v.err
 		})
 	}()
-	// The TSDB writes one block per window. It has finished when it starts no further block.
-	for {
-		written := v.blocksWritten.Load()
-		if err, ended := waitFor(done, evictionGrace); ended {
-			return err
-		}
-		if written > 0 && written == v.blocksStarted.Load() {
-			break
-		}
-	}
 	for span := firstQueryPause; ; span = min(2*span, longestQueryPause) {
+		for waiting := false; !waiting; {
+			before := v.written.Load()
+			if err, ended := waitFor(done, evictionGrace); ended {
+				return err
+			}
+			waiting = before && v.written.Load()
+		}
 		e.readers.Lock()
 		err, ended := waitFor(done, span)
 		e.readers.Unlock()

@@ -30,7 +30,7 @@ func restoreSkipped(ctx context.Context, e *engine) error {
 	defer ix.Close()
 	r := restoration{engine: e}
 	filter := newDeletedFilter(e)
-	err = walcheck.Run(ctx, e.dir, ix, e.blocksEnd(), func(s walcheck.Sample) error {
+	err = walcheck.Run(ctx, e.dir, ix, e.cfg.BlockDuration.Milliseconds()/2, func(s walcheck.Sample) error {
 		raw := s.Labels.Bytes(nil)
 		if filter.discards(raw, s.T) {
 			return nil

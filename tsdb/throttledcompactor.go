@@ -37,8 +37,8 @@ func (e *engine) newCompactor(ctx context.Context, r prometheus.Registerer, l *s
 
 func (c throttledCompactor) Write(dest string, b promtsdb.BlockReader, mint, maxt int64, base *promtsdb.BlockMeta) ([]ulid.ULID, error) {
 	if v := c.engine.eviction.Load(); v != nil {
-		v.blocksStarted.Add(1)
-		defer v.blocksWritten.Add(1)
+		v.written.Store(false)
+		defer v.written.Store(true)
 	}
 	late := base != nil && base.Compaction.FromOutOfOrder()
 	ids, err := c.Compactor.Write(dest, throttledBlock{b, c.engine, !late && c.engine.owner.Load() != nil}, mint, maxt, base)

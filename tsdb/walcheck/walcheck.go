@@ -50,17 +50,20 @@ type check struct {
 	floats  []record.RefSample
 	byRef   map[chunks.HeadSeriesRef]*series
 	byHash  map[uint64][]*series
-	since   int64
+	window  int64
+	// current has the references whose series record precedes the samples being read. Earlier samples with such a
+	// reference belong to a series that a checkpoint has dropped.
+	current map[chunks.HeadSeriesRef]*series
 	visit   func(Sample) error
 	err     error // first error of visit
 }
 
 // Run calls visit for each sample that the replay of the newly opened TSDB in dir may have skipped. Most of them
-// are ordinary late samples, which the TSDB has. Blocks have the head's samples before since. The visit function
-// may append to the TSDB.
-func Run(ctx context.Context, dir string, head promtsdb.IndexReader, since int64, visit func(Sample) error) error {
+// are ordinary late samples, which the TSDB has. The head accepts no sample in order that is more than window
+// milliseconds older than its newest sample. The visit function may append to the TSDB.
+func Run(ctx context.Context, dir string, head promtsdb.IndexReader, window int64, visit func(Sample) error) error {
 	c := check{
-		head: head, since: since, visit: visit, dec: record.NewDecoder(labels.NewSymbolTable(), slog.New(slog.DiscardHandler)),
+		head: head, window: window, visit: visit, dec: record.NewDecoder(labels.NewSymbolTable(), slog.New(slog.DiscardHandler)),
 		byRef: map[chunks.HeadSeriesRef]*series{}, byHash: map[uint64][]*series{},
 	}
 	wal := filepath.Join(dir, manifest.WALName)
@@ -68,10 +71,11 @@ func Run(ctx context.Context, dir string, head promtsdb.IndexReader, since int64
 		return err
 	}
 	c.byHash = nil
+	c.current = map[chunks.HeadSeriesRef]*series{}
 	if err := readLog(ctx, wal, c.readSamples); err != nil {
 		return err
 	}
-	c.since = math.MaxInt64 // the WBL's replay accepts samples in any order
+	c.window = 0 // the WBL's replay accepts samples in any order
 	return readLog(ctx, filepath.Join(dir, manifest.WBLName), c.readSamples)
 }
 
@@ -155,6 +159,12 @@ func (c *check) labelsOf(s *series) labels.Labels {
 
 func (c *check) readSamples(rec []byte) (err error) {
 	switch c.dec.Type(rec) {
+	case record.Series:
+		var all []record.RefSeries
+		all, err = c.dec.Series(rec, nil)
+		for _, one := range all {
+			c.current[one.Ref] = c.byRef[one.Ref]
+		}
 	case record.Samples, record.SamplesV2:
 		c.floats, err = c.dec.Samples(rec, c.floats[:0])
 		for _, one := range c.floats {
@@ -178,11 +188,11 @@ func (c *check) readSamples(rec []byte) (err error) {
 
 // inspect visits a sample if the replay may have skipped it.
 func (c *check) inspect(ref chunks.HeadSeriesRef, sample Sample) {
-	s := c.byRef[ref]
+	s := c.current[ref]
 	if s == nil || c.err != nil {
 		return
 	}
-	late := c.since <= sample.T && sample.T < s.newest
+	late := sample.T < s.newest && s.newest-sample.T <= c.window
 	s.newest = max(s.newest, sample.T)
 	if late || s.doubtful {
 		sample.Labels = c.labelsOf(s)
