@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -12,8 +13,11 @@ import (
 )
 
 const (
-	// minInflight is the number of samples of a flow that may always await their quorum: four requests of Prometheus.
-	minInflight = 8000
+	// A flow may exceed its recently stored samples by burstSamples, or by congestedSamples while it is congested.
+	// These are 32 and 4 requests of Prometheus. A backlog gets no burst, whose waiting shares would use up the
+	// tenant's part of the streams to peers.
+	burstSamples     = 64_000
+	congestedSamples = 8000
 	// backlogAge is the age from which samples count as a backlog.
 	backlogAge = 5 * time.Minute
 )
@@ -26,7 +30,7 @@ type congestion struct {
 	timeout time.Duration // the quorum timeout
 
 	mu    sync.Mutex
-	flows map[flowKey]*flow // only flows with running writes
+	flows map[flowKey]*flow // flows that have running writes, or were congested at their last write
 }
 
 // flowKey identifies the writes that share a limit. A backlog has its own limit, because it waits for compactions
@@ -37,10 +41,15 @@ type flowKey struct {
 }
 
 type flow struct {
+	backlog  bool
 	inflight int
 	recent   float64   // number of completed samples, with exponential decay
 	updated  time.Time // time to which recent refers
 	waiting  []*waitingWrite
+	// lastPrompt is when a write last ended within half the quorum timeout. While some do, the others are slow for
+	// another reason than a queue at the replicas.
+	lastPrompt     time.Time
+	congestedUntil time.Time
 }
 
 type waitingWrite struct {
@@ -66,7 +75,7 @@ func (c *congestion) enter(ctx context.Context, key flowKey, samples int) error 
 	c.mu.Lock()
 	f := c.flows[key]
 	if f == nil {
-		f = &flow{updated: time.Now()}
+		f = &flow{backlog: key.backlog, updated: time.Now()}
 		c.flows[key] = f
 	}
 	if len(f.waiting) == 0 && f.hasRoom() {
@@ -94,13 +103,39 @@ func (c *congestion) enter(ctx context.Context, key flowKey, samples int) error 
 	return fmt.Errorf("the replicas have been busy with the tenant's earlier writes for %s", c.timeout)
 }
 
-func (f *flow) hasRoom() bool { return f.inflight < minInflight+int(f.recent) }
+func (f *flow) isCongested() bool { return time.Now().Before(f.congestedUntil) }
+
+func (f *flow) isIdle() bool { return f.inflight == 0 && !f.isCongested() }
+
+func (f *flow) hasRoom() bool {
+	if f.backlog || f.isCongested() {
+		return f.inflight < congestedSamples+int(f.recent)
+	}
+	return f.inflight < burstSamples+int(f.recent)
+}
+
+// observe decides from the duration of a write whether its flow is congested. The flow then stays congested
+// for as long as writes have to wait. The caller holds mu.
+func (c *congestion) observe(f *flow, took time.Duration, stored bool) {
+	now, slow := time.Now(), took > c.timeout/2
+	if stored && !slow {
+		f.lastPrompt = now
+	}
+	queued := slow && now.Sub(f.lastPrompt) > c.timeout/2
+	if queued && !f.isCongested() {
+		maps.DeleteFunc(c.flows, func(_ flowKey, other *flow) bool { return other.isIdle() })
+	}
+	if queued || f.isCongested() && len(f.waiting) > 0 {
+		f.congestedUntil = now.Add(2 * c.timeout)
+	}
+}
 
 // leave ends a write, of which the given number of samples need no retry, and admits waiting writes.
-func (c *congestion) leave(key flowKey, samples, completed int) {
+func (c *congestion) leave(key flowKey, samples, completed int, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f, now := c.flows[key], time.Now()
+	c.observe(f, took, completed > 0)
 	f.inflight -= samples
 	f.recent *= math.Exp(-float64(now.Sub(f.updated)) / float64(c.timeout/3))
 	f.recent += float64(completed)
@@ -114,7 +149,7 @@ func (c *congestion) leave(key flowKey, samples, completed int) {
 		close(f.waiting[next].admitted)
 		f.waiting = slices.Delete(f.waiting, next, next+1)
 	}
-	if f.inflight == 0 {
+	if f.isIdle() {
 		delete(c.flows, key)
 	}
 }

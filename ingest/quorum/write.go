@@ -79,11 +79,13 @@ func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 		return q.write(ctx, r)
 	}
 	flow := flowOf(&r)
-	r.Deferred = q.congestion.enter(ctx, flow, samples)
-	result := q.write(ctx, r)
-	if r.Deferred == nil {
-		q.congestion.leave(flow, samples, samples-result.Deferred)
+	if r.Deferred = q.congestion.enter(ctx, flow, samples); r.Deferred != nil {
+		return q.write(ctx, r)
 	}
+	began, completed := time.Now(), 0
+	defer func() { q.congestion.leave(flow, samples, completed, time.Since(began)) }()
+	result := q.write(ctx, r)
+	completed = samples - result.Deferred
 	return result
 }
 
