@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/fencing"
+	"github.com/muster-metrics/muster/scripts/robust/large"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/scenarios"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
@@ -107,6 +108,12 @@ func backlog(ctx context.Context, o options) error {
 	c := scenarios.Backlog{Series: cmp.Or(o.series, 100_000), Scrapes: 32, Replacements: 2}
 	c.Budget = cmp.Or(o.memory<<20, max(3500*int64(c.Series), 256<<20))
 	return o.play(ctx, "backlog", cmp.Or(o.nodes, 3), o.first, func(ctx context.Context, r *testbed.Run) error { return scenarios.RunBacklog(ctx, r, c) })
+}
+
+// largeTenant takes one tenant of production size through every maintenance operation.
+func largeTenant(ctx context.Context, o options) error {
+	c := large.Config{Series: cmp.Or(o.series, large.FullSize), Block: o.block}
+	return o.play(ctx, "large", 3, o.first, c.Run)
 }
 
 // growthTime limits the duration of the growth measurement, excluding the final count of samples.

@@ -45,6 +45,8 @@ type Config struct {
 	LateEvery int
 	// Back is how long before the start of the load its oldest samples may be, for Load.Check.
 	Back time.Duration
+	// Value, if not nil, replaces the function Value. It receives the number of the series in its tenant.
+	Value func(series, round int) float64
 }
 
 func (c Config) replicaLabel() []prompb.Label {
@@ -170,6 +172,9 @@ func New(c Config, targets []Target) (*Load, error) {
 			t, err := NewTemplate(tenant, From(first, min(c.PerRequest, each-first)), c.Labels, c.replicaLabel()...)
 			if err != nil {
 				return nil, err
+			}
+			if c.Value != nil {
+				t.value = func(i, round int) float64 { return c.Value(first+i, round) }
 			}
 			l.Templates = append(l.Templates, t)
 		}

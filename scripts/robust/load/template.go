@@ -19,6 +19,8 @@ type Template struct {
 	body   []byte
 	values []int // offsets of the sample values, encoded as 8-byte doubles
 	times  []int // offsets of the timestamps, encoded as 6-byte varints
+	// value returns the sample value of the i-th series in a round.
+	value func(i, round int) float64
 }
 
 // placeholderTime takes six bytes as a varint, like every timestamp from 2004 to 2109.
@@ -27,7 +29,7 @@ const placeholderTime = 1 << 41
 // NewTemplate builds a request with one sample per series. Any additional labels are inserted after
 // the metric name.
 func NewTemplate(tenant string, series iter.Seq[int], labelCount int, further ...prompb.Label) (*Template, error) {
-	t := &Template{Tenant: tenant}
+	t := &Template{Tenant: tenant, value: Value}
 	for i := range series {
 		ts := prompb.TimeSeries{
 			Labels:  slices.Insert(SeriesLabels(i, labelCount), 1, further...),
@@ -102,7 +104,7 @@ func Value(i, round int) float64 {
 func (t *Template) fill(dst []byte, round int, at int64) []byte {
 	dst = append(dst[:0], t.body...)
 	for i := range t.values {
-		binary.LittleEndian.PutUint64(dst[t.values[i]:], math.Float64bits(Value(i, round)))
+		binary.LittleEndian.PutUint64(dst[t.values[i]:], math.Float64bits(t.value(i, round)))
 		binary.PutUvarint(dst[t.times[i]:t.times[i]+6], uint64(at))
 	}
 	return dst
