@@ -19,6 +19,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
@@ -47,6 +48,8 @@ type Config struct {
 	MemberTimeout time.Duration
 	// Memory limits the total memory of all queries on this node. If it is nil, there is no limit.
 	Memory *budget.Memory
+	// HeadSeries returns the number of a tenant's series in this node's memory. If it is nil, queries get no precheck.
+	HeadSeries func(tsdb.Key) uint64
 	// Version is muster's version, as reported by the buildinfo endpoint.
 	Version string
 	// Now returns the current time. Default time.Now.

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
@@ -15,6 +17,9 @@ const (
 	selectedCost = 64
 	selectCost   = 8 << 10 // bytes per open select on one member
 )
+
+// selectedSize returns the bytes that a series is charged when it enters a selector's result.
+func selectedSize(ls labels.Labels) int64 { return selectedCost + int64(ls.ByteSize()) }
 
 // ChargeSelects reserves the memory that a query needs to run n selects concurrently.
 func (q *query) ChargeSelects(n int) error {
@@ -28,6 +33,20 @@ func (q *query) ChargeSelects(n int) error {
 func (q *query) ChargeEvaluation(more, stepBytes int64) error {
 	q.stepBytes = stepBytes
 	return q.charge(more)
+}
+
+// CheckTotal implements estimate.Query.
+func (q *query) CheckTotal(total, stepBytes int64) error {
+	err := q.account.CheckTotal(total)
+	if err == nil {
+		return nil
+	}
+	q.stepBytes = 0
+	if stepBytes > total/4 { // compare with the total, because the account has only a part of it
+		q.stepBytes = stepBytes
+	}
+	q.Fail(err)
+	return q.Failure()
 }
 
 // tooLarge returns the API error for a query that exceeds a limit. If other queries are the cause,

@@ -37,7 +37,9 @@
 //
 // A query reserves memory from tsdb/budget before using it: cost.go charges for the series that it
 // reads, and package estimate for their evaluation. The bytes of chunks stay out of the heap.
-// While other queries hold the memory, a query waits and runs again (run.go).
+// While other queries hold the memory, a query waits and runs again (run.go). A query with too many
+// series fails before it reads chunks (precheck.go). If it is an instant aggregation, it runs again and
+// keeps only the labels and samples that it needs (reducer.go).
 //
 // Samples older than the tenant's retention exist only in the bucket. If Store Gateways are
 // configured, they are one more source of the merge (gateway.go); otherwise a response to a query that

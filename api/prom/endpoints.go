@@ -84,6 +84,7 @@ func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
 	}
 	text, statsParam := r.FormValue("query"), r.FormValue("stats")
 	m := estimate.NewMeter(ctx, q, &q.patterns, q.state.QuerySettings().Samples)
+	m.Reduce = q.reduce
 	pq, err := prepare(a.engines.withMaxSamples(int(a.limits().Samples)), m, promql.NewPrometheusQueryOpts(statsParam == "all", lookback, nil), text)
 	if err != nil {
 		return nil, badParam("query", err)
@@ -91,6 +92,10 @@ func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
 	if err := m.Start(pq.Statement().(*parser.EvalStmt)); err != nil {
 		pq.Close()
 		return nil, err
+	}
+	q.canReduce = !q.reduce && m.CanReduce()
+	if q.canReduce {
+		q.account.SetFallback()
 	}
 	res := pq.Exec(ctx)
 	if res.Err != nil {

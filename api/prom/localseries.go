@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/muster-metrics/muster/api/prom/estimate"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -82,6 +83,7 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 		it        chunks.Iterator
 		read      []dedup.Chunk // chunks of the current series
 		kept      = dedup.ChunkStore{Account: q.account}
+		forecast  = estimate.SelectorOf(ctx).NewForecast()
 		uncharged int64 // bytes read but not yet reserved in the query's memory account
 	)
 	for (req.Limit <= 0 || int64(s.series) < req.Limit) && set.Next() {
@@ -96,7 +98,11 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 			}
 		}
 		all, size := kept.Keep(nil, read, q.scope.all)
-		s.add(dedup.Series{Lset: series.Labels(), Chunks: all, Period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}})
+		found := dedup.Series{Lset: series.Labels(), Chunks: all, Period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}
+		if err := forecast.Add(&found, dedup.SeriesCost+size+selectedSize(found.Lset)); err != nil {
+			return err
+		}
+		s.add(found)
 		s.chunks, uncharged = s.chunks+len(read), uncharged+dedup.SeriesCost+size
 		if uncharged >= chargeStep {
 			if err := cmp.Or(ctx.Err(), q.charge(uncharged)); err != nil {

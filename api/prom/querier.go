@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/muster-metrics/muster/api/prom/estimate"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -87,7 +88,8 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 }
 
 // selectFrom selects a tenant's series from every member that may hold them, and from the bucket.
-// Other members send only the chunks that this node does not have.
+// Other members send only the chunks that this node does not have. For a reduction, this node's
+// series are streamed like theirs instead, so that they are never all in memory.
 func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template *peerpb.SelectRequest) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
@@ -96,7 +98,18 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template 
 	}
 	tracked, nodes := q.startRead(t, req.MinTime, req.MaxTime)
 	set := &replicaSet{ctx: ctx, read: tracked, query: q.query, limit: int(req.Limit), kept: dedup.ChunkStore{Account: q.account}}
+	set.reducer = q.newReducer(estimate.SelectorOf(ctx).Reduction())
+	if slices.Contains(nodes, q.api.cfg.Self) {
+		q.precheck(ctx, req, set.reducer)
+	}
+	if err := q.Failure(); err != nil {
+		return storage.ErrSeriesSet(err)
+	}
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
+	if set.reducer != nil {
+		others = nodes
+		set.kept.Account = nil // a merged series is garbage once it is reduced, so it must not be spilled
+	}
 	if len(others) < len(nodes) {
 		own := q.readOwn(ctx, tracked, req)
 		if err := q.Failure(); err != nil {

@@ -45,6 +45,8 @@ type query struct {
 	account   *budget.Account // tracks the memory that this query uses
 	patterns  budget.Patterns // the query's regular expressions, whose memory is charged to its account
 	stepBytes int64           // estimated memory of the evaluation, if it has several steps
+	reduce    bool            // whether aggregations get reduced series; see reducer
+	canReduce bool            // whether another attempt with reduce would need less memory
 	votes     dedup.Votes
 	bucket    bucketReads
 

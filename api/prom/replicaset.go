@@ -38,6 +38,8 @@ type replicaSet struct {
 	read  *tenantRead
 	query *query
 	limit int
+	// reducer is applied to each merged series. It may be nil.
+	reducer *reducer
 
 	active  []cursor // cursors positioned at the current series; initially all cursors
 	waiting []cursor // cursors positioned at later series, in descending label order
@@ -60,7 +62,10 @@ func (s *replicaSet) Next() bool {
 	for s.advance() {
 		if s.count++; s.limit <= 0 || s.count <= s.limit {
 			size := max(s.merge(), 0)
-			return s.query.charge(size+selectedCost+int64(s.current.Lset.ByteSize())) == nil
+			if s.reducer != nil {
+				s.current, size = s.reducer.reduce(s.current)
+			}
+			return s.query.charge(size+selectedSize(s.current.Lset)) == nil
 		}
 	}
 	s.query.account.Refund(s.borrowed)

@@ -23,6 +23,8 @@ type execution struct {
 	leave    func()        // frees the execution's place at the concurrency gate; nil while it has none
 	// stepMatters is true if a larger step would have saved much of the last failed attempt's memory.
 	stepMatters bool
+	// reduce is query.reduce for the next attempt, and canReduce is query.canReduce of the last failed attempt.
+	reduce, canReduce bool
 }
 
 // Range of the backoff before a query asks a member again that had no memory for it.
@@ -62,7 +64,8 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 
 // runWithMemory computes the response. While other reads leave too little memory, it discards the
 // attempt, waits for a reservation, and starts again. Memory is charged before the evaluation, so
-// usually only the selection of series is repeated.
+// usually only the selection of series is repeated. An instant aggregation that does not fit even alone
+// runs again with reduced series, which costs more because every replica sends all of its chunks.
 func (x *execution) runWithMemory(ctx context.Context, mode dedup.VoteMode) (*response, completeness, error) {
 	memory := x.api.cfg.Memory
 	for account := memory.OpenQuery(x.scope.tenant); ; {
@@ -70,26 +73,51 @@ func (x *execution) runWithMemory(ctx context.Context, mode dedup.VoteMode) (*re
 		if err == nil {
 			return out, v, nil
 		}
-		if !errors.Is(err, budget.ErrBusy) || ctx.Err() != nil {
-			account.Close()
+		account, err = x.awaitMemory(ctx, account, err)
+		switch {
+		case exceedsMemory(err) && x.canReduce:
+			x.reduce = true
+			account = memory.OpenQuery(x.scope.tenant)
+		case err != nil:
 			return nil, v, x.withAdvice(err)
-		}
-		x.leaveGate()
-		x.listed.setAdmitted(false)
-		if account, err = memory.Wait(ctx, account); errors.Is(err, budget.ErrMemory) {
-			return nil, v, x.withAdvice(err)
-		} else if err != nil {
-			return nil, v, fmt.Errorf("wait for other queries to free memory: %w", err)
 		}
 	}
 }
 
-// withAdvice removes the advice to use a larger step from a memory error, unless the step matters.
+// awaitMemory closes the account of a failed attempt. If other reads caused the failure, it waits for
+// a new account with a reservation. Otherwise it returns the failure.
+func (x *execution) awaitMemory(ctx context.Context, failed *budget.Account, failure error) (*budget.Account, error) {
+	if !errors.Is(failure, budget.ErrBusy) || ctx.Err() != nil {
+		failed.Close()
+		return nil, failure
+	}
+	x.leaveGate()
+	x.listed.setAdmitted(false)
+	account, err := x.api.cfg.Memory.Wait(ctx, failed)
+	if err != nil && !errors.Is(err, budget.ErrMemory) {
+		return nil, fmt.Errorf("wait for other queries to free memory: %w", err)
+	}
+	return account, err
+}
+
+// exceedsMemory reports whether err means that the query does not fit even alone.
+func exceedsMemory(err error) bool {
+	return errors.Is(err, budget.ErrMemory) && !errors.Is(err, budget.ErrBusy)
+}
+
+const cardinalityAdvice = "; to find the largest metrics and labels, use the cardinality report: /api/v1/status/tsdb or `muster tenant usage`"
+
+// withAdvice adds the cardinality report to a memory error. It removes the advice to use a larger
+// step, unless the step matters.
 func (x *execution) withAdvice(err error) error {
-	if x.stepMatters || !errors.Is(err, budget.ErrMemory) || errors.Is(err, budget.ErrBusy) {
+	if !exceedsMemory(err) {
 		return err
 	}
-	return tooLarge(errors.New(strings.Replace(err.Error(), budget.Advice, "ask for a shorter range or fewer series", 1)))
+	text := err.Error()
+	if !x.stepMatters {
+		text = strings.Replace(text, budget.Advice, "ask for a shorter range or fewer series", 1)
+	}
+	return tooLarge(errors.New(text + cardinalityAdvice))
 }
 
 // runOnce computes the response once. It concurrently requests the control state revision against
@@ -107,10 +135,12 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode d
 	}
 	q := a.newQuery(x.scope, account)
 	q.votes.Mode = mode
+	q.reduce = x.reduce
 	x.listed.setAccount(account)
 	out, err := e.handler(a, ctx, q, x.request)
 	if err != nil {
 		x.stepMatters = q.stepBytes > account.Charged()/4
+		x.canReduce = q.canReduce
 		if cancel(); read != nil {
 			<-read
 		}

@@ -123,7 +123,7 @@ func (b *testCluster) start(name string, change ...func(*Config)) *member {
 	m.reader = read.NewReader(m.ID, m.see, m, nil)
 	m.serve(m.reader)
 	cfg := Config{
-		Self: m.Name, Local: m.reader, State: m.see, Dial: b.dial,
+		Self: m.Name, Local: m.reader, State: m.see, Dial: b.dial, HeadSeries: m.DB.Series,
 		Now: func() time.Time { return base }, MemberTimeout: 20 * time.Second, Version: "1.2.3",
 	}
 	for _, f := range change {

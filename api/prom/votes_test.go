@@ -134,7 +134,8 @@ func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
 		for i := range 70 { // the chunks fit into the query's memory once, but not twice
 			b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), samples...)
 		}
-		got := b.members[0].query("a", "sum(m)")
+		b.members[0].query("a", "sum(m)").requireComplete(t) // fits with reduced series
+		got := b.members[0].query("a", "sum without (i) (m)")
 		require.Equal(t, "success", got.Status, got.Error)
 		require.False(t, got.complete)
 		require.Equal(t, []string{undecidedText(`{__name__="m"}`)}, got.Warnings)

@@ -68,14 +68,27 @@ func (m *Client) recordOutcome(node string, alive bool, err error) {
 	}
 }
 
-// SelectSeries runs a select on another node and calls handle for each response, in order. An error
+// SelectSeries runs a select on a node and calls handle for each response, in order. An error
 // means that the result is incomplete.
 func (m *Client) SelectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, handle func(*EncodedResponse) error) error {
+	if node == m.Self {
+		return m.selectLocal(ctx, req, handle)
+	}
 	if len(req.Known) > 0 && m.TimeoutFor(node) < m.Timeout { // a member that timed out recently gets a shorter timeout, which leaves no time to transfer the fingerprints, so omit them
 		req = proto.CloneOf(req)
 		req.Known = nil
 	}
 	return call(ctx, m, node, peerpb.Read_Select_FullMethodName, req, handle)
+}
+
+func (m *Client) selectLocal(ctx context.Context, req *peerpb.SelectRequest, handle func(*EncodedResponse) error) error {
+	return m.Local.read(ctx, req, func(resp *peerpb.SelectResponse) error {
+		encoded, err := resp.MarshalVT()
+		if err != nil {
+			return err
+		}
+		return handle((*EncodedResponse)(&encoded))
+	})
 }
 
 // FetchExemplars requests exemplars from a node and calls handle for each response, in order. An

@@ -3,6 +3,7 @@ package budget
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 )
 
 // accountStep is the minimum that an account reserves at once, so that small charges avoid the
@@ -26,6 +27,8 @@ type Account struct {
 	kind   accountKind
 	parent *Account // account that receives the charges, if this account is a part of it
 	spill  spillFile
+
+	hasFallback atomic.Bool // see SetFallback
 
 	mu       sync.Mutex
 	charged  int64
@@ -79,6 +82,26 @@ func (a *Account) Charge(n int64) error {
 	a.charged += n
 	return nil
 }
+
+// CheckTotal returns an error that wraps ErrMemory if the read could not charge a total of n bytes
+// even without other reads. It reserves nothing.
+func (a *Account) CheckTotal(n int64) error {
+	m := a.memory
+	if m.unlimited() || a.spill.contended.Load() { // alone, a read that lacked disk space would need less
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	err := m.checkAlone(n)
+	if err != nil {
+		m.countRefusal(a)
+	}
+	return err
+}
+
+// SetFallback declares that the caller repeats the read with less memory if it does not fit. Such a
+// failure does not count as a refused read.
+func (a *Account) SetFallback() { a.hasFallback.Store(true) }
 
 // Borrow charges n bytes for an optional optimization, such as a read-ahead buffer, and reports
 // whether it succeeded. It succeeds only if no query is waiting and all reads together then use at

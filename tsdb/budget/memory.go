@@ -105,7 +105,7 @@ func (m *Memory) reserve(a *Account, n int64) error {
 	if err == nil {
 		m.resize(a, a.reserved+n)
 	} else if a.kind != queryRead || !errors.Is(err, ErrBusy) {
-		m.refused++
+		m.countRefusal(a)
 	}
 	return err
 }
@@ -126,6 +126,12 @@ func (m *Memory) release(a *Account, size int64) {
 }
 
 // The methods below require m.mu to be held.
+
+func (m *Memory) countRefusal(a *Account) {
+	if !a.hasFallback.Load() {
+		m.refused++
+	}
+}
 
 // check returns an error unless the account may grow to the given size now.
 func (m *Memory) check(a *Account, size int64) error {

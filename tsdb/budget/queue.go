@@ -47,6 +47,7 @@ func (m *Memory) Wait(ctx context.Context, failed *Account) (*Account, error) {
 		account: m.OpenQuery(failed.tenant), result: make(chan error, 1),
 		needed: failed.needed, needsDisk: failed.spill.contended.Load(),
 	}
+	w.account.hasFallback.Store(failed.hasFallback.Load())
 	if w.needsDisk { // the failed attempt's size includes chunks that the next attempt will spill
 		w.needed = accountStep
 	}
@@ -116,7 +117,7 @@ func (m *Memory) admitWaiting() {
 		a, size := w.account, max(min(w.wanted, room), w.needed)
 		switch err := m.checkAlone(w.needed); {
 		case err != nil:
-			m.refused++
+			m.countRefusal(a)
 			w.result <- err
 			return true
 		case q.stalled || skipped[a.tenant] || !m.fitsTenant(a, size):

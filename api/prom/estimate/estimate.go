@@ -114,7 +114,8 @@ func (m *Meter) compile(expr parser.Expr, w window) estimate {
 	case *parser.VectorSelector:
 		s, smoothed := m.selection(e, w, m.lookback), e.Smoothed
 		return func() shape {
-			out := w.packedResult(s.current(), 2*s.shape.points, 0)
+			in := m.current(s)
+			out := w.packedResult(in, 2*in.points, 0)
 			if smoothed { // a smoothed selector buffers all samples of a series
 				out.peak += s.windowBytes * max(1, w.steps*w.step/s.lookback)
 			}
@@ -124,7 +125,7 @@ func (m *Meter) compile(expr parser.Expr, w window) estimate {
 		s := m.rangeSelection(e, w)
 		s.rawSamples = true
 		return func() shape {
-			out := s.current()
+			out := m.current(s)
 			out.held = out.series*(resultSeriesCost+16*PointBytes) + out.points*(1.5*PointBytes+out.histograms.sum/max(out.series, 1))
 			out.peak = out.held + s.windowBytes
 			return out
@@ -181,7 +182,7 @@ func (m *Meter) rangeInput(expr parser.Expr, w window) estimate {
 	if e, ok := expr.(*parser.MatrixSelector); ok {
 		s := m.rangeSelection(e, w)
 		return func() shape {
-			out := s.current()
+			out := m.current(s)
 			out.held, out.peak = s.windowBytes, s.windowBytes
 			return out
 		}
@@ -201,6 +202,7 @@ func (m *Meter) rangeInput(expr parser.Expr, w window) estimate {
 
 func (m *Meter) call(e *parser.Call, w window) estimate {
 	name, main, ranged := e.Func.Name, -1, false
+	m.callsInfo = m.callsInfo || name == "info"
 	if name == "label_replace" || name == "label_join" {
 		return m.relabelling(e, w)
 	}

@@ -67,7 +67,7 @@ func (m *Meter) relabelling(e *parser.Call, w window) estimate {
 		// An aggregation allocates points for all steps for each group. For short-lived series,
 		// assuming one group per series would greatly overestimate the memory, so count the groups
 		// exactly.
-		if repeatable && m.err == nil && value.max <= maxRepeatedBytes && s.series*w.steps > 4*s.points {
+		if repeatable && m.err == nil && value.max <= maxRepeatedBytes && (m.forecasting || s.series*w.steps > 4*s.points) {
 			out.group = func(g *grouping) groups {
 				if !g.uses(target) {
 					return s.groupsOf(g)

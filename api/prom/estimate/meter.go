@@ -25,6 +25,10 @@ import (
 // sample values, a probe inserted into the expression counts them one operation earlier. The engine
 // makes all of these calls from one goroutine.
 type Meter struct {
+	// Reduce trades CPU time for memory: the storage reduces series, and the estimate counts groups. Set
+	// it before Start, and only if CanReduce was true in an earlier evaluation of the statement.
+	Reduce bool
+
 	ctx      context.Context // request context, which outlives the meter
 	query    Query
 	patterns *budget.Patterns
@@ -41,6 +45,10 @@ type Meter struct {
 	hasSteps    bool // whether the query is a range query or has a subquery
 	charged     int64
 	err         error // reason to reject the expression regardless of available memory
+
+	hasReductions bool // whether a selector has a Reduction
+	callsInfo     bool // whether the expression calls info(), whose second argument the engine never reads
+	forecasting   bool // whether the running estimate uses the selectors' forecasts
 }
 
 // Query is the storage and the memory account of one query. Its series must be *dedup.Series.
@@ -51,6 +59,8 @@ type Query interface {
 	// ChargeEvaluation reserves more bytes for the evaluation. If it has several steps, stepBytes is its
 	// whole estimate.
 	ChargeEvaluation(more, stepBytes int64) error
+	// CheckTotal fails the query if it could not reserve a total of that many bytes even alone.
+	CheckTotal(total, stepBytes int64) error
 	// Fail records that the query has exceeded a limit, and Failure returns the first such error.
 	Fail(error)
 	Failure() error
@@ -69,6 +79,7 @@ func (m *Meter) Start(stmt *parser.EvalStmt) error {
 		w = m.newWindow((float64(stmt.End.UnixNano())-float64(stmt.Start.UnixNano()))/1e6, stmt.Interval)
 	}
 	m.lookback, m.selectors = float64(stmt.LookbackDelta.Milliseconds()), map[*parser.VectorSelector]*selection{}
+	m.keepsSeries = m.keepsSeries || m.Reduce
 	m.estimate = m.compile(stmt.Expr, w)
 	parser.Inspect(stmt.Expr, func(node parser.Node, _ []parser.Node) error {
 		if s, ok := node.(*parser.VectorSelector); ok {
@@ -89,20 +100,22 @@ func (m *Meter) update() error {
 		m.query.Fail(m.err)
 		return m.query.Failure()
 	}
-	// The response writer buffers the labels of one series as JSON, where escaping can turn one
-	// byte into six.
-	need := int64(min(s.peak+8*s.labels.max, 1<<60))
+	need := s.bytes()
 	if need > m.charged {
-		var stepBytes int64
-		if m.hasSteps {
-			stepBytes = need
-		}
-		if m.query.ChargeEvaluation(need-m.charged, stepBytes) != nil {
+		if m.query.ChargeEvaluation(need-m.charged, m.stepBytes(need)) != nil {
 			return m.query.Failure()
 		}
 		m.charged = need
 	}
 	return nil
+}
+
+// stepBytes returns the part of an estimate that a larger step could reduce.
+func (m *Meter) stepBytes(estimate int64) int64 {
+	if !m.hasSteps {
+		return 0
+	}
+	return estimate
 }
 
 // maxWork limits the elementary steps of an operation that the engine cannot interrupt. It
@@ -140,6 +153,7 @@ func (q meteredQuerier) Select(ctx context.Context, sorted bool, hints *storage.
 	if err := errors.Join(ctx.Err(), m.query.Failure()); err != nil {
 		return storage.ErrSeriesSet(err)
 	}
+	ctx = context.WithValue(ctx, selectorKey{}, Selector{m, into})
 	return meteredSet{q.Querier.Select(ctx, sorted, hints, ms...), m, into}
 }
 

@@ -19,7 +19,7 @@ const (
 )
 
 func (m *Meter) aggregation(e *parser.AggregateExpr, w window) estimate {
-	by := newGrouping(e.Grouping, e.Without, w.manySteps())
+	by := newGrouping(e.Grouping, e.Without, w.manySteps() || m.Reduce)
 	if e.Op == parser.COUNT_VALUES {
 		return m.countValues(e, w, by)
 	}
@@ -27,6 +27,7 @@ func (m *Meter) aggregation(e *parser.AggregateExpr, w window) estimate {
 	if n, ok := e.Param.(*parser.NumberLiteral); ok && op != parser.LIMIT_RATIO && n.Val >= 0 {
 		k = n.Val
 	}
+	m.findReduction(e, by)
 	return func() shape {
 		s := in()
 		m.limitWork(op.String(), 10*s.series*float64(len(by.names)))

@@ -54,6 +54,10 @@ type shape struct {
 // of series in the largest group.
 type groups struct{ count, largest float64 }
 
+// bytes returns the memory for evaluating and writing the result. The response writer buffers the
+// labels of one series as JSON, where escaping can turn one byte into six.
+func (s shape) bytes() int64 { return int64(min(s.peak+8*s.labels.max, 1<<60)) }
+
 func (s shape) valueOf(name string) size {
 	if s.value == nil {
 		return s.labels
@@ -183,6 +187,8 @@ type selection struct {
 	rawSamples bool            // whether the query returns the selected samples directly
 	noBuckets  bool            // whether the engine reads only the count and sum of histograms
 	series     []*dedup.Series // the selected series; nil unless meter.keepsSeries is set
+	reduction  *Reduction      // nil if the query may need all labels
+	forecast   Forecast
 
 	shape       shape
 	chunks      float64 // number of chunks in all series
@@ -212,13 +218,10 @@ func (s *selection) add(r *dedup.Series) {
 			samples += samplesOf(c)
 		}
 	}
-	first, last := spanOf(r)
-	span := float64(last) - float64(first) + 1
-	points := s.window.steps
+	span := spanOf(r)
+	points := s.stepsIn(span)
 	if s.rawSamples {
 		points = longestRow(all)
-	} else if !s.window.fixed {
-		points = min(points, (span+s.lookback)/s.window.step+1)
 	}
 	// Estimate the memory for the samples in one lookback window, which may be twice as dense as the
 	// series' average.
@@ -231,6 +234,14 @@ func (s *selection) add(r *dedup.Series) {
 	s.shape.labels = s.shape.labels.union(each(1, float64(r.Lset.ByteSize())))
 	s.shape.histograms = s.shape.histograms.union(each(1, bytes))
 	s.shape.buckets = s.buckets.bytes
+}
+
+// stepsIn returns the number of steps at which a series is visible whose samples span that many milliseconds.
+func (s *selection) stepsIn(span float64) float64 {
+	if s.window.fixed {
+		return s.window.steps
+	}
+	return min(s.window.steps, (span+s.lookback)/s.window.step+1)
 }
 
 // addHistograms records the bucket layout that all histograms in a chunk share, and returns the
@@ -270,8 +281,11 @@ func longestRow(all []dedup.Chunk) (most float64) {
 	return most
 }
 
-// current returns the size estimate for the series that the selector has read so far.
-func (s *selection) current() shape {
+// current returns the size estimate for the series that a selector has read so far, or its forecast.
+func (m *Meter) current(s *selection) shape {
+	if m.forecasting {
+		return s.forecast.shape()
+	}
 	out := s.shape
 	out.value, out.group = s.valueOf, s.groupsOf
 	return out
@@ -320,12 +334,12 @@ func (s *selection) groupsOf(g *grouping) groups {
 	return found
 }
 
-// spanOf returns the series' first and last timestamps, clamped to the queried time range.
-func spanOf(r *dedup.Series) (first, last int64) {
-	first, last = r.Period.MaxTime, r.Period.MinTime
+// spanOf returns the milliseconds from the series' first to its last sample, within the queried time range.
+func spanOf(r *dedup.Series) float64 {
+	first, last := r.Period.MaxTime, r.Period.MinTime
 	for _, c := range r.Chunks {
 		first, last = min(first, c.MinTime), max(last, c.MaxTime)
 	}
 	first, last = max(first, r.Period.MinTime), min(last, r.Period.MaxTime)
-	return first, max(first, last)
+	return float64(max(first, last)) - float64(first) + 1
 }
