@@ -12,7 +12,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/tsdb"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/scripts/robust/load"
@@ -24,7 +24,7 @@ const largeFileBytes = 64 << 20
 
 type block struct {
 	dir                    string
-	meta                   tsdb.BlockMeta
+	meta                   promtsdb.BlockMeta
 	indexBytes, chunkBytes int64
 }
 
@@ -46,7 +46,7 @@ func blocksUnder(root string) (all []block, err error) {
 }
 
 func statBlock(dir string) (block, error) {
-	var meta tsdb.BlockMeta
+	var meta promtsdb.BlockMeta
 	if err := durable.ReadJSON(filepath.Join(dir, "meta.json"), &meta); err != nil {
 		return block{}, err
 	}
@@ -103,12 +103,12 @@ func blockChunks(ctx context.Context, dir string, maxt int64, ms ...*labels.Matc
 }
 
 func (b block) read(ctx context.Context, maxt int64, ms []*labels.Matcher, each chunkFunc) error {
-	opened, err := tsdb.OpenBlock(nil, b.dir, nil, nil)
+	opened, err := promtsdb.OpenBlock(nil, b.dir, nil, nil)
 	if err != nil {
 		return err
 	}
 	defer opened.Close()
-	q, err := tsdb.NewBlockQuerier(opened, 0, maxt)
+	q, err := promtsdb.NewBlockQuerier(opened, 0, maxt)
 	if err != nil {
 		return err
 	}
