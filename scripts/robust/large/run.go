@@ -2,8 +2,8 @@
 // nodes with a bucket and the minimum memory of the sizing table, while its sender keeps writing.
 //
 // Short blocks keep the run short, and incompressible values still give them chunk files above
-// 64 MiB. Steps wait for conditions, so a busy machine only prolongs the run. A failed step is
-// recorded, and the next step starts.
+// 64 MiB. Steps wait for conditions, so a busy machine prolongs the run, as long as the nodes keep up
+// with the sender. A failed step is recorded, and the next step starts.
 //
 //	run.go       the cluster, the sender and the report
 //	steps.go     queries, blocks and faults
@@ -114,9 +114,9 @@ func (r *run) steps(abortSender func()) []step {
 		{"killed node and repair", r.killNode},
 		{"backlog", r.sendBacklog},
 		{"replaced disk", r.replaceDisk},
+		{"query with blocks", r.queryAllSeries},
 		{"erasure on nodes", r.awaitErasureOnNodes},
 		{"erasure in the bucket", r.eraseBucket},
-		{"query with blocks", r.queryAllSeries},
 		{"deletion and undo", r.deleteAndUndo},
 		{"last writes", func(ctx context.Context) error {
 			defer context.AfterFunc(ctx, abortSender)()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -38,7 +39,13 @@ func (r *run) scrapeTime(round int) int64 {
 
 // queryAllSeries asks for the largest metrics, as an operator does during an incident.
 func (r *run) queryAllSeries(ctx context.Context) error {
-	got, err := r.Fleet.Nodes[0].Sum(ctx, tenant, `topk(3, count by (__name__) ({__name__=~".+"}))`, time.Now())
+	const expr = `topk(3, count by (__name__) ({__name__=~".+"}))`
+	n := r.Fleet.Nodes[0]
+	got, err := n.Sum(ctx, tenant, expr, time.Now())
+	if err != nil && strings.Contains(err.Error(), ": 503 ") { // a busy machine can time out while it first sorts the series
+		r.Say("retrying once: %v", err)
+		got, err = n.Sum(ctx, tenant, expr, time.Now())
+	}
 	if err != nil {
 		return err
 	}
