@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // labelOrder caches the sort order of a head's series by labels, using 12 bytes per series. Results
@@ -45,13 +47,28 @@ type orderedHead struct {
 
 func (h orderedHead) Index() (promtsdb.IndexReader, error) {
 	ix, err := h.RangeHead.Index()
-	return orderedIndex{ix, h.order, h.NumSeries()}, err
+	return orderedIndex{ix, h.order, h.NumSeries(), func() {}}, err
 }
 
 type orderedIndex struct {
 	promtsdb.IndexReader
 	order  *labelOrder
 	series uint64 // number of series in the head
+	// step is called for each series and each comparison while the cached order is updated.
+	step func()
+}
+
+// progressSteps returns an orderedIndex.step that reports progress, because sorting a large head can take
+// longer than other members wait for a response.
+func progressSteps(ctx context.Context) func() {
+	const stepsPerReport = 1024
+	steps := 0
+	return func() {
+		steps++
+		if steps%stepsPerReport == 0 {
+			pace.Progress(ctx)
+		}
+	}
 }
 
 // SortedPostings implements promtsdb.IndexReader. The result may include series that the head has
@@ -137,12 +154,13 @@ func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
 
 // with computes the label order of the given series. It sorts only the series that r
 // does not contain, and merges them with the series whose order is already known.
-func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
+func (r *ranks) with(ix orderedIndex, refs []storage.SeriesRef) *ranks {
 	next := &ranks{refs: make([]storage.SeriesRef, 0, len(refs))}
 	known, fresh := make([]rankedSeries, len(r.refs)), make([]rankedSeries, 0, max(0, len(refs)-len(r.refs)))
 	var b labels.ScratchBuilder
 	at := 0
 	for _, ref := range refs {
+		ix.step()
 		if ix.Series(ref, &b, nil) != nil {
 			continue // the series was dropped from the head
 		}
@@ -157,9 +175,10 @@ func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 		next.refs = append(next.refs, ref)
 	}
 	known = slices.DeleteFunc(known, func(s rankedSeries) bool { return s.labels.IsEmpty() })
-	fresh = sortByLabels(fresh)
+	fresh = sortByLabels(fresh, ix.step)
 	next.place = make([]uint32, len(next.refs))
 	for place := range next.place {
+		ix.step()
 		from := &known
 		if len(known) == 0 || len(fresh) > 0 && fresh[0].compare(known[0]) < 0 {
 			from = &fresh
@@ -180,10 +199,11 @@ func (s rankedSeries) compare(o rankedSeries) int { return labels.Compare(s.labe
 
 // sortByLabels sorts series by their labels. It first groups them by their first label, usually the
 // metric name, so that the labels of one group fit in the CPU cache while they are compared.
-func sortByLabels(all []rankedSeries) []rankedSeries {
+func sortByLabels(all []rankedSeries, step func()) []rankedSeries {
 	groupOf, sizes := map[labels.Labels]int32{}, []int{}
 	groups := make([]int32, len(all))
 	for i, s := range all {
+		step()
 		first := firstLabel(s.labels)
 		g, ok := groupOf[first]
 		if !ok {
@@ -201,7 +221,10 @@ func sortByLabels(all []rankedSeries) []rankedSeries {
 		members[g] = append(members[g], all[i])
 	}
 	for _, group := range members {
-		slices.SortFunc(group, rankedSeries.compare)
+		slices.SortFunc(group, func(a, b rankedSeries) int {
+			step()
+			return a.compare(b)
+		})
 	}
 	return out
 }

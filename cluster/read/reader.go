@@ -20,6 +20,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/pace"
 	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
@@ -137,7 +138,8 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	provenance, err := r.withTenant(ctx, key, req.DeletionsRevision, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
 		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit, known: req.Known, lastSent: time.Now()}
-		return b.sendAll(ctx, filter(lookups.Querier(q).Select(ctx, true, SelectHints(req), ms...)))
+		selecting := pace.WithProgress(ctx, func() { _ = b.keepAlive() }) // a failed send recurs below
+		return b.sendAll(ctx, filter(lookups.Querier(q).Select(selecting, true, SelectHints(req), ms...)))
 	})
 	if err != nil {
 		return err

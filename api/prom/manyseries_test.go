@@ -16,8 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/read"
+	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 const (
@@ -98,6 +100,22 @@ func TestInstantAggregationsOfAllSeriesFitTheMinimumMemory(t *testing.T) {
 		b.write(key, labels.FromStrings("__name__", "same_labels"), sample{ms(0), 1})
 		same(tenant, `sum(count_over_time(ALL[5m]))`, http.StatusUnprocessableEntity)
 	})
+}
+
+// Members turn these reports into keepalives.
+func TestSortingAHeadReportsProgress(t *testing.T) {
+	b := newTestCluster(t, 1, 1)
+	key := b.AddTenant("a")
+	for i := range 1000 {
+		b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), sample{ms(0), 1})
+	}
+	q, err := b.members[0].ChunkQuerier(key, 0, ms(0))
+	require.NoError(t, err)
+	defer q.Close()
+	reports := 0
+	ctx := pace.WithProgress(t.Context(), func() { reports++ })
+	require.True(t, q.Select(ctx, true, read.SelectHints(&peerpb.SelectRequest{MaxTime: ms(0)}), matchEverything).Next())
+	require.Positive(t, reports)
 }
 
 // chunkSelects counts a member's selects that read chunks.
