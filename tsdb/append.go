@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -60,7 +62,7 @@ func (e *engine) appendRefused(ctx context.Context, refused []deferredSample, re
 	}
 	if len(absent) > 0 && e.ooo.cutRuns() {
 		failAll(absent, out) // the samples count as failed until the caller appends them
-		return lateSamples{absent, e.ooo.cutDone}, nil
+		return lateSamples{slices.Clone(absent), e.ooo.cutDone}, nil
 	}
 	return late, e.appendAbsent(ctx, absent, out)
 }
@@ -122,7 +124,6 @@ type pass struct {
 
 	raw  []byte // encoded labels of the current series
 	hash uint64
-	kept string // copy of the encoded labels, allocated on first use
 
 	replicated bool // whether another replica has stored the share
 	newSeries  int  // number of series created so far
@@ -133,7 +134,7 @@ type pass struct {
 // appendSeries appends the samples of the share's current series. found is the cached series
 // reference, or 0 if none is cached.
 func (p *pass) appendSeries(share Share, id seriesID, found storage.SeriesRef) {
-	p.raw, p.hash, p.kept = share.Labels(), share.Hash(), ""
+	p.raw, p.hash = share.Labels(), share.Hash()
 	ref := found
 	if ref == 0 {
 		ref = p.lookUp()
@@ -261,7 +262,7 @@ func (p *pass) appendSample(ref storage.SeriesRef, t int64, v sampleValue) (stor
 	if p.overQuota() {
 		return 0, errSeriesLimit
 	}
-	ls, ok := keepLabels(p.keep())
+	ls, ok := keepLabels(string(p.raw))
 	if !ok {
 		return 0, promtsdb.ErrInvalidSample
 	}
@@ -272,15 +273,8 @@ func (p *pass) appendSample(ref storage.SeriesRef, t int64, v sampleValue) (stor
 	return ref, err
 }
 
-func (p *pass) keep() string {
-	if p.kept == "" {
-		p.kept = string(p.raw)
-	}
-	return p.kept
-}
-
 func (p *pass) deferSample(ref storage.SeriesRef, t int64, v sampleValue) deferredSample {
-	return deferredSample{labels: p.keep(), hash: p.hash, ref: ref, i: p.i, t: t, sampleValue: v}
+	return deferredSample{labels: viewBytes(p.raw), hash: p.hash, ref: ref, i: p.i, t: t, sampleValue: v}
 }
 
 // classify maps a sample's append error to an outcome, and records why the TSDB refused it.
@@ -315,10 +309,17 @@ func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptio
 	if s.start != 0 && !s.startIsNew { // reject it if out of order, because it must first be compared with the stored samples
 		opts.RejectOutOfOrder = true
 	}
-	if s.ref == 0 && !canonical(s.labels) {
+	if s.ref != 0 {
+		_, err := app.Append(s.ref, labels.EmptyLabels(), 0, s.t, s.v, s.h, s.fh, opts)
+		if !errors.Is(err, promtsdb.ErrInvalidSample) {
+			return err
+		}
+	}
+	ls, ok := keepLabels(strings.Clone(s.labels))
+	if !ok {
 		return promtsdb.ErrInvalidSample
 	}
-	_, err := app.Append(s.ref, viewString(s.labels), 0, s.t, s.v, s.h, s.fh, opts)
+	_, err := app.Append(0, ls, 0, s.t, s.v, s.h, s.fh, opts)
 	return err
 }
 

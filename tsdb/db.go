@@ -161,7 +161,7 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 				for k := range waiting.samples {
 					waiting.samples[k].ref = 0 // the TSDB may have been reopened
 				}
-				late, err = e.appendRefused(ctx, waiting.samples, repeat, out)
+				late, err = e.appendRefused(ctx, slices.Clone(waiting.samples), repeat, out)
 				return err
 			})
 		}

@@ -66,6 +66,15 @@ func TestLateSamplesAreComparedWithAndWithoutSeriesTables(t *testing.T) {
 	expire()
 }
 
+func TestALateSampleOfANewSeriesKeepsNothingOfItsRequest(t *testing.T) {
+	db, at := openDB(t), start.UnixMilli()
+	mustStore(t, db, series{metric("up"), []sample{{at, 1}}})
+	late, request := sample{at - 2*time.Hour.Milliseconds(), 1}, metric("late")
+	mustStore(t, db, series{request, []sample{late}})
+	copy(request, metric("next"))
+	expectHeld(t, db, `{__name__="late"}`, late)
+}
+
 // BenchmarkBacklog appends new samples of 10,000 series for a time that each block covers.
 func BenchmarkBacklog(b *testing.B) {
 	for _, blocks := range []int64{0, 1, 10} {

@@ -16,7 +16,7 @@ import (
 // copying. The result is valid until raw is modified or reused. It can always be compared and
 // hashed, but may be iterated only if raw is known to be canonical.
 func viewLabels(raw []byte) labels.Labels {
-	return viewString(unsafe.String(unsafe.SliceData(raw), len(raw)))
+	return viewString(viewBytes(raw))
 }
 
 // viewString is like viewLabels, but for a string.
@@ -102,3 +102,6 @@ func cutString(s string) (head, tail string, ok bool) {
 	}
 	return s[at : at+n], s[at+n:], true
 }
+
+// viewBytes returns a string that is valid while raw is unchanged.
+func viewBytes(raw []byte) string { return unsafe.String(unsafe.SliceData(raw), len(raw)) }

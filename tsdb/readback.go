@@ -12,7 +12,7 @@ import (
 
 // readBack looks up refused samples, which must be sorted, in the head and the blocks. It returns
 // the samples that are absent and may be appended out of order, and sets the outcome of all other
-// samples.
+// samples. The result overwrites the refused samples.
 //
 // The blocks are listed after the head is read, so samples that a compaction truncates from the
 // head are already in a listed block.
@@ -28,7 +28,7 @@ func (e *engine) readBack(ctx context.Context, refused []deferredSample, repeat 
 	if err != nil {
 		return nil, fmt.Errorf("read back: %w", err)
 	}
-	absent = make([]deferredSample, 0, len(missing))
+	absent = refused[:0]
 	for _, s := range refused {
 		if !s.startIsNew {
 			s.start = 0

@@ -31,7 +31,7 @@ func restoreSkipped(ctx context.Context, e *engine) error {
 	r := restoration{engine: e}
 	filter := newDeletedFilter(e)
 	err = walcheck.Run(ctx, e.dir, ix, e.cfg.BlockDuration.Milliseconds()/2, func(s walcheck.Sample) error {
-		raw := s.Labels.Bytes(nil)
+		raw := LabelBytes(s.Labels)
 		if filter.discards(raw, s.T) {
 			return nil
 		}

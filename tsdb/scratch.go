@@ -36,7 +36,7 @@ func (s *scratch) release() {
 }
 
 // A deferredSample is a sample that the first attempt did not append, and that is checked or
-// appended again later. Its labels are a copy, so the TSDB may retain them.
+// appended again later. Its labels point into the share, so the TSDB must get a copy.
 type deferredSample struct {
 	labels string
 	hash   uint64

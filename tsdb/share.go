@@ -11,7 +11,7 @@ type Share interface {
 	Next() bool
 	// Labels returns the series' labels in the memory layout of labels.Labels: alternating names
 	// and values, sorted by name. Each string is prefixed with its length, as one byte or as 255
-	// followed by three bytes. The result is valid until the next call to Next.
+	// followed by three bytes. The result is valid until the append returns.
 	Labels() []byte
 	// Hash returns the xxhash64 of Labels.
 	Hash() uint64

@@ -2,6 +2,7 @@ package tsdb
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/storage"
@@ -103,7 +104,7 @@ func (s *deferredSample) appendZero(e *engine, app storage.AppenderV2, before *d
 		return
 	}
 	zero, some := s.zero()
-	ls, ok := keepLabels(s.labels)
+	ls, ok := keepLabels(strings.Clone(s.labels))
 	if !some || !ok {
 		return
 	}
