@@ -67,6 +67,7 @@ var parts = []struct {
 	{"backlog", backlog, false},
 	{"heal-short", shortHeal, false},
 	{"growth", growth, true},
+	{"overload", overload, true},
 	{"storm", storm, true},
 	{"heal", heal, true},
 	{"large", largeTenant, true},
@@ -85,7 +86,7 @@ func main() {
 	flag.StringVar(&o.consistency, "reads", "", "set to local to read with ?consistency=local, which is not linearizable, so the check must fail")
 	flag.StringVar(&o.only, "only", "", "parts to run, separated by commas: "+partNames())
 	flag.IntVar(&o.limit, "limit", 5000, "limits: the active_series limit of every tenant")
-	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog and growth, 50,000 for heal, and a million for large")
+	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog and growth, 300,000 for overload, 50,000 for heal, and a million for large")
 	flag.DurationVar(&o.block, "block", 4*time.Minute, "large: block duration, in which each series gets eight samples")
 	flag.Int64Var(&o.memory, "memory", 0, "backlog: each node's memory budget in MiB; 0 means 3,500 bytes per series, at least 256 MiB")
 	flag.IntVar(&o.request, "request", 500, "heal: samples per request; larger requests use less CPU, smaller requests yield more latency measurements")
@@ -95,7 +96,7 @@ func main() {
 	flag.Float64Var(&o.share, "share", 0.7, "growth: write load as a fraction of the maximum throughput")
 	flag.Float64Var(&o.rate, "rate", 0, "samples per second; 0 means --share of the maximum throughput for growth and 20,000 for heal")
 	flag.IntVar(&o.pace, "pace", 0, "growth: value of move_series_per_second; 0 uses the cluster's default")
-	flag.Float64Var(&o.cores, "cores", -1, "CPU quota of each node (needs root); 0 sets no quota; if negative, growth divides the cores evenly and storm sets no quota")
+	flag.Float64Var(&o.cores, "cores", -1, "CPU quota of each node (needs root); 0 sets no quota; if negative, growth divides the cores evenly, overload sets 0.15 and storm sets no quota")
 	flag.DurationVar(&o.before, "before", 2*time.Minute, "growth, heal: duration of the baseline before the change")
 	flag.DurationVar(&o.watch, "watch", 10*time.Minute, "growth: how long to wait for the number of in-memory series to drop again; shortened if the run would exceed 20 minutes")
 	flag.BoolVar(&o.profile, "profile", false, "growth: keep CPU profiles of the nodes in --dir")

@@ -149,6 +149,14 @@ func coresOf(o options, nodes int) float64 {
 	return cores
 }
 
+func overload(ctx context.Context, o options) error {
+	c := scenarios.Overload{Series: cmp.Or(o.series, 300_000), Cores: o.cores, Each: o.duration}
+	if c.Cores < 0 {
+		c.Cores = 0.15
+	}
+	return o.play(ctx, "overload", cmp.Or(o.nodes, 3), o.first, func(ctx context.Context, r *testbed.Run) error { return scenarios.RunOverload(ctx, r, c) })
+}
+
 // storm runs the scenario in which one tenant sends as fast as it can while other
 // tenants write at a steady rate.
 func storm(ctx context.Context, o options) error {
