@@ -87,7 +87,7 @@ func main() {
 	flag.StringVar(&o.only, "only", "", "parts to run, separated by commas: "+partNames())
 	flag.IntVar(&o.limit, "limit", 5000, "limits: the active_series limit of every tenant")
 	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog and growth, 300,000 for overload, 50,000 for heal, and a million for large")
-	flag.DurationVar(&o.block, "block", 4*time.Minute, "large: block duration, in which each series gets eight samples")
+	flag.DurationVar(&o.block, "block", 6*time.Minute, "large: block duration, in which each series gets eight samples")
 	flag.Int64Var(&o.memory, "memory", 0, "backlog: each node's memory budget in MiB; 0 means 3,500 bytes per series, at least 256 MiB")
 	flag.IntVar(&o.request, "request", 500, "heal: samples per request; larger requests use less CPU, smaller requests yield more latency measurements")
 	flag.IntVar(&o.late, "late", 10, "heal: every Nth request carries late samples, which cost much more; 0 disables late samples")

@@ -19,13 +19,14 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// largeFileBytes is the size that a block's index and chunk file must exceed with FullSize series.
+// largeFileBytes is the size that a block's index and chunks must each exceed with FullSize series.
 const largeFileBytes = 64 << 20
 
 type block struct {
 	dir                    string
 	meta                   promtsdb.BlockMeta
 	indexBytes, chunkBytes int64
+	chunkFiles             int
 }
 
 // blocksUnder returns the complete blocks at any depth under a directory.
@@ -54,14 +55,23 @@ func statBlock(dir string) (block, error) {
 	if err != nil {
 		return block{}, err
 	}
-	chunks, err := os.Stat(filepath.Join(dir, "chunks", "000001"))
+	files, err := os.ReadDir(filepath.Join(dir, "chunks"))
 	if err != nil {
 		return block{}, err
 	}
-	return block{dir, meta, index.Size(), chunks.Size()}, nil
+	b := block{dir: dir, meta: meta, indexBytes: index.Size(), chunkFiles: len(files)}
+	for _, file := range files {
+		info, err := file.Info()
+		if err != nil {
+			return block{}, err
+		}
+		b.chunkBytes += info.Size()
+	}
+	return b, nil
 }
 
-// awaitLargeBlock waits for a block with all series, a large index and a large chunk file.
+// awaitLargeBlock waits for a block with all series, a large index and large chunks. Nodes split
+// the chunks into files of 64 MiB.
 func (r *run) awaitLargeBlock(ctx context.Context, owner, dir string) (found block, err error) {
 	least := largeFileBytes * int64(r.cfg.Series) / FullSize
 	err = r.await(ctx, func() error {
@@ -73,10 +83,10 @@ func (r *run) awaitLargeBlock(ctx context.Context, owner, dir string) (found blo
 			return b.meta.Stats.NumSeries == uint64(r.cfg.Series) && min(b.indexBytes, b.chunkBytes) > least
 		})
 		if i < 0 {
-			return fmt.Errorf("none of the %d blocks of %s has all series, and an index and a chunk file above %d MiB", len(all), owner, least>>20)
+			return fmt.Errorf("none of the %d blocks of %s has all series, and an index and chunks above %d MiB", len(all), owner, least>>20)
 		}
 		found = all[i]
-		fmt.Fprintf(r.Out, "%s has a block with an index of %d MiB and a chunk file of %d MiB\n", owner, found.indexBytes>>20, found.chunkBytes>>20)
+		fmt.Fprintf(r.Out, "%s has a block with an index of %d MiB and %d MiB of chunks\n", owner, found.indexBytes>>20, found.chunkBytes>>20)
 		return nil
 	})
 	return found, err

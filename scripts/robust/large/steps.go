@@ -65,7 +65,11 @@ func (r *run) awaitHeadCompaction(ctx context.Context) error {
 
 func (r *run) awaitUpload(ctx context.Context) (err error) {
 	r.uploaded, err = r.awaitLargeBlock(ctx, "the bucket", r.bucketDir())
-	return err
+	if err != nil {
+		return err
+	}
+	r.Require(r.uploaded.chunkFiles == 1, "chunk files of the uploaded block: %d, at most 1", r.uploaded.chunkFiles)
+	return nil
 }
 
 var errNoUpload = errors.New("the step needs an uploaded block")
