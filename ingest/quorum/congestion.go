@@ -13,18 +13,21 @@ import (
 )
 
 const (
-	// A flow may exceed its recently stored samples by burstSamples, or by congestedSamples while it is congested.
-	// These are 32 and 4 requests of Prometheus. A backlog gets no burst, whose waiting shares would use up the
-	// tenant's part of the streams to peers.
+	// A flow may exceed its recently stored samples by 32 requests of Prometheus, or by one while it is congested.
+	// A backlog gets four, because its waiting shares would use up the tenant's part of the streams to peers.
 	burstSamples     = 64_000
-	congestedSamples = 8000
+	backlogSamples   = 8000
+	congestedSamples = 2000
+	// waitTimeouts is how many quorum timeouts a write may wait. A refused write returns and is decoded again, so
+	// the wait is long, but it ends well within Prometheus' timeout of 30 seconds.
+	waitTimeouts = 3
 	// backlogAge is the age from which samples count as a backlog.
 	backlogAge = 5 * time.Minute
 )
 
 // congestion limits the samples that await their quorum to the number that the replicas have recently stored in a
-// third of the quorum timeout. Further writes wait before they are sent, and are refused if that takes another
-// quorum timeout. Without the limit, overloaded replicas would spend their time on writes that have timed out,
+// third of the quorum timeout. Further writes wait before they are sent, and are refused if that takes too
+// long. Without the limit, overloaded replicas would spend their time on writes that have timed out,
 // and on their retries.
 type congestion struct {
 	timeout time.Duration // the quorum timeout
@@ -91,7 +94,7 @@ func (c *congestion) enter(ctx context.Context, key flowKey, samples int) error 
 	case <-w.admitted:
 		return nil
 	case <-ctx.Done():
-	case <-time.After(c.timeout):
+	case <-time.After(waitTimeouts * c.timeout):
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,7 +103,7 @@ func (c *congestion) enter(ctx context.Context, key flowKey, samples int) error 
 		return nil // the write was admitted at the same moment
 	}
 	f.waiting = slices.Delete(f.waiting, i, i+1)
-	return fmt.Errorf("the replicas have been busy with the tenant's earlier writes for %s", c.timeout)
+	return fmt.Errorf("the replicas have been busy with the tenant's earlier writes for %s", time.Since(w.since).Round(time.Second))
 }
 
 func (f *flow) isCongested() bool { return time.Now().Before(f.congestedUntil) }
@@ -108,10 +111,15 @@ func (f *flow) isCongested() bool { return time.Now().Before(f.congestedUntil) }
 func (f *flow) isIdle() bool { return f.inflight == 0 && !f.isCongested() }
 
 func (f *flow) hasRoom() bool {
-	if f.backlog || f.isCongested() {
-		return f.inflight < congestedSamples+int(f.recent)
+	excess := f.inflight - int(f.recent)
+	switch {
+	case f.isCongested():
+		return excess < congestedSamples
+	case f.backlog:
+		return excess < backlogSamples
+	default:
+		return excess < burstSamples
 	}
-	return f.inflight < burstSamples+int(f.recent)
 }
 
 // observe decides from the duration of a write whether its flow is congested. The flow then stays congested

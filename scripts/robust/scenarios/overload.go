@@ -38,7 +38,7 @@ func RunOverload(ctx context.Context, r *testbed.Run, c Overload) error {
 		return err
 	}
 	defer r.Stop()
-	config := load.Config{Tenants: []string{"busy"}, Series: c.Series, Labels: 10, PerRequest: 2000, InFlight: 6, Back: 7 * time.Hour}
+	config := load.Config{Tenants: []string{"busy"}, Series: c.Series, Labels: 10, PerRequest: 2000, InFlight: 12, Back: 7 * time.Hour}
 	l, err := load.New(config, load.TargetsOf(r.Fleet.Nodes))
 	if err != nil {
 		return err
@@ -54,8 +54,8 @@ func RunOverload(ctx context.Context, r *testbed.Run, c Overload) error {
 	l.Closed(ctx, l.Rounds(2, 4, l.Now))
 	l.Closed(ctx, l.Rounds(4, 5, late))
 	o := &overloadRun{Overload: c, Run: r, load: l, round: 5}
-	o.compare(ctx, "current", l.Now)
 	o.compare(ctx, "late", late)
+	o.compare(ctx, "current", l.Now) // last, because it leaves the most samples to repair
 	return r.CountBack(ctx, l)
 }
 
