@@ -11,8 +11,9 @@
 //
 //  1. Once a window is due, each node that has a waiting block in it asks the other members which
 //     windows they offer to build (schedule.go).
-//  2. The builder is the first of these nodes by a hash of tenant, window and node. It records a new
-//     block ID in the bucket (uploads.go), and confirms that the tenant still exists.
+//  2. The builder is the first of these nodes by a hash of tenant, window and node, unless another has
+//     begun. It records a new block ID in the bucket (uploads.go), and confirms that the tenant still
+//     exists.
 //  3. It reads all members' blocks of the window, writes the series that have unshipped
 //     samples as one block, and verifies that block against its inputs (package merge). If series have
 //     exported_ labels, it splits the block by their form, and repeats step 2 for the parts.

@@ -54,6 +54,8 @@ func (w Window) overlaps(mint, maxt int64) bool { return w.MinTime < maxt && min
 type Offer struct {
 	Bucket  string   `json:"bucket"` // ID of the node's bucket
 	Windows []Window `json:"windows"`
+	// Building lists the offered windows that the node has begun to build. Releases up to 0.5.0 omit it.
+	Building []Window `json:"building,omitempty"`
 	// Progress increases while the node merges or uploads any block.
 	Progress uint64 `json:"progress"`
 }
@@ -101,6 +103,9 @@ func (s *Shipper) Offer() Offer {
 		for w, a := range state.windows {
 			if a.due && !state.unconfirmed && (a.err == nil || time.Since(a.failedAt) >= s.cfg.standBack()) {
 				out.Windows = append(out.Windows, w)
+				if w == state.building {
+					out.Building = append(out.Building, w)
+				}
 			}
 		}
 	}

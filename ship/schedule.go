@@ -87,11 +87,19 @@ type candidate struct {
 	node     string
 	window   Window
 	progress uint64
+	building bool
 }
 
-// compare orders candidates by precedence. If the nodes' block durations differ, the longest window
-// comes first, because it includes the shorter ones.
+// compare orders candidates by precedence. A node that has begun to build comes first, so that the others
+// watch its progress. If the nodes' block durations differ, the longest window
+// comes next, because it includes the shorter ones.
 func (c candidate) compare(o candidate) int {
+	switch {
+	case c.building && !o.building:
+		return -1
+	case o.building && !c.building:
+		return 1
+	}
 	rank := func(c candidate) uint64 {
 		return xxhash.Sum64String(fmt.Sprintf("%s/%d/%s", c.window.Tenant, c.window.MinTime, c.node))
 	}
@@ -104,7 +112,7 @@ func candidatesByTenant(offers map[string]Offer, bucket string) map[tsdb.Key][]c
 	for node, offer := range offers {
 		for _, w := range offer.Windows {
 			if offer.Bucket == bucket {
-				out[w.key()] = append(out[w.key()], candidate{node, w, offer.Progress})
+				out[w.key()] = append(out[w.key()], candidate{node, w, offer.Progress, slices.Contains(offer.Building, w)})
 			}
 		}
 	}
@@ -153,7 +161,7 @@ func (s *Shipper) isBuilder(j *job, others []candidate) bool {
 			first = c
 		}
 	}
-	if first != j.awaited {
+	if first.node != j.awaited.node || first.window != j.awaited.window || first.progress != j.awaited.progress {
 		j.awaited, j.since = first, time.Now()
 	}
 	j.overdue = time.Since(j.since) >= s.cfg.builderTimeout()

@@ -3,6 +3,8 @@ package ship
 import (
 	"context"
 	"path"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,4 +50,34 @@ func TestABuilderReportsProgressWhileItVerifies(t *testing.T) {
 	}
 	b.sync(t)
 	require.Greater(t, steps, uint64(series))
+}
+
+// The first node by hash finishes its head compaction after another node has begun to build.
+func TestNoNodeRepeatsALongBuildThatMakesProgress(t *testing.T) {
+	withClusters(t, func(t *testing.T, c *cluster, mint int64) {
+		first := c.builder(mint)
+		var builders atomic.Int32
+		for _, n := range c.nodes {
+			n.bucket.refuse = refuseBlocks(sync.OnceValue(func() error {
+				builders.Add(1)
+				for range 90 {
+					time.Sleep(time.Minute)
+					n.progress.Add(1)
+				}
+				return nil
+			}))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
+		defer cancel()
+		var late sync.WaitGroup
+		first.idle = true
+		late.Go(func() {
+			time.Sleep(25 * time.Minute)
+			_ = first.Run(ctx)
+		})
+		c.run(t, 2*time.Hour)
+		late.Wait()
+		require.EqualValues(t, 1, builders.Load())
+		c.requireOneCopy(t, 1, 1)
+	})
 }
