@@ -61,7 +61,7 @@ func (t *timedBody) Read(p []byte) (int, error) {
 	if t.received >= progressBytes {
 		t.waited, t.received = 0, 0
 	}
-	if err == nil || err == io.EOF { //nolint:errorlint // a wrapped EOF is a broken connection
+	if err == nil || err == io.EOF { // a wrapped EOF is a broken connection
 		return n, err
 	}
 	return n, t.report(err)

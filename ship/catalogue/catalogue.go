@@ -49,10 +49,9 @@ func New(h Header, blocks []Block) *Catalogue {
 	h.Version = formatVersion
 	slices.SortFunc(blocks, func(a, b Block) int { return cmp.Or(strings.Compare(a.Tenant, b.Tenant), a.ID.Compare(b.ID)) })
 	c := &Catalogue{h, blocks, map[string][]Block{}}
-	for first, i := 0, 1; i <= len(blocks); i++ {
-		if i == len(blocks) || blocks[i].Tenant != blocks[first].Tenant {
-			c.byTenant[blocks[first].Tenant], first = blocks[first:i:i], i
-		}
+	for i, b := range blocks {
+		first := i - len(c.byTenant[b.Tenant])
+		c.byTenant[b.Tenant] = slices.Clip(blocks[first : i+1])
 	}
 	return c
 }

@@ -47,7 +47,7 @@ func (c *Cache) upload(ctx context.Context, listedMs int64, data []byte) error {
 			break
 		}
 	}
-	return nil
+	return nil //nolint:nilerr // the next call deletes the remaining objects
 }
 
 // stamp returns a text that changes with the catalogue in the bucket, or "" if there is none or the bucket fails.
