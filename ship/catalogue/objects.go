@@ -29,7 +29,7 @@ func (c *Cache) listOverflow(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// upload writes a catalogue, and then deletes the former overflow objects. Those that a crash or an error leaves
+// upload writes a catalogue, and then deletes the former overflow objects. Objects that a crash or an error leaves
 // behind are deleted by the next call.
 func (c *Cache) upload(ctx context.Context, listedMs int64, data []byte) error {
 	former, _ := c.listOverflow(ctx)
