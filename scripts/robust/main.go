@@ -99,7 +99,7 @@ func main() {
 	flag.Float64Var(&o.cores, "cores", -1, "CPU quota of each node (needs root); 0 sets no quota; if negative, growth divides the cores evenly, overload sets 0.15 and storm sets no quota")
 	flag.DurationVar(&o.before, "before", 2*time.Minute, "growth, heal: duration of the baseline before the change")
 	flag.DurationVar(&o.watch, "watch", 10*time.Minute, "growth: how long to wait for the number of in-memory series to drop again; shortened if the run would exceed 20 minutes")
-	flag.BoolVar(&o.profile, "profile", false, "growth: keep CPU profiles of the nodes in --dir")
+	flag.BoolVar(&o.profile, "profile", false, "growth, large: keep CPU profiles of the nodes in --dir")
 	flag.StringVar(&o.keep, "dir", "", "directory for node data, logs and visualizations of non-linearizable histories")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -160,6 +160,10 @@ func run(ctx context.Context, o options) error {
 	if failed != nil {
 		return fmt.Errorf("%w\nlogs are in %s", failed, o.keep)
 	}
+	if o.profile {
+		say("profiles are in %s", o.keep)
+		return nil
+	}
 	return os.RemoveAll(o.keep)
 }
 
@@ -182,7 +186,7 @@ func (o options) play(ctx context.Context, part string, nodes int, seed uint64, 
 	say("%s:", name)
 	r := &testbed.Run{
 		Binary: o.binary, Dir: filepath.Join(o.keep, fmt.Sprintf("%s-%d-%d", strings.ReplaceAll(part, " ", "-"), nodes, seed)),
-		Nodes: nodes, Seed: seed, Untimed: o.untimed, Say: say, Out: os.Stdout,
+		Nodes: nodes, Seed: seed, Untimed: o.untimed, Profile: o.profile, Say: say, Out: os.Stdout,
 	}
 	if err := scenario(ctx, r); err != nil {
 		err = fmt.Errorf("%s: %w", name, err)

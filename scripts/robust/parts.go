@@ -129,7 +129,7 @@ func growth(ctx context.Context, o options) error {
 		return scenarios.RunGrowth(ctx, r, scenarios.Growth{
 			Series: cmp.Or(o.series, 100_000), Tenants: 4, PerRequest: 2000,
 			Rate: o.rate, Share: o.share, Pace: o.pace, Cores: coresOf(o, r.Nodes),
-			Baseline: o.before, Pause: 10 * time.Second, Profile: o.profile, Watch: o.watch, Until: until,
+			Baseline: o.before, Pause: 10 * time.Second, Watch: o.watch, Until: until,
 		})
 	})
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
@@ -48,8 +46,6 @@ type Growth struct {
 	Until time.Time
 	// Cores is the CPU quota of each node. If it is 0, the nodes share the machine's cores.
 	Cores float64
-	// Profile saves CPU profiles of every node and phase under Dir.
-	Profile bool
 }
 
 // growthRun is a growth scenario in progress.
@@ -175,7 +171,7 @@ func (g *growthRun) change(ctx context.Context, rate float64) error {
 	if err := pause(ctx); err != nil { // Let requests that queued up while calibrating the write rate finish.
 		return err
 	}
-	if err := g.phase(ctx, "before", func(ctx context.Context) error { return fleet.Rest(ctx, g.Baseline) }); err != nil {
+	if err := g.meter.Phase(ctx, "before", func(ctx context.Context) error { return fleet.Rest(ctx, g.Baseline) }); err != nil {
 		return err
 	}
 	before := g.meter.Phases[0]
@@ -190,7 +186,7 @@ func (g *growthRun) change(ctx context.Context, rate float64) error {
 		name string
 		do   func(context.Context) error
 	}{{"join", g.join}, {"joined", pause}, {"remove", func(ctx context.Context) error { return g.remove(ctx, leaver) }}, {"after", pause}} {
-		if err := g.phase(ctx, p.name, p.do); err != nil {
+		if err := g.meter.Phase(ctx, p.name, p.do); err != nil {
 			return err
 		}
 	}
@@ -198,7 +194,7 @@ func (g *growthRun) change(ctx context.Context, rate float64) error {
 	next := stop()
 	stop = g.load.Open(ctx, rate/10, next)
 	most, within := int64(maxHeadGrowth*float64(before.Series)), time.Duration(-1)
-	if err := g.phase(ctx, "watch", func(ctx context.Context) error {
+	if err := g.meter.Phase(ctx, "watch", func(ctx context.Context) error {
 		for g.meter.Series(ctx) > most {
 			if late := !g.Until.IsZero() && time.Now().After(g.Until); late || time.Since(ended) >= g.Watch {
 				return nil
@@ -239,29 +235,6 @@ func (g *growthRun) judge(leaver string, within time.Duration) error {
 	}
 	g.RequireInTime(within >= 0, "series in memory afterwards: %d, at most %.3f times the baseline of %d: %s", after.Series, maxHeadGrowth, before.Series, reached)
 	return nil
-}
-
-// phase runs and measures one phase. If profiling is enabled, it saves five-second CPU profiles of
-// all nodes for up to two minutes.
-func (g *growthRun) phase(ctx context.Context, name string, do func(context.Context) error) error {
-	profiling, stop := context.WithCancel(ctx)
-	var work sync.WaitGroup
-	defer work.Wait()
-	defer stop()
-	for _, n := range g.Fleet.Others() {
-		work.Go(func() {
-			for i := 0; g.Profile && i < 20 && profiling.Err() == nil; i++ {
-				a, err := n.Admin(profiling, http.MethodGet, "/debug/pprof/profile?seconds=5", nil, nil)
-				if err == nil && a.Status == http.StatusOK {
-					err = os.WriteFile(filepath.Join(g.Dir, fmt.Sprintf("cpu-%s-%02d-%s.pb.gz", name, i, n.Name)), a.Body, 0o600)
-				}
-				if err != nil && profiling.Err() == nil {
-					g.Say("profile of %s: %v", n.Name, err)
-				}
-			}
-		})
-	}
-	return g.meter.Phase(ctx, name, do)
 }
 
 // join adds a node and returns when its slots have moved.

@@ -220,6 +220,9 @@ func (m *Meter) Series(ctx context.Context) int64 {
 // Phase runs and measures a phase.
 func (m *Meter) Phase(ctx context.Context, name string, do func(context.Context) error) error {
 	m.run.Say("phase: %s", name)
+	if m.run.Profile {
+		defer m.profile(ctx, name)()
+	}
 	p := Phase{Name: name, Began: time.Now(), Used: map[string]map[string]float64{}}
 	before := m.Look(ctx)
 	m.mu.Lock()

@@ -31,6 +31,8 @@ type Run struct {
 	Seed   uint64
 	// Untimed skips the checks that depend on the speed of the machine.
 	Untimed bool
+	// Profile saves CPU profiles of every node and measured phase under Dir.
+	Profile bool
 	// Say logs a progress message. Results are written to the Out writer instead.
 	Say func(format string, args ...any)
 	Out io.Writer

@@ -1,0 +1,39 @@
+package testbed
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
+)
+
+// profile saves five-second CPU profiles of all nodes until the returned function is called.
+func (m *Meter) profile(ctx context.Context, phase string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var work sync.WaitGroup
+	for _, n := range m.all() {
+		work.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				a, err := n.Admin(ctx, http.MethodGet, "/debug/pprof/profile?seconds=5", nil, nil)
+				if err != nil || a.Status != http.StatusOK { // the scenario may have stopped the node
+					_ = fleet.Rest(ctx, time.Second)
+					continue
+				}
+				name := fmt.Sprintf("cpu-%s-%03d-%s.pb.gz", strings.ReplaceAll(phase, " ", "_"), i, n.Name)
+				if err := os.WriteFile(filepath.Join(m.run.Dir, name), a.Body, 0o600); err != nil {
+					m.run.Say("profile of %s: %v", n.Name, err)
+				}
+			}
+		})
+	}
+	return func() {
+		cancel()
+		work.Wait()
+	}
+}
