@@ -44,6 +44,8 @@ func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *stor
 	switch deleted, err := head.Tombstones(); {
 	case (wantsStored(hints) || hints.Func == "series") && head.MinOOOTime() <= maxt && mint <= head.MaxOOOTime():
 		indexes = 2
+	case inOrder && mint > head.MaxTime(): // backfills compare future windows
+		return storage.EmptyChunkSeriesSet()
 	case inOrder && err == nil && deleted.Total() == 0:
 		mint = max(mint, part.mint)
 	default:
