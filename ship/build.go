@@ -312,7 +312,7 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job,
 	if err != nil {
 		return built{}, err
 	}
-	names, _, err := b.querier.LabelNames(ctx, nil)
+	names, _, err := b.files.Querier.LabelNames(ctx, nil)
 	collides := slices.ContainsFunc(j.names.Affected(j.form().IsExact()), func(name string) bool { return slices.Contains(names, name) })
 	found, searchErr := j.filter.search(ctx, b.Dir, true)
 	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.isEmpty() {

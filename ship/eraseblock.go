@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -13,8 +12,6 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
-	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/ship/bucket"
@@ -127,18 +124,12 @@ func (d *download) copyKept(ctx context.Context) (merge.Result, error) {
 	if err := d.fetchAll(ctx); err != nil {
 		return merge.Result{}, err
 	}
-	block, err := promtsdb.OpenBlock(nil, d.dir, nil, nil)
+	block, err := blockdir.Open(d.dir)
 	if err != nil {
 		return merge.Result{}, err
 	}
 	defer block.Close()
-	q, err := promtsdb.NewBlockChunkQuerier(block, math.MinInt64, math.MaxInt64)
-	if err != nil {
-		return merge.Result{}, err
-	}
-	defer q.Close()
-	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
-	in := merge.Input{Series: q.Select(ctx, true, hints, labels.MustNewMatcher(labels.MatchEqual, "", "")), Samples: d.meta.Stats.NumSamples}
+	in := merge.Input{Series: block.AllSeries(ctx), Samples: d.meta.Stats.NumSamples}
 	out, err := merge.Write(ctx, filepath.Join(d.dir, "kept"), d.ID, []merge.Input{in}, merge.Options{
 		Merge: dedup.MergeChunks, SegmentBytes: min(block.Size()+minSegmentBytes, maxSegmentBytes), Progress: func(int64) error { return nil }, Deleted: d.filter.times,
 	})

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,7 +19,6 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
@@ -146,18 +144,12 @@ func (b ImportBlock) sendPart(out merge.Part, key string, send func(io.Reader) e
 
 // rewrite copies the block to dir with its new labels and without deleted samples, and verifies the copy.
 func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, error) {
-	block, err := promtsdb.OpenBlock(nil, b.Dir, nil, nil)
+	block, err := blockdir.Open(b.Dir)
 	if err != nil {
 		return nil, err
 	}
 	defer block.Close()
-	q, err := promtsdb.NewBlockChunkQuerier(block, math.MinInt64, math.MaxInt64)
-	if err != nil {
-		return nil, err
-	}
-	defer q.Close()
-	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
-	in := merge.Input{Series: b.relabel(ctx, q.Select(ctx, true, hints, labels.MustNewMatcher(labels.MatchEqual, "", "")))}
+	in := merge.Input{Series: b.relabel(ctx, block.AllSeries(ctx))}
 	if b.Stats.NumTombstones == 0 {
 		in.Samples = b.Stats.NumSamples
 	}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/storage"
-	promtsdb "github.com/prometheus/prometheus/tsdb"
 
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -176,17 +175,16 @@ func (s *Shipper) OpenBlock(ctx context.Context, key tsdb.Key, id ulid.ULID, exa
 		return nil, nil, err
 	}
 	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
-	return exported.NamesOf(src.Labels).SelectAll(ctx, b.querier, hints, exactNames), b, nil
+	return exported.NamesOf(src.Labels).SelectAll(ctx, b.files.Querier, hints, exactNames), b, nil
 }
 
 // openBlock is a verified local block that is open for reading.
 type openBlock struct {
 	blockdir.Block
-	files   *promtsdb.Block
-	querier storage.ChunkQuerier
+	files *blockdir.Reader
 }
 
-func (b openBlock) Close() error { return errors.Join(b.querier.Close(), b.files.Close()) }
+func (b openBlock) Close() error { return b.files.Close() }
 
 // open verifies and opens a local block. The TSDB may move the block into its archive directory once,
 // at any time, so a failure is retried unless the block is damaged.
@@ -208,13 +206,8 @@ func (s *Shipper) openOnce(ctx context.Context, src Source, id ulid.ULID) (b ope
 			continue
 		}
 		b.Block = found[0]
-		if b.files, err = promtsdb.OpenBlock(nil, b.Dir, nil, nil); err != nil {
-			return b, err
-		}
-		if b.querier, err = promtsdb.NewBlockChunkQuerier(b.files, math.MinInt64, math.MaxInt64); err != nil {
-			return b, errors.Join(err, b.files.Close())
-		}
-		return b, nil
+		b.files, err = blockdir.Open(b.Dir)
+		return b, err
 	}
 	return b, fs.ErrNotExist
 }

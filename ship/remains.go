@@ -7,10 +7,13 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // remains describes the deleted data that a block may contain. The lists hold IDs of deletions.
@@ -32,7 +35,7 @@ func (f deletionFilter) search(ctx context.Context, dir string, readChunks bool)
 	if len(f.records) == 0 {
 		return remains{}, nil
 	}
-	ix, err := index.NewFileReader(filepath.Join(dir, indexName), index.DecodePostingsRaw)
+	ix, err := blockdir.OpenIndex(dir)
 	if err != nil {
 		return remains{}, err
 	}
@@ -50,7 +53,7 @@ func (f deletionFilter) search(ctx context.Context, dir string, readChunks bool)
 
 type blockSearch struct {
 	deletionFilter
-	index    *index.Reader
+	index    promtsdb.IndexReader
 	chunks   *chunks.Reader // may be nil
 	found    remains
 	chunkErr error

@@ -2,10 +2,8 @@ package tsdb
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -58,8 +56,8 @@ type checkedBlock struct {
 }
 
 func (b checkedBlock) Index() (promtsdb.IndexReader, error) {
-	ix, err := b.Block.Index()
-	return checkedIndex{ix, b, &knownPostings{}, new(atomic.Pointer[hashScan])}, err
+	ix, err := blockdir.IndexOf(b.Block)
+	return checkedIndex{ix, b, &knownPostings{}}, err
 }
 
 func (b checkedBlock) Chunks() (promtsdb.ChunkReader, error) {
@@ -77,14 +75,6 @@ type checkedIndex struct {
 	promtsdb.IndexReader
 	block checkedBlock
 	known *knownPostings
-	scan  *atomic.Pointer[hashScan] // reader of the block's label hashes; set by the first Select that filters by hash
-}
-
-func (x checkedIndex) Close() (err error) {
-	if s := x.scan.Swap(nil); s != nil {
-		err = s.file.Close()
-	}
-	return errors.Join(err, x.IndexReader.Close())
 }
 
 // filtered narrows the postings of all series in the block to the series that the context's filter
@@ -95,14 +85,11 @@ func (x checkedIndex) filtered(ctx context.Context, all index.Postings) index.Po
 	if !ok {
 		return all
 	}
-	s, err := x.block.hashes.openScan(ctx, x.block.Dir(), x.IndexReader)
+	hashes, err := x.block.hashes.load(ctx, x.block.Dir(), x.IndexReader)
 	if err != nil {
 		return all
 	}
-	if !x.scan.CompareAndSwap(nil, s) {
-		_ = s.file.Close() // the file is read-only, so a close error loses no data
-	}
-	return s.choose(all, chosen)
+	return hashes.choose(all, chosen)
 }
 
 func (x checkedIndex) Postings(ctx context.Context, name string, values ...string) (p index.Postings, err error) {
@@ -136,9 +123,6 @@ func (x checkedIndex) found(ctx context.Context, p index.Postings) index.Posting
 }
 
 func (x checkedIndex) Series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error {
-	if s := x.scan.Load(); s != nil && s.series(ref, builder, metas) == nil {
-		return nil
-	}
 	err := x.IndexReader.Series(ref, builder, metas)
 	x.block.report(err)
 	return err

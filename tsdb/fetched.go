@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // fetchedSamples records the timestamp of each series' newest sample in blocks that were recently
@@ -85,7 +86,7 @@ func (f *fetchedSamples) expire(since int64) {
 
 // readNewestTimes calls f for each series of the block in dir, with the time of its newest sample.
 func readNewestTimes(dir string, f func(hash uint64, t int64)) (err error) {
-	ix, err := index.NewFileReader(filepath.Join(dir, "index"), index.DecodePostingsRaw)
+	ix, err := blockdir.OpenIndex(dir)
 	if err != nil {
 		return err
 	}

@@ -3,20 +3,13 @@ package tsdb
 import (
 	"cmp"
 	"context"
-	"errors"
-	"hash/crc32"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/encoding"
-	"github.com/prometheus/prometheus/tsdb/fileutil"
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/pace"
@@ -43,11 +36,8 @@ type hashIndex struct {
 	lastUsed time.Time // lastUsed and bytes are guarded by hashIndexes.mu
 	bytes    int
 
-	building chan struct{} // lock held while the index is built; the fields below are immutable afterwards
+	building chan struct{} // lock held while the index is built; hashes is immutable afterwards
 	hashes   []uint64      // label hashes in the order of the block's series
-	// symbols caches the block's symbol table. The TSDB searches the index file for each symbol,
-	// which would dominate the time of a scan.
-	symbols []string
 }
 
 // hashIndexes is an LRU cache of hash indexes, with the least recently used index first.
@@ -91,69 +81,44 @@ func (c *hashIndexes) dropIdle(now time.Time) {
 	c.all = slices.DeleteFunc(c.all, func(h *hashIndex) bool { return now.Sub(h.lastUsed) >= idleBlockTime })
 }
 
-// hashScan decodes series from a block's index file, using the symbols cached in the block's hash
-// index.
-type hashScan struct {
-	*hashIndex
-	file *fileutil.MmapFile
-}
-
-// openScan opens the index file of the block in dir, and builds its hash index if needed. ix must
-// be a reader of the same block.
-func (c *hashIndexes) openScan(ctx context.Context, dir string, ix promtsdb.IndexReader) (*hashScan, error) {
-	file, err := fileutil.OpenMmapFile(filepath.Join(dir, "index"))
-	if err != nil {
-		return nil, err
-	}
-	s := &hashScan{c.of(dir), file}
+// load returns the hash index of the block in dir, and builds it from ix if needed.
+func (c *hashIndexes) load(ctx context.Context, dir string, ix promtsdb.IndexReader) (_ *hashIndex, err error) {
+	h := c.of(dir)
 	select {
-	case s.building <- struct{}{}:
-		if s.hashes == nil {
-			var bytes int
-			bytes, err = s.build(ctx, ix)
-			c.charge(s.hashIndex, bytes)
-		}
-		<-s.building
+	case h.building <- struct{}{}:
 	case <-ctx.Done():
-		err = ctx.Err()
+		return nil, ctx.Err()
 	}
-	if err != nil {
-		return nil, errors.Join(err, file.Close())
+	defer func() { <-h.building }()
+	if h.hashes == nil {
+		h.hashes, err = readHashes(ctx, ix)
+		c.charge(h, 8*cap(h.hashes))
 	}
-	return s, nil
+	return h, err
 }
 
-// build fills the hash index and returns its size in bytes.
-func (s *hashScan) build(ctx context.Context, ix promtsdb.IndexReader) (bytes int, err error) {
-	if b := s.file.Bytes(); len(b) < index.HeaderLen || b[index.HeaderLen-1] != index.FormatV2 {
-		return 0, errors.ErrUnsupported
-	}
+// readHashes returns the label hashes of all series of an index, or nil and an error.
+func readHashes(ctx context.Context, ix promtsdb.IndexReader) ([]uint64, error) {
 	all, err := ix.Postings(ctx, "", "")
 	if err != nil {
-		return 0, err
-	}
-	symbols := ix.Symbols()
-	for symbols.Next() {
-		s.symbols, bytes = append(s.symbols, strings.Clone(symbols.At())), bytes+16+len(symbols.At())
+		return nil, err
 	}
 	var (
 		hashes   = []uint64{}
 		builder  labels.ScratchBuilder
-		ls       labels.Labels
 		throttle pace.Throttle
 	)
-	for err = symbols.Err(); err == nil && all.Next(); throttle.Wait() {
-		err = cmp.Or(s.series(all.At(), &builder, nil), ctx.Err())
-		builder.Overwrite(&ls)
-		hashes = append(hashes, ls.Hash())
-		pace.Progress(ctx)
+	for all.Next() && ctx.Err() == nil {
+		throttle.Step(ctx)
+		if err := ix.Series(all.At(), &builder, nil); err != nil {
+			return nil, err
+		}
+		hashes = append(hashes, builder.Labels().Hash())
 	}
-	if err = cmp.Or(err, all.Err()); err != nil {
-		s.symbols = nil
-		return 0, err
+	if err := cmp.Or(all.Err(), ctx.Err()); err != nil {
+		return nil, err
 	}
-	s.hashes = hashes
-	return bytes + 8*cap(hashes), nil
+	return hashes, nil
 }
 
 // choose returns the series whose label hash the given function accepts. The postings argument must
@@ -170,27 +135,3 @@ func (h *hashIndex) choose(all index.Postings, chosen func(uint64) bool) index.P
 	}
 	return index.NewListPostings(refs)
 }
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// series decodes a series like IndexReader.Series, but uses the cached symbol table.
-func (s *hashScan) series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error {
-	const alignment = 16 // series entries in the index file are aligned to 16 bytes
-	entry := encoding.NewDecbufUvarintAt(byteSlice(s.file.Bytes()), int(ref)*alignment, castagnoli)
-	if entry.Err() != nil {
-		return entry.Err()
-	}
-	return (&index.Decoder{LookupSymbol: s.symbol}).Series(entry.Get(), builder, metas)
-}
-
-func (h *hashIndex) symbol(_ context.Context, n uint32) (string, error) {
-	if int(n) >= len(h.symbols) {
-		return "", encoding.ErrInvalidSize
-	}
-	return h.symbols[n], nil
-}
-
-type byteSlice []byte
-
-func (b byteSlice) Len() int                    { return len(b) }
-func (b byteSlice) Range(start, end int) []byte { return b[start:end] }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -255,19 +254,14 @@ func (r Result) readBack(ctx context.Context, segmentBytes int64) error {
 	if _, err := blockdir.Check(ctx, r.Dir, r.ULID); err != nil {
 		return fmt.Errorf("%w: %w", errMismatch, err)
 	}
-	block, err := promtsdb.OpenBlock(nil, r.Dir, nil, nil)
+	block, err := blockdir.Open(r.Dir)
 	if err != nil {
 		return err
 	}
 	defer block.Close()
-	q, err := promtsdb.NewBlockChunkQuerier(block, math.MinInt64, math.MaxInt64)
-	if err != nil {
-		return err
-	}
-	defer q.Close()
 	var throttle pace.Throttle
 	read := newChecksum(segmentBytes)
-	set := q.Select(ctx, true, &storage.SelectHints{Start: r.MinTime, End: r.MaxTime - 1, DisableTrimming: true}, labels.MustNewMatcher(labels.MatchEqual, "", ""))
+	set := block.Querier.Select(ctx, true, &storage.SelectHints{Start: r.MinTime, End: r.MaxTime - 1, DisableTrimming: true}, labels.MustNewMatcher(labels.MatchEqual, "", ""))
 	for set.Next() {
 		throttle.Wait()
 		metas, err := storage.ExpandChunks(set.At().Iterator(nil))

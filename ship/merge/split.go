@@ -9,7 +9,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	promtsdb "github.com/prometheus/prometheus/tsdb"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -25,21 +24,16 @@ type Part struct {
 // form of the whole applies to its series without a mark, whose part is last. A block without marks is
 // not copied. Copies are in subdirectories of the block.
 func Split(ctx context.Context, whole Part, names exported.Names, o Options) (parts []Part, _ error) {
-	block, err := promtsdb.OpenBlock(nil, whole.Dir, nil, nil)
+	block, err := blockdir.Open(whole.Dir)
 	if err != nil {
 		return nil, err
 	}
 	defer block.Close()
-	q, err := promtsdb.NewBlockChunkQuerier(block, math.MinInt64, math.MaxInt64)
+	used, _, err := block.Querier.LabelNames(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
-	defer q.Close()
-	used, _, err := q.LabelNames(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	s := splitter{querier: q, names: names, rest: exported.Form{Origins: whole.Form.Origins, Unmarked: true}}
+	s := splitter{querier: block.Querier, names: names, rest: exported.Form{Origins: whole.Form.Origins, Unmarked: true}}
 	if !slices.Contains(used, exported.Mark) {
 		return []Part{{whole.Block, names.Narrow(s.rest, used)}}, nil
 	}
@@ -67,7 +61,7 @@ func Split(ctx context.Context, whole Part, names exported.Names, o Options) (pa
 
 // narrow applies Names.Narrow to the block in dir.
 func narrow(ctx context.Context, dir string, names exported.Names, f exported.Form) (exported.Form, error) {
-	block, err := promtsdb.OpenBlock(nil, dir, nil, nil)
+	block, err := blockdir.Open(dir)
 	if err != nil {
 		return f, err
 	}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
@@ -143,7 +142,7 @@ func (b Block) readAll(ctx context.Context) error {
 			return err
 		}
 	}
-	open, err := promtsdb.OpenBlock(nil, b.Dir, nil, nil)
+	open, err := Open(b.Dir)
 	if err != nil {
 		return err
 	}
@@ -196,14 +195,8 @@ func readPostings(ctx context.Context, ix promtsdb.IndexReader) error {
 	return nil
 }
 
-// seriesIndex is the part of a block's index reader that eachSeries needs.
-type seriesIndex interface {
-	Postings(ctx context.Context, name string, values ...string) (index.Postings, error)
-	Series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error
-}
-
 // eachSeries calls f with the chunks of each series.
-func eachSeries(ctx context.Context, ix seriesIndex, f func([]chunks.Meta) error) error {
+func eachSeries(ctx context.Context, ix promtsdb.IndexReader, f func([]chunks.Meta) error) error {
 	name, value := index.AllPostingsKey()
 	all, err := ix.Postings(ctx, name, value)
 	if err != nil {
@@ -237,7 +230,7 @@ func DamagedTimes(dir string, id ulid.ULID) (mint, maxt int64) {
 	if info, err := os.Stat(path); err != nil || info.Size() == 0 {
 		return 0, made
 	}
-	ix, err := index.NewFileReader(path, index.DecodePostingsRaw)
+	ix, err := OpenIndex(dir)
 	if err != nil {
 		return 0, made
 	}

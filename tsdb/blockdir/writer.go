@@ -166,9 +166,15 @@ func (r *entryReader) next() error {
 		return err
 	}
 	d := encoding.Decbuf{B: r.buf}
+	entry := string(r.buf) // one allocation for all label strings
+	nextString := func() string {
+		length := len(d.UvarintBytes())
+		end := len(entry) - d.Len()
+		return entry[end-length : end]
+	}
 	r.labels.Reset()
 	for range d.Uvarint() {
-		r.labels.Add(d.UvarintStr(), d.UvarintStr())
+		r.labels.Add(nextString(), nextString())
 	}
 	for r.chunks = r.chunks[:0]; d.Len() > 0 && d.Err() == nil; {
 		r.chunks = append(r.chunks, chunks.Meta{MinTime: d.Varint64(), MaxTime: d.Varint64(), Ref: chunks.ChunkRef(d.Uvarint64())})

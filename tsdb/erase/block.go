@@ -35,42 +35,26 @@ const (
 // futureMs is how long before the timestamp of its first sample a series may be in a head.
 const futureMs = 24 * 60 * 60 * 1000
 
-// read calls f with the open block in dir.
-func read(dir string, f func(*promtsdb.Block, storage.ChunkQuerier) error) error {
-	b, err := promtsdb.OpenBlock(nil, dir, nil, nil)
+// Inspect returns the change that the block in dir needs.
+func Inspect(ctx context.Context, dir string, set deleted.Set) (Need, error) {
+	b, err := blockdir.Open(dir)
 	if err != nil {
-		return err
+		return Keep, err
 	}
 	defer b.Close()
-	q, err := promtsdb.NewBlockChunkQuerier(b, math.MinInt64, math.MaxInt64)
-	if err != nil {
-		return err
+	found, err := hasSamples(ctx, b.Querier, set.Overlapping(b.MinTime(), b.MaxTime()-1))
+	if err == nil && !found {
+		found, err = hasSymbols(ctx, b.Block, set.Overlapping(math.MinInt64, max(b.MaxTime(), int64(b.Meta().ULID.Time()))+futureMs))
 	}
-	defer q.Close()
-	return f(b, q)
-}
-
-func allSeries(ctx context.Context, q storage.ChunkQuerier) storage.ChunkSeriesSet {
-	return q.Select(ctx, true, &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}, &labels.Matcher{})
-}
-
-// Inspect returns the change that the block in dir needs.
-func Inspect(ctx context.Context, dir string, set deleted.Set) (need Need, err error) {
-	err = read(dir, func(b *promtsdb.Block, q storage.ChunkQuerier) error {
-		found, err := hasSamples(ctx, q, set.Overlapping(b.MinTime(), b.MaxTime()-1))
-		if err == nil && !found {
-			found, err = hasSymbols(ctx, b, set.Overlapping(math.MinInt64, max(b.MaxTime(), int64(b.Meta().ULID.Time()))+futureMs))
-		}
-		if err != nil || !found {
-			return err
-		}
-		kept := set.Series(allSeries(ctx, q))
-		if need = Remove; kept.Next() {
-			need = Replace
-		}
-		return kept.Err()
-	})
-	return need, cmp.Or(err, ctx.Err())
+	if err != nil || !found {
+		return Keep, cmp.Or(err, ctx.Err())
+	}
+	need := Remove
+	kept := set.Series(b.AllSeries(ctx))
+	if kept.Next() {
+		need = Replace
+	}
+	return need, cmp.Or(kept.Err(), ctx.Err())
 }
 
 func hasSamples(ctx context.Context, q storage.ChunkQuerier, set deleted.Set) (bool, error) {
@@ -151,10 +135,12 @@ func Rewrite(ctx context.Context, from, to string, meta promtsdb.BlockMeta, set 
 			return meta, err
 		}
 		defer w.Close()
-		err = read(from, func(_ *promtsdb.Block, q storage.ChunkQuerier) error {
-			return copySeries(ctx, w, set.Series(allSeries(ctx, q)))
-		})
+		b, err := blockdir.Open(from)
 		if err != nil {
+			return meta, err
+		}
+		defer b.Close()
+		if err := copySeries(ctx, w, set.Series(b.AllSeries(ctx))); err != nil {
 			return meta, err
 		}
 		written, err := w.Finish(ctx)

@@ -4,14 +4,9 @@
 package seriestable
 
 import (
-	"context"
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"hash/maphash"
 	"math"
-	"os"
-	"syscall"
 	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -19,16 +14,17 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/indexfile"
 )
 
 // A Table maps label hashes to the series entries of a memory-mapped index file. It is built in steps, so that no
 // single write waits for a large block. It is not safe for concurrent use.
 type Table struct {
-	file    mapping
-	symbols []uint32 // position of each symbol in the file
-	slots   []slot   // open addressing with linear probing
-	series  int
-	next    storage.SeriesRef // the first reference that has not been added
+	file   *indexfile.File
+	slots  []slot // open addressing with linear probing
+	series int
+	next   storage.SeriesRef // the first reference that has not been added
 
 	// Complete reports whether all series have been added. MinTime and MaxTime then bound the block's samples.
 	Complete         bool
@@ -56,78 +52,23 @@ func KeyOf(encoded string) Key {
 	return Key{uint32(maphash.String(seeds[0], encoded)), [2]uint32{uint32(hash), uint32(hash >> 32)}}
 }
 
-type mapping []byte
-
-func (m mapping) Len() int                    { return len(m) }
-func (m mapping) Range(start, end int) []byte { return m[start:end] }
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // Open returns an empty table for the index file of a block with the given number of series.
 func Open(path string, series int) (*Table, error) {
-	f, err := os.Open(path)
+	file, err := indexfile.Open(path, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	t := &Table{slots: make([]slot, series+series/4+2), MinTime: math.MaxInt64, MaxTime: math.MinInt64}
-	t.file, err = syscall.Mmap(int(f.Fd()), 0, int(info.Size()), syscall.PROT_READ, syscall.MAP_SHARED)
-	if err != nil {
-		return nil, err
-	}
-	if err := t.readSymbols(); err != nil {
-		t.Close()
-		return nil, err
-	}
-	return t, nil
+	return &Table{file: file, slots: make([]slot, series+series/4+2), MinTime: math.MaxInt64, MaxTime: math.MinInt64}, nil
 }
 
 // Close unmaps the file.
-func (t *Table) Close() { _ = syscall.Munmap(t.file) } // it fails only for an invalid mapping
+func (t *Table) Close() { t.file.Close() }
 
 // Bytes returns the table's size in the heap.
-func (t *Table) Bytes() int64 { return int64(12*len(t.slots) + 4*len(t.symbols)) }
-
-func (t *Table) readSymbols() error {
-	toc, err := index.NewTOCFromByteSlice(t.file)
-	if err != nil {
-		return err
-	}
-	if t.file[index.HeaderLen-1] != index.FormatV2 || toc.Series > math.MaxUint32 {
-		return errors.ErrUnsupported
-	}
-	d := encoding.NewDecbufAt(t.file, int(toc.Symbols), castagnoli)
-	end := int(toc.Symbols) + 4 + d.Len()
-	t.symbols = make([]uint32, min(d.Be32int(), end))
-	for i := range t.symbols {
-		t.symbols[i] = uint32(end - d.Len())
-		d.UvarintBytes()
-	}
-	return d.Err()
-}
-
-// symbol returns a string that points into the file, and is valid until Close.
-func (t *Table) symbol(_ context.Context, n uint32) (string, error) {
-	if int(n) >= len(t.symbols) {
-		return "", encoding.ErrInvalidSize
-	}
-	entry := t.file[t.symbols[n]:] // readSymbols has checked its length
-	length, size := binary.Uvarint(entry)
-	return viewString(entry[size:][:length]), nil
-}
+func (t *Table) Bytes() int64 { return 12*int64(len(t.slots)) + t.file.Bytes() }
 
 // viewString returns a string that is valid while b is unchanged.
 func viewString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
-
-// entry returns the series entry with the given reference, and verifies its checksum.
-func (t *Table) entry(ref uint32) encoding.Decbuf {
-	const alignment = 16
-	return encoding.NewDecbufUvarintAt(&t.file, int(ref)*alignment, castagnoli)
-}
 
 func (t *Table) firstSlot(key Key) int { return int(uint64(key.position) * uint64(len(t.slots)) >> 32) }
 
@@ -141,7 +82,6 @@ func (t *Table) nextSlot(i int) int {
 // Extend adds up to n more series. The postings must list all series of the block.
 func (t *Table) Extend(all index.Postings, n int) error {
 	var (
-		decoder = index.Decoder{LookupSymbol: t.symbol}
 		builder labels.ScratchBuilder
 		ls      labels.Labels
 		encoded []byte
@@ -157,11 +97,7 @@ func (t *Table) Extend(all index.Postings, n int) error {
 		if t.series == len(t.slots) {
 			return errors.New("the index has more series than meta.json")
 		}
-		entry := t.entry(uint32(t.next))
-		if entry.Err() != nil {
-			return entry.Err()
-		}
-		if err := decoder.Series(entry.Get(), &builder, &metas); err != nil {
+		if err := t.file.Series(t.next, &builder, &metas); err != nil {
 			return err
 		}
 		for _, m := range metas {
@@ -185,7 +121,7 @@ func (t *Table) Extend(all index.Postings, n int) error {
 func (t *Table) Chunks(buf []chunks.ChunkRef, key Key, mint, maxt int64) ([]chunks.ChunkRef, error) {
 	for i := t.firstSlot(key); t.slots[i].ref != 0; i = t.nextSlot(i) {
 		if t.slots[i].hash == key.hash {
-			return appendChunks(buf[:0], t.entry(t.slots[i].ref), mint, maxt)
+			return appendChunks(buf[:0], t.file.Entry(storage.SeriesRef(t.slots[i].ref)), mint, maxt)
 		}
 	}
 	return buf[:0], nil

@@ -1,0 +1,67 @@
+package blockdir
+
+import (
+	"context"
+	"errors"
+	"math"
+	"path/filepath"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/indexfile"
+)
+
+// A Reader is a block that is open for scanning.
+type Reader struct {
+	*promtsdb.Block
+	// Querier covers all times. It is closed with the Reader.
+	Querier storage.ChunkQuerier
+}
+
+// Open opens the finished block in dir. The caller must close the Reader.
+func Open(dir string) (*Reader, error) {
+	block, err := promtsdb.OpenBlock(nil, dir, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	r := &Reader{Block: block}
+	r.Querier, err = promtsdb.NewBlockChunkQuerier(r, math.MinInt64, math.MaxInt64)
+	if err != nil {
+		return nil, errors.Join(err, block.Close())
+	}
+	return r, nil
+}
+
+// Index implements promtsdb.BlockReader.
+func (r *Reader) Index() (promtsdb.IndexReader, error) { return IndexOf(r.Block) }
+
+// AllSeries returns the block's series in label order, with whole chunks.
+func (r *Reader) AllSeries(ctx context.Context) storage.ChunkSeriesSet {
+	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true}
+	return r.Querier.Select(ctx, true, hints, &labels.Matcher{})
+}
+
+// Close closes the querier and the block's files.
+func (r *Reader) Close() error { return errors.Join(r.Querier.Close(), r.Block.Close()) }
+
+// IndexOf is like b.Index, but the reader is faster for many series.
+func IndexOf(b *promtsdb.Block) (promtsdb.IndexReader, error) {
+	ix, err := b.Index()
+	if err != nil {
+		return nil, err
+	}
+	return indexfile.Wrap(ix, filepath.Join(b.Dir(), IndexName)), nil
+}
+
+// OpenIndex opens the index of the block in dir, whose other files may be missing.
+func OpenIndex(dir string) (promtsdb.IndexReader, error) {
+	path := filepath.Join(dir, IndexName)
+	ix, err := index.NewFileReader(path, index.DecodePostingsRaw)
+	if err != nil {
+		return nil, err
+	}
+	return indexfile.Wrap(ix, path), nil
+}
