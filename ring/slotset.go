@@ -28,6 +28,43 @@ func (s SlotSet) Where(chosen func(slot int) bool) SlotSet {
 	return out
 }
 
+// Union returns the slots of both sets, either of which may be the zero value. If their totals differ, the result
+// has the higher total, because each of those slots is part of one slot of the smaller table.
+func (s SlotSet) Union(o SlotSet) SlotSet {
+	if s.Total == 0 {
+		return o
+	}
+	return s.combine(o, func(inS, inO bool) bool { return inS || inO })
+}
+
+// Without returns the slots that are not in o. Totals are handled as in Union.
+func (s SlotSet) Without(o SlotSet) SlotSet {
+	return s.combine(o, func(inS, inO bool) bool { return inS && !inO })
+}
+
+func (s SlotSet) combine(o SlotSet, keep func(inS, inO bool) bool) SlotSet {
+	if s.Total == 0 || o.Total == 0 {
+		return s
+	}
+	out := SlotSet{max(s.Total, o.Total), make([]byte, max(len(s.Bits), len(o.Bits)))}
+	for slot := range out.Total {
+		if keep(s.Has(slot%s.Total), o.Has(slot%o.Total)) {
+			out.add(slot)
+		}
+	}
+	return out
+}
+
+// Full reports whether the set contains all slots.
+func (s SlotSet) Full() bool {
+	for slot := range s.Total {
+		if !s.Has(slot) {
+			return false
+		}
+	}
+	return true
+}
+
 // Empty reports whether the set contains no slots.
 func (s SlotSet) Empty() bool {
 	for _, b := range s.Bits {

@@ -53,3 +53,25 @@ func TestAMalformedSetIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, has(7))
 }
+
+func TestSetsOfDifferentTotalsAreCombinedBySeries(t *testing.T) {
+	contains := func(s SlotSet, hash uint64) bool {
+		has, err := s.SeriesOf("acme")
+		require.NoError(t, err)
+		return has(hash)
+	}
+	sets := []SlotSet{{8, []byte{0x35}}, {8, []byte{0xca}}, {32, []byte{0x0f, 0, 0xa1, 0xff}}}
+	for _, a := range sets {
+		require.Equal(t, a, SlotSet{}.Union(a))
+		require.Equal(t, a, a.Without(SlotSet{}))
+		require.False(t, a.Full())
+		for _, b := range sets {
+			for i := range uint64(500) {
+				hash := i * 0x9e3779b97f4a7c15
+				require.Equal(t, contains(a, hash) || contains(b, hash), contains(a.Union(b), hash))
+				require.Equal(t, contains(a, hash) && !contains(b, hash), contains(a.Without(b), hash))
+			}
+		}
+	}
+	require.True(t, sets[0].Union(sets[1]).Full())
+}

@@ -19,11 +19,15 @@ func inSlots(ctx context.Context, req *peerpb.SelectRequest) (context.Context, f
 	if req.Slots == nil {
 		return ctx, func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet { return all }, nil
 	}
-	has, err := ring.SlotSet{Total: int(req.Slots.Total), Bits: req.Slots.Set}.SeriesOf(req.Tenant)
+	slots := ring.SlotSet{Total: int(req.Slots.Total), Bits: req.Slots.Set}
+	has, err := slots.SeriesOf(req.Tenant)
 	if err != nil {
 		return nil, nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	return tsdb.WithHashFilter(ctx, has), func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet {
+	if !slots.Full() { // the filter needs its own scan of each block
+		ctx = tsdb.WithHashFilter(ctx, has)
+	}
+	return ctx, func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet {
 		return &slotSeries{ChunkSeriesSet: all, has: has}
 	}, nil
 }

@@ -92,6 +92,23 @@ func (s scope) divide(compared coverage.View, routes []route, a, b ring.Store, i
 			return span.Replicas.Has(a) && span.Holds(b) && !covered
 		})})
 	}
+	return disjoint(out)
+}
+
+// disjoint rearranges groups so that each series is in at most one, with all its minutes. The minutes of all groups
+// must be prefixes of one list. A growing tenant has a route for each doubling of its shards, and each comparison
+// scans its series.
+func disjoint(groups []slotMinutes) (out []slotMinutes) {
+	end := func(g slotMinutes) int64 { return periodOf(g.minutes).End }
+	slices.SortStableFunc(groups, func(a, b slotMinutes) int { return cmp.Compare(end(b), end(a)) })
+	var taken, wanted ring.SlotSet
+	for i, g := range groups {
+		wanted = wanted.Union(g.slots)
+		if i+1 == len(groups) || end(groups[i+1]) != end(g) {
+			out = append(out, slotMinutes{g.minutes, wanted.Without(taken)})
+			taken = wanted
+		}
+	}
 	return out
 }
 

@@ -220,20 +220,21 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	node, responses := ring.Store(f.st.Member(p.node).GetStore()), map[tsdb.Key][]*peerpb.StoreAnswer{}
+	node := ring.Store(f.st.Member(p.node).GetStore())
+	f.copies[p] = map[tsdb.Key]coverage.Copy{}
 	c := comparison{
 		conn: timeoutConn{conn, cmp.Or(f.recvTimeout, defaultRecvTimeout)}, minutes: f.minutes, chunksFirst: true, isolateUnreadable: func(tsdb.Key) bool { return false },
-		onCompared: func(key tsdb.Key, a *peerpb.StoreAnswer) { responses[key] = append(responses[key], a) },
+		onCompared: func(key tsdb.Key, a *peerpb.StoreAnswer) {
+			f.copies[p][key] = coverage.CopyOf(node, a, f.st.ReachOf(f.st.TenantWithData(key.Tenant)))
+		},
 	}
 	if p.kept {
 		c.kept = f.st.Store(p.store).GetId()
 	}
 	var errs []error
-	requests := map[tsdb.Key]int{} // number of requests per tenant, one for each of its tables
 	for _, r := range f.requestsFor(p, faults) {
-		keys := r.keys
 		c.slots = r.slots
-		for part := range slices.Chunk(keys, tenantsPerRequest) {
+		for part := range slices.Chunk(r.keys, tenantsPerRequest) {
 			errs = append(errs, f.compare(ctx, c, part, copyGaps{}, func(d difference) error {
 				err := f.fetchDifference(ctx, c, p, d)
 				if errors.Is(err, errRecvTimeout) || errors.Is(err, errLowDiskSpace) {
@@ -242,20 +243,12 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 				return err
 			}))
 		}
-		for _, key := range keys {
-			requests[key]++
-		}
-	}
-	f.copies[p] = map[tsdb.Key]coverage.Copy{}
-	for key, all := range responses {
-		if len(all) == requests[key] {
-			f.copies[p][key] = worstOf(node, all, f.st.ReachOf(f.st.TenantWithData(key.Tenant)))
-		}
 	}
 	return cmp.Or(context.Cause(ctx), errors.Join(errs...))
 }
 
-// requestsFor returns the comparisons with p that cover the faults in the slots that p holds.
+// requestsFor returns the comparisons with p that cover the faults in the slots that p holds. Each tenant is in
+// one comparison, which has the slots of all its routes. The minutes are not set.
 func (f *holderFetch) requestsFor(p peer, faults []fault) []*request {
 	var tables []*ring.Table
 	keys, spans := map[*ring.Table][]tsdb.Key{}, map[*ring.Table]map[*ring.Span]bool{}
@@ -268,22 +261,22 @@ func (f *holderFetch) requestsFor(p peer, faults []fault) []*request {
 		}
 		keys[one.table], spans[one.table][one.span] = append(keys[one.table], one.key), true
 	}
-	var all requests
+	var tenants []tsdb.Key
+	slots := map[tsdb.Key]ring.SlotSet{}
 	for _, t := range tables {
-		all.add(slotMinutes{f.minutes, t.SlotsOf(maps.Keys(spans[t]))}, slices.Compact(keys[t]))
+		ofTable := t.SlotsOf(maps.Keys(spans[t]))
+		for _, key := range slices.Compact(keys[t]) {
+			if _, listed := slots[key]; !listed {
+				tenants = append(tenants, key)
+			}
+			slots[key] = slots[key].Union(ofTable)
+		}
+	}
+	var all requests
+	for _, key := range tenants {
+		all.add(slotMinutes{slots: slots[key]}, []tsdb.Key{key})
 	}
 	return all.list
-}
-
-// worstOf merges one store's responses for a tenant, given in chronological order, so that the
-// result includes every incomplete time range that any of them reported.
-func worstOf(node ring.Store, all []*peerpb.StoreAnswer, reach ring.Reach) coverage.Copy {
-	c := coverage.CopyOf(node, all[0], reach)
-	for _, a := range all[1:] {
-		later := coverage.CopyOf(node, a, reach)
-		c.Silent, c.Gaps = c.Silent || later.Silent, append(c.Gaps, later.Gaps...)
-	}
-	return c
 }
 
 // fetchDifference fetches the minutes whose checksums differ from p's, and writes separate blocks

@@ -159,8 +159,7 @@ func (h *fetcher) tenantsByPlacement(st *state.State, in diff.Minutes, written r
 // request is a list of tenants to compare in the same slots and minutes.
 type request struct {
 	slotMinutes
-	keys   []tsdb.Key
-	listed map[tsdb.Key]bool // a tenant has the same slots under several routes if its shards changed back
+	keys []tsdb.Key
 }
 
 // requests collects comparisons with one member. Slots are numbered within each tenant's shards, so
@@ -181,14 +180,10 @@ func (r *requests) add(in slotMinutes, keys []tsdb.Key) {
 	}
 	one := r.index[string(id)]
 	if one == nil {
-		if one = (&request{slotMinutes: in, listed: map[tsdb.Key]bool{}}); r.index == nil {
+		if one = (&request{slotMinutes: in}); r.index == nil {
 			r.index = map[string]*request{}
 		}
 		r.index[string(id)], r.list = one, append(r.list, one)
 	}
-	for _, key := range keys {
-		if !one.listed[key] {
-			one.keys, one.listed[key] = append(one.keys, key), true
-		}
-	}
+	one.keys = append(one.keys, keys...)
 }

@@ -211,7 +211,9 @@ func digest(ctx context.Context, data readable, key tsdb.Key, in diff.Minutes, s
 		return nil, err
 	}
 	defer q.Close()
-	ctx = tsdb.WithHashFilter(ctx, inSlots)
+	if !slots.Full() { // the filter needs its own scan of each block
+		ctx = tsdb.WithHashFilter(ctx, inSlots)
+	}
 	if ofChunks {
 		return diff.ChunkDigestOf(ctx, diff.Series(ctx, q, in), in, inSlots)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-func TestRoutesWithTheSameShardsAreComparedOnce(t *testing.T) {
+func TestATenantWithManyRoutesIsComparedOnce(t *testing.T) {
 	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
 		for i := range int64(10) {
 			b.Apply(&clusterpb.PutTenant{Id: b.key.Tenant, Spec: &clusterpb.TenantSpec{Shards: new(1 + i%2)}})
@@ -25,6 +25,14 @@ func TestRoutesWithTheSameShardsAreComparedOnce(t *testing.T) {
 			return nil
 		})
 		require.NoError(t, err)
-		require.Equal(t, 3, differences, "one each for all slots, one shard and two shards")
+		require.Equal(t, 1, differences)
 	})
+}
+
+func TestASlotOfSeveralRoutesKeepsAllItsMinutes(t *testing.T) {
+	group := func(slots byte, minutes ...int64) slotMinutes {
+		return slotMinutes{diff.NewMinutes(minutes), ring.SlotSet{Total: 8, Bits: []byte{slots}}}
+	}
+	got := disjoint([]slotMinutes{group(0b1111, 1), group(0b0001, 1, 2, 5), group(0b0110, 1, 2), group(0b0010, 1, 2, 5)})
+	require.Equal(t, []slotMinutes{group(0b0011, 1, 2, 5), group(0b0100, 1, 2), group(0b1000, 1)}, got)
 }
