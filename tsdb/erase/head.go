@@ -75,7 +75,7 @@ func (h *Head) Search(ctx context.Context, dir string, set deleted.Set) (Remains
 	if err != nil || h.files != nil && containsAll(files, h.files) {
 		return h.result, err
 	}
-	s := search{set: set, series: map[chunks.HeadSeriesRef]*match{}, dec: record.NewDecoder(labels.NewSymbolTable(), slog.New(slog.DiscardHandler))}
+	s := search{set: set, series: map[chunks.HeadSeriesRef]*match{}, known: refSet{}, dec: record.NewDecoder(labels.NewSymbolTable(), slog.New(slog.DiscardHandler))}
 	for i := 0; i < len(files) && err == nil; i++ {
 		if path := filepath.Join(dir, files[i]); strings.HasPrefix(files[i], manifest.ChunksName) {
 			err = s.readChunks(path)
@@ -108,9 +108,16 @@ type match struct {
 	kept  bool // whether it has a sample outside the times
 }
 
+// refSet is a bitmap in words of 64 references. References are consecutive, so it stays in the CPU cache.
+type refSet map[chunks.HeadSeriesRef]uint64
+
+func (s refSet) add(ref chunks.HeadSeriesRef)      { s[ref/64] |= 1 << (ref % 64) }
+func (s refSet) has(ref chunks.HeadSeriesRef) bool { return s[ref/64]&(1<<(ref%64)) != 0 }
+
 type search struct {
 	set              deleted.Set
-	series           map[chunks.HeadSeriesRef]*match // nil for other series
+	series           map[chunks.HeadSeriesRef]*match // only the matching series
+	known            refSet                          // all series whose labels were read
 	inLogs, inChunks bool
 	dec              record.Decoder
 	samples          []record.RefSample
@@ -120,12 +127,12 @@ type search struct {
 func (s *search) suspects(before map[uint64]bool) map[uint64]bool {
 	left := map[uint64]bool{}
 	for _, m := range s.series {
-		if m != nil && !m.kept && (before == nil || before[m.hash]) {
+		if !m.kept && (before == nil || before[m.hash]) {
 			left[m.hash] = true
 		}
 	}
 	for _, m := range s.series { // a series that was created again has several references
-		if m != nil && m.kept {
+		if m.kept {
 			delete(left, m.hash)
 		}
 	}
@@ -155,7 +162,8 @@ func (s *search) readRecord(rec []byte) (err error) {
 	case record.Series:
 		all, err := s.dec.Series(rec, nil)
 		for _, one := range all {
-			s.series[one.Ref] = nil
+			s.known.add(one.Ref)
+			delete(s.series, one.Ref)
 			if times := s.set.Times(one.Labels); times != nil {
 				s.series[one.Ref] = &match{hash: one.Labels.Hash(), times: times}
 			}
@@ -199,10 +207,10 @@ func (s *search) note(ref chunks.HeadSeriesRef, t int64, isSample bool) {
 // mayBeDeleted reports whether a series has deleted times in [mint, maxt]. A series whose labels have already left
 // the WAL may match any record.
 func (s *search) mayBeDeleted(ref chunks.HeadSeriesRef, mint, maxt int64) bool {
-	m, known := s.series[ref]
-	if !known {
+	if !s.known.has(ref) {
 		return slices.ContainsFunc(s.set, func(r deleted.Record) bool { return r.MinTime <= maxt && mint <= r.MaxTime })
 	}
+	m := s.series[ref]
 	return m != nil && slices.ContainsFunc(m.times, func(t tombstones.Interval) bool { return t.Mint <= maxt && mint <= t.Maxt })
 }
 
