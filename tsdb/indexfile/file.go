@@ -4,27 +4,24 @@
 package indexfile
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
 	"math"
 	"os"
 	"syscall"
-	"unsafe"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// A File is a memory-mapped index in format 2. It holds no file descriptor.
+// A File is a memory-mapped index in format 2. It holds no file descriptor, and is not safe for concurrent use.
 type File struct {
 	data    mapping
 	symbols []uint32 // position of each symbol in the file
-	decoder index.Decoder
+	encoded []byte   // buffer for the result of Series
 }
 
 type mapping []byte
@@ -52,7 +49,6 @@ func Open(path string, maxSymbols int) (*File, error) {
 		return nil, err
 	}
 	f := &File{data: data}
-	f.decoder.LookupSymbol = f.symbol
 	if err := f.readSymbols(maxSymbols); err != nil {
 		f.Close()
 		return nil, err
@@ -88,26 +84,74 @@ func (f *File) readSymbols(maxSymbols int) error {
 	return d.Err()
 }
 
-func (f *File) symbol(_ context.Context, n uint32) (string, error) {
-	if int(n) >= len(f.symbols) {
-		return "", encoding.ErrInvalidSize
-	}
-	entry := f.data[f.symbols[n]:] // readSymbols has checked its length
-	length, size := binary.Uvarint(entry)
-	return unsafe.String(unsafe.SliceData(entry[size:]), length), nil
-}
-
-// Entry returns the encoded series with the given reference, and verifies its checksum.
-func (f *File) Entry(ref storage.SeriesRef) encoding.Decbuf {
+// entry returns the encoded series with the given reference, and verifies its checksum.
+func (f *File) entry(ref storage.SeriesRef) encoding.Decbuf {
 	const alignment = 16
 	return encoding.NewDecbufUvarintAt(&f.data, int(ref)*alignment, castagnoli)
 }
 
-// Series is like index.Reader.Series, but the builder's strings point into the file, and are valid until Close.
-func (f *File) Series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error {
-	entry := f.Entry(ref)
-	if entry.Err() != nil {
-		return entry.Err()
+// Series returns the labels of a series as labels.Labels.Bytes would, and stores its chunks in metas unless that is
+// nil. The result is valid until the next call.
+func (f *File) Series(ref storage.SeriesRef, metas *[]chunks.Meta) ([]byte, error) {
+	const longString, maxString = 255, 1<<24 - 1
+	entry := f.entry(ref)
+	out := f.encoded[:0]
+	for range 2 * entry.Uvarint() {
+		symbol, size := binary.Uvarint(entry.B)
+		if size <= 0 || symbol >= uint64(len(f.symbols)) {
+			return nil, encoding.ErrInvalidSize
+		}
+		entry.B = entry.B[size:]
+		text := f.data[f.symbols[symbol]:] // readSymbols has checked its length
+		length, size := binary.Uvarint(text)
+		switch {
+		case length < longString:
+			out = append(out, byte(length))
+		case length <= maxString:
+			out = append(out, longString, byte(length), byte(length>>8), byte(length>>16))
+		default:
+			return nil, encoding.ErrInvalidSize
+		}
+		out = append(out, text[size:][:length]...)
 	}
-	return f.decoder.Series(entry.Get(), builder, metas)
+	f.encoded = out
+	if metas == nil {
+		return out, entry.Err()
+	}
+	return out, readChunks(entry, metas)
+}
+
+// Chunks is like Series, but skips the labels.
+func (f *File) Chunks(ref storage.SeriesRef, metas *[]chunks.Meta) error {
+	entry := f.entry(ref)
+	skipped := 0
+	for left := 2 * entry.Uvarint(); left > 0 && skipped < len(entry.B); skipped++ {
+		if entry.B[skipped] < 0x80 { // the last byte of a varint
+			left--
+		}
+	}
+	entry.Skip(skipped)
+	return readChunks(entry, metas)
+}
+
+// readChunks decodes the part of an entry that follows its labels.
+func readChunks(entry encoding.Decbuf, metas *[]chunks.Meta) error {
+	*metas = (*metas)[:0]
+	var from, to, ref int64
+	for i := range entry.Uvarint() {
+		if i == 0 {
+			from = entry.Varint64()
+			to = from + int64(entry.Uvarint64())
+			ref = int64(entry.Uvarint64())
+		} else {
+			from = to + int64(entry.Uvarint64())
+			to = from + int64(entry.Uvarint64())
+			ref += entry.Varint64()
+		}
+		if entry.Err() != nil {
+			break
+		}
+		*metas = append(*metas, chunks.Meta{Ref: chunks.ChunkRef(ref), MinTime: from, MaxTime: to})
+	}
+	return entry.Err()
 }

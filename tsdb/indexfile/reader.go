@@ -3,6 +3,7 @@ package indexfile
 import (
 	"sync"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -23,6 +24,7 @@ var openFiles atomic.Int32
 
 // Wrap returns an index reader that switches from ix to a File once it has read many series. The path is that of
 // ix's file. If the File cannot be opened or read, ix returns the result. Closing the reader closes ix.
+// After a call of Series, only the builder's Labels method returns the labels.
 func Wrap(ix promtsdb.IndexReader, path string) promtsdb.IndexReader {
 	return &reader{IndexReader: ix, path: path, openAt: minReads}
 }
@@ -51,10 +53,16 @@ func (r *reader) readFromFile(ref storage.SeriesRef, builder *labels.ScratchBuil
 	if r.reads == r.openAt {
 		r.open()
 	}
-	if r.file == nil || r.file.Series(ref, builder, metas) != nil {
+	if r.file == nil {
 		return false
 	}
-	builder.Assign(builder.Labels()) // the labels must outlive the file
+	encoded, err := r.file.Series(ref, metas)
+	if err != nil {
+		return false
+	}
+	text := string(encoded)
+	builder.Reset()
+	builder.Assign(*(*labels.Labels)(unsafe.Pointer(&text))) // labels are one string; see tsdb/layout.go
 	return true
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -20,6 +21,9 @@ func seriesLabels(i int) labels.Labels {
 	b := labels.NewScratchBuilder(0)
 	for k := range 10 {
 		b.Add(fmt.Sprint("label", k), fmt.Sprintf("välue-%06d", i>>k))
+	}
+	if lengths := []int{0, 127, 128, 254, 255, 256, 70_000}; 500 <= i && i < 500+len(lengths) {
+		b.Add("long", strings.Repeat("x", lengths[i-500]))
 	}
 	return b.Labels()
 }

@@ -9,10 +9,8 @@ import (
 	"math"
 	"unsafe"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/indexfile"
@@ -25,6 +23,7 @@ type Table struct {
 	slots  []slot // open addressing with linear probing
 	series int
 	next   storage.SeriesRef // the first reference that has not been added
+	metas  []chunks.Meta     // buffer for the chunks of one series
 
 	// Complete reports whether all series have been added. MinTime and MaxTime then bound the block's samples.
 	Complete         bool
@@ -81,12 +80,6 @@ func (t *Table) nextSlot(i int) int {
 
 // Extend adds up to n more series. The postings must list all series of the block.
 func (t *Table) Extend(all index.Postings, n int) error {
-	var (
-		builder labels.ScratchBuilder
-		ls      labels.Labels
-		encoded []byte
-		metas   []chunks.Meta
-	)
 	last := t.series + n
 	for more := all.Seek(max(t.next, 1)); more; more = all.Next() {
 		t.next = all.At()
@@ -97,15 +90,14 @@ func (t *Table) Extend(all index.Postings, n int) error {
 		if t.series == len(t.slots) {
 			return errors.New("the index has more series than meta.json")
 		}
-		if err := t.file.Series(t.next, &builder, &metas); err != nil {
+		encoded, err := t.file.Series(t.next, &t.metas)
+		if err != nil {
 			return err
 		}
-		for _, m := range metas {
+		for _, m := range t.metas {
 			t.MinTime = min(t.MinTime, m.MinTime)
 			t.MaxTime = max(t.MaxTime, m.MaxTime)
 		}
-		builder.Overwrite(&ls)
-		encoded = ls.Bytes(encoded)
 		key := KeyOf(viewString(encoded))
 		i := t.firstSlot(key)
 		for t.slots[i].ref != 0 {
@@ -121,35 +113,20 @@ func (t *Table) Extend(all index.Postings, n int) error {
 func (t *Table) Chunks(buf []chunks.ChunkRef, key Key, mint, maxt int64) ([]chunks.ChunkRef, error) {
 	for i := t.firstSlot(key); t.slots[i].ref != 0; i = t.nextSlot(i) {
 		if t.slots[i].hash == key.hash {
-			return appendChunks(buf[:0], t.file.Entry(storage.SeriesRef(t.slots[i].ref)), mint, maxt)
+			return t.appendChunks(buf[:0], storage.SeriesRef(t.slots[i].ref), mint, maxt)
 		}
 	}
 	return buf[:0], nil
 }
 
-// appendChunks appends the chunks of a series entry that overlap [mint, maxt], without resolving its labels.
-func appendChunks(found []chunks.ChunkRef, entry encoding.Decbuf, mint, maxt int64) ([]chunks.ChunkRef, error) {
-	skipped := 0
-	for left := 2 * entry.Uvarint(); left > 0 && skipped < len(entry.B); skipped++ {
-		if entry.B[skipped] < 0x80 { // the last byte of a varint
-			left--
+func (t *Table) appendChunks(found []chunks.ChunkRef, series storage.SeriesRef, mint, maxt int64) ([]chunks.ChunkRef, error) {
+	if err := t.file.Chunks(series, &t.metas); err != nil {
+		return nil, err
+	}
+	for _, m := range t.metas {
+		if m.OverlapsClosedInterval(mint, maxt) {
+			found = append(found, m.Ref)
 		}
 	}
-	entry.Skip(skipped)
-	var from, to, ref int64
-	for i := range entry.Uvarint() {
-		if i == 0 {
-			from = entry.Varint64()
-			to = from + int64(entry.Uvarint64())
-			ref = int64(entry.Uvarint64())
-		} else {
-			from = to + int64(entry.Uvarint64())
-			to = from + int64(entry.Uvarint64())
-			ref += entry.Varint64()
-		}
-		if from <= maxt && mint <= to {
-			found = append(found, chunks.ChunkRef(ref))
-		}
-	}
-	return found, entry.Err()
+	return found, nil
 }
