@@ -37,6 +37,7 @@ type outOfOrder struct {
 	// written its blocks. No out-of-order sample may be appended during that time (see
 	// cutOutOfOrder).
 	cutPending atomic.Bool
+	compacted  atomic.Bool // whether the last out-of-order compaction since the opening has succeeded
 }
 
 // width returns the out-of-order window in milliseconds, or 0 if out-of-order ingestion is
@@ -93,6 +94,21 @@ func oooLogSize(dir string) (size int64, err error) {
 		size += max(n, -n)
 	}
 	return size, err
+}
+
+// oooHeadIsEmpty reports whether the out-of-order head has been compacted, and the log segment that was started then
+// is still empty.
+func (e *engine) oooHeadIsEmpty() bool {
+	if !e.ooo.compacted.Load() {
+		return false
+	}
+	files, err := logFiles(e.dir, wblName)
+	for _, size := range files {
+		if size != 0 {
+			return false
+		}
+	}
+	return err == nil && len(files) == 1
 }
 
 // oooLogIsLarge reports whether the write-behind log is so large that the out-of-order head must be

@@ -40,6 +40,9 @@ func (c throttledCompactor) Write(dest string, b promtsdb.BlockReader, mint, max
 		v.written.Store(false)
 		defer v.written.Store(true)
 	}
+	if head, ok := b.(*promtsdb.RangeHead); ok {
+		b = orderedHead{head, &c.engine.reads.order}
+	}
 	late := base != nil && base.Compaction.FromOutOfOrder()
 	ids, err := c.Compactor.Write(dest, throttledBlock{b, c.engine, !late && c.engine.owner.Load() != nil}, mint, maxt, base)
 	if late {
