@@ -182,7 +182,7 @@ func (r *run) measure(ctx context.Context, s step) error {
 // await repeats a check until it passes or the step times out. It prints the check's error once a minute.
 func (r *run) await(ctx context.Context, check func() error) error {
 	printed := time.Now()
-	return fleet.Await(ctx, r.scrapeInterval()/6, func() error {
+	return fleet.Await(ctx, r.scrapeInterval()/3, func() error {
 		err := check()
 		if err != nil && time.Since(printed) > time.Minute {
 			r.Say("waiting: %v", err)

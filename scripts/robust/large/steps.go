@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 )
@@ -172,10 +174,12 @@ func (r *run) countReplicas(ctx context.Context) error {
 	want := r.expect()
 	counts := make([]count, len(r.Fleet.Nodes))
 	for metric := range load.Names {
+		var reads errgroup.Group
 		for i, n := range r.Fleet.Nodes {
-			if err := want.compare(metric, replicaChunks(ctx, n, metric), &counts[i]); err != nil {
-				return err
-			}
+			reads.Go(func() error { return want.compare(metric, replicaChunks(ctx, n, metric), &counts[i]) })
+		}
+		if err := reads.Wait(); err != nil {
+			return err
 		}
 	}
 	for i, c := range counts {
