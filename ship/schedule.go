@@ -50,9 +50,9 @@ type attempt struct {
 	content string
 	// variants holds the IDs of the parts whose form differs from the form of id.
 	variants []ulid.ULID
-	// awaited is the member that should build the window, and since is when that member
-	// last reported progress.
-	awaited candidate
+	// awaited holds the last offer of each node that has been the first candidate, so that an offer which
+	// returns after a failed request does not count as progress. since is when an entry last changed.
+	awaited map[string]candidate
 	since   time.Time
 	// absent holds the members whose votes the last build lacked. The value is true if the member could
 	// not list or send its blocks, and false if it has yet to write them.
@@ -73,7 +73,7 @@ func (s *Shipper) updateWindows(state *sourceState) {
 		for ; n < len(rest) && rest[n].MinTime < w.MaxTime; n++ { // a block from before a change of the block duration may extend the window
 			w.MaxTime = max(w.MaxTime, floor(rest[n].MaxTime-1)+d)
 		}
-		a := cmp.Or(old[w], &attempt{})
+		a := cmp.Or(old[w], &attempt{awaited: map[string]candidate{}})
 		a.blocks, a.due = n, slices.ContainsFunc(rest[:n], func(b blockdir.Block) bool { return s.cfg.isDue(b, w.MaxTime) })
 		if state.windows == nil {
 			state.windows = map[Window]*attempt{}
@@ -161,8 +161,9 @@ func (s *Shipper) isBuilder(j *job, others []candidate) bool {
 			first = c
 		}
 	}
-	if first.node != j.awaited.node || first.window != j.awaited.window || first.progress != j.awaited.progress {
-		j.awaited, j.since = first, time.Now()
+	if last := j.awaited[first.node]; first.window != last.window || first.progress != last.progress {
+		j.awaited[first.node] = first
+		j.since = time.Now()
 	}
 	j.overdue = time.Since(j.since) >= s.cfg.builderTimeout()
 	if j.err != nil && time.Since(j.failedAt) < min(s.cfg.Every<<min(j.failures-1, 10), s.cfg.standBack()) {

@@ -2,6 +2,7 @@ package ship
 
 import (
 	"context"
+	"errors"
 	"path"
 	"sync"
 	"sync/atomic"
@@ -79,5 +80,26 @@ func TestNoNodeRepeatsALongBuildThatMakesProgress(t *testing.T) {
 		late.Wait()
 		require.EqualValues(t, 1, builders.Load())
 		c.requireOneCopy(t, 1, 1)
+	})
+}
+
+func TestAMissedOfferDoesNotExtendTheWaitForAHungBuilder(t *testing.T) {
+	withClusters(t, func(t *testing.T, c *cluster, mint int64) {
+		began := time.Now()
+		hung := c.builder(mint)
+		c.fault = func(call, node string) error {
+			if call == "offer" && node == hung.cfg.Node && time.Since(began)%(30*time.Minute) > 27*time.Minute {
+				return errors.New("timeout")
+			}
+			return nil
+		}
+		var waiting []int
+		hung.bucket.refuse = refuseBlocks(sync.OnceValue(func() error {
+			time.Sleep(2 * time.Hour)
+			waiting = c.pending(t)
+			return errors.New("timeout")
+		}))
+		c.run(t, 3*time.Hour)
+		require.Equal(t, make([]int, len(c.nodes)), waiting)
 	})
 }
