@@ -68,13 +68,17 @@ func (b *evictionBed) evictUnguarded() {
 func (b *evictionBed) restart(upgrade bool) {
 	closeDB(b.t, b.db)
 	if upgrade {
-		path := filepath.Join(b.db.cfg.ManifestDir, acme.String()+manifestSuffix)
-		content, err := os.ReadFile(path)
-		require.NoError(b.t, err)
-		require.NoError(b.t, os.WriteFile(path, []byte(strings.Replace(string(content), `"checked"`, `"unknown"`, 1)), 0o600))
+		b.downgradeManifest()
 	}
 	b.db = reopenDB(b.t, b.cfg)
 	require.Empty(b.t, b.db.Status(acme).Gaps)
+}
+
+func (b *evictionBed) downgradeManifest() {
+	path := filepath.Join(b.db.cfg.ManifestDir, acme.String()+manifestSuffix)
+	content, err := os.ReadFile(path)
+	require.NoError(b.t, err)
+	require.NoError(b.t, os.WriteFile(path, []byte(strings.Replace(string(content), `"checked"`, `"unknown"`, 1)), 0o600))
 }
 
 func (b *evictionBed) requireAll() {

@@ -94,7 +94,7 @@ func (v *inventory) replaceMissing(missing []string) error {
 // WAL segment affects all of them, because later segments and the WBL refer to its series records.
 func (v *inventory) declareLostLogs() error {
 	gap := Interval{Mint: v.Head.WBLSince, Maxt: v.t.d.cfg.Now().UnixMilli()}
-	if v.Lost.WAL {
+	if v.Lost.WAL || !v.Head.Checked { // restoreSkipped does not run on incomplete logs
 		gap.Mint = min(gap.Mint, v.Head.WALSince)
 	}
 	gap.Mint = max(gap.Mint, 0)

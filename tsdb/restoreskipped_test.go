@@ -1,7 +1,10 @@
 package tsdb
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
@@ -45,4 +48,25 @@ func TestSkippedSamplesBeforeTheNewestBlockAreRestored(t *testing.T) {
 	b.write(2000)
 	b.restart(true)
 	b.requireAll()
+}
+
+func TestAnOldWALWithoutItsWBLIsRecordedAsAGap(t *testing.T) {
+	b := newEvictionBed(t)
+	b.write(500)
+	b.cfg.Now = newClock(start.Add(time.Minute)).now
+	b.restart(false)
+	e := engineOf(t, b.db)
+	e.cutting.Lock()
+	err := e.cutOutOfOrder(t.Context())
+	e.cutting.Unlock()
+	require.NoError(t, err)
+	b.dropped.Store(new(func() { b.write(2000) }))
+	b.evictUnguarded()
+	closeDB(t, b.db)
+	b.downgradeManifest()
+	require.NoError(t, os.RemoveAll(filepath.Join(e.dir, wblName)))
+
+	gaps := reopenDB(t, b.cfg).Status(acme).Gaps
+	require.NotEmpty(t, gaps)
+	require.LessOrEqual(t, gaps[0].Mint, start.UnixMilli()+2000)
 }
