@@ -3,6 +3,9 @@ SHELL := /bin/bash
 GO ?= go
 # Use the Go version from go.mod, even if an older version is installed.
 export GOTOOLCHAIN := auto
+# All commands except the race detector use the settings of the released binary, so that they share compiled packages.
+export CGO_ENABLED := 0
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 BUILD := build
 RELEASE := $(shell cat cmd/muster/VERSION)
 # A development version also has the commit's time and hash, so that its packages sort in order.
@@ -17,7 +20,7 @@ help: ## show this list
 .PHONY: build
 build: ## build the binary into build/muster; TAGS=gcs adds Google Cloud Storage, as in the packages and images
 	@mkdir -p $(BUILD)
-	CGO_ENABLED=0 $(GO) build -trimpath -tags '$(TAGS)' -ldflags '$(LDFLAGS)' -o $(BUILD)/muster ./cmd/muster
+	$(GO) build -tags '$(TAGS)' -ldflags '$(LDFLAGS)' -o $(BUILD)/muster ./cmd/muster
 
 ARCHITECTURES := amd64 arm64
 # Files in packages and images get the time of the commit, so that builds are reproducible.
@@ -25,7 +28,7 @@ EPOCH = SOURCE_DATE_EPOCH=$${SOURCE_DATE_EPOCH:-$$(git log -1 --format=%ct 2>/de
 
 .PHONY: $(ARCHITECTURES:%=linux-%)
 $(ARCHITECTURES:%=linux-%): linux-%:
-	CGO_ENABLED=0 GOOS=linux GOARCH=$* $(GO) build -trimpath -tags gcs -ldflags '$(LDFLAGS)' -o $(BUILD)/$@/muster ./cmd/muster
+	GOOS=linux GOARCH=$* $(GO) build -tags gcs -ldflags '$(LDFLAGS)' -o $(BUILD)/$@/muster ./cmd/muster
 
 .PHONY: packages
 packages: $(ARCHITECTURES:%=linux-%) ## build deb, rpm and tar.gz for amd64 and arm64, with checksums, in build/packages
@@ -51,19 +54,32 @@ test-short: ## run the unit tests
 test: ## also run cluster tests on a virtual clock and a smoke test of the binary; needs only Go
 	$(GO) test -timeout 30m ./...
 
+# These packages start no goroutines, or only drive other processes. The race detector still covers the former
+# in the cluster tests.
+WITHOUT_RACE := ./scripts/upgrade/... ./scripts/robust/... ./scripts/packages ./scripts/bench ./scripts/reference ./scripts/repocheck \
+	./ring/... ./cluster/state ./cluster/health ./cluster/coverage
+WITH_RACE = $(filter-out $(shell $(GO) list -tags integration $(WITHOUT_RACE)),$(shell $(GO) list -tags integration ./...))
+INTEGRATION = PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(GO) test -vet=off -tags integration -timeout 60m
+
 .PHONY: test-all
 test-all: build ## also use the race detector, and test real senders, the console, packages, containers and old releases; installs its dependencies
 	@[ "$$(id -u)" = 0 ] && command -v dpkg >/dev/null || echo "packages, containers and examples for new machines cannot be tested: that needs root and dpkg" >&2
 	@scripts/toolchain.sh
 	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium minio
 	@scripts/packages/machine.sh $(BUILD)/machine
-	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster GORACE=atexit_sleep_ms=0 $(GO) test -vet=off -race -tags integration -timeout 60m ./...
+	$(INTEGRATION) $(WITHOUT_RACE)
+	@echo "the other packages, with the race detector:"
+	@CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(INTEGRATION) -race $(WITH_RACE)
 	$(GO) test -vet=off -tags gcs -run Provider ./ship/bucket
 
 .PHONY: life
 life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"
 	$(GO) test -vet=off -c -o $(BUILD)/life ./scripts/life
 	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
+
+.PHONY: mutations
+mutations: ## compile one deliberate bug at a time, and check that the simulations find it
+	$(GO) test -vet=off -tags integration -timeout 60m -run 'Sabotage|ModelNeeds' ./scripts/life -mutations
 
 .PHONY: check
 check: format vet lint vulnerabilities generated breaking ## check formatting, vet, lint, known vulnerabilities, generated files, wire compatibility, import rules and size limits
@@ -76,7 +92,7 @@ format: ## fail if a file is not formatted
 .PHONY: vet
 vet: ## run go vet for Linux and macOS
 	GOOS=linux $(GO) vet -tags integration ./...
-	GOOS=darwin GOARCH=arm64 $(GO) vet ./cmd/muster/...
+	GOOS=darwin GOARCH=arm64 $(GO) vet -gcflags='all=-N -l -dwarf=false' ./cmd/muster/...
 
 .PHONY: lint
 lint: ## run the pinned golangci-lint
@@ -113,13 +129,13 @@ libraries: ## bundle the console's JavaScript libraries after a change in script
 
 .PHONY: poison
 poison: ## test the write path in a build that overwrites buffers when they return to a pool
-	$(GO) test -race -tags poison -timeout 10m ./ingest/...
+	CGO_ENABLED=1 $(GO) test -race -tags poison -timeout 10m ./ingest/...
 
 BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SERIES),--series $(SERIES)) $(if $(TIMES),--times $(TIMES)) $(BENCH)
 
 .PHONY: bench
 bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, scaling, reads or dashboard; ONLY=bursts compares with BASELINE; NODES=1,3 SERIES=1000000 TIMES=3 BASELINE=path/to/older/muster
-	CGO_ENABLED=0 $(GO) build -trimpath -o $(BUILD)/bench ./scripts/bench
+	$(GO) build -o $(BUILD)/bench ./scripts/bench
 ifeq ($(ONLY),bursts)
 	$(BUILD)/bench --bursts $(or $(LOAD),large) --nodes 3 --times 10 --rounds 100 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
 endif

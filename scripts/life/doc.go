@@ -87,7 +87,7 @@
 // With LIFE=-production, three days take 19 CPU-minutes, and the heap check excludes ended epochs,
 // because one move of 4,096 slots adds 5 % to the heap.
 //
-// In make test-all, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
+// In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
 // dropped blocks, early compaction and the check of the gateway's blocks in turn, and expects the
 // matching check to fail.
 // TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks.

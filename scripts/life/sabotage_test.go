@@ -4,6 +4,7 @@ package life
 
 import (
 	"encoding/json"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 )
+
+var mutations = flag.Bool("mutations", false, "compile and run each mutation, instead of only checking that it applies")
 
 // TestSabotageIsCaught compiles muster with one deliberate bug at a time, and expects a short run
 // of TestLife to fail in the check that is meant to find that bug.
@@ -85,6 +88,9 @@ func testWithBug(t *testing.T, file, correct, broken string, args ...string) ([]
 	source, err := os.ReadFile(original)
 	require.NoError(t, err)
 	require.Contains(t, string(source), correct, "the code has changed: choose another place for this bug")
+	if !*mutations {
+		t.Skip("runs in make mutations")
+	}
 
 	replaced, overlay := filepath.Join(t.TempDir(), "broken.go"), filepath.Join(t.TempDir(), "overlay.json")
 	replacements, err := json.Marshal(map[string]map[string]string{"Replace": {original: replaced}})

@@ -23,11 +23,15 @@ type Release struct{ Name, Binary string }
 // Released builds each release's binary under dir, from the Git history at repo. If MUSTER_RELEASED
 // is set, it returns only the binary at that path.
 func Released(ctx context.Context, repo, dir string) ([]Release, error) {
+	return buildReleases(ctx, repo, dir, releases)
+}
+
+func buildReleases(ctx context.Context, repo, dir string, names []string) ([]Release, error) {
 	if b := os.Getenv("MUSTER_RELEASED"); b != "" {
 		return []Release{{Name: filepath.Base(b), Binary: b}}, nil
 	}
-	all := make([]Release, 0, len(releases))
-	for _, name := range releases {
+	all := make([]Release, 0, len(names))
+	for _, name := range names {
 		if exec.CommandContext(ctx, "git", "-C", repo, "cat-file", "-e", name+"^{tree}").Run() != nil {
 			return nil, ErrNoRelease
 		}

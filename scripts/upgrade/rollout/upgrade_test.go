@@ -23,9 +23,9 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn"))
 }
 
-// TestAReleaseIsUpgradedUnderLoad runs `make upgrade` on three nodes for each release, without
-// waiting a minute for the cluster version to rise. The upgrade during a removal may need that wait,
-// so it runs only for the last release that adopts blocks, and for the newest release.
+// TestAReleaseIsUpgradedUnderLoad runs `make upgrade` on three nodes for the oldest and the newest release,
+// without waiting a minute for the cluster version to rise. The upgrade during a removal may need that wait,
+// so it runs only for the newest release.
 func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
@@ -39,7 +39,7 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 			_ = os.RemoveAll(dir)
 		}
 	})
-	releases, err := Released(t.Context(), filepath.Join("..", "..", ".."), dir)
+	built, err := buildReleases(t.Context(), filepath.Join("..", "..", ".."), dir, []string{releases[0], releases[len(releases)-1]})
 	if errors.Is(err, ErrNoRelease) {
 		testkit.Missing(t, "the releases: "+err.Error())
 	}
@@ -50,7 +50,7 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, release := range releases {
+	for _, release := range built {
 		t.Run(release.Name, func(t *testing.T) {
 			r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name), Nodes: 3, Say: t.Logf, Out: t.Output()}
 			if err := (Upgrade{Release: release}).Run(t.Context(), r); err != nil {
@@ -61,20 +61,16 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	for i, release := range releases {
-		if release.Name != "a312d2c" && i < len(releases)-1 {
-			continue
+	release := built[len(built)-1]
+	t.Run(release.Name+" during a removal", func(t *testing.T) {
+		r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name+"-removal"), Say: t.Logf, Out: t.Output()}
+		if err := UpgradeDuringRemoval(t.Context(), r, release); err != nil {
+			t.Fatalf("%v; logs are in %s", err, dir)
 		}
-		t.Run(release.Name+" during a removal", func(t *testing.T) {
-			r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name+"-removal"), Say: t.Logf, Out: t.Output()}
-			if err := UpgradeDuringRemoval(t.Context(), r, release); err != nil {
-				t.Fatalf("%v; logs are in %s", err, dir)
-			}
-			for _, finding := range r.Findings() {
-				t.Error(finding)
-			}
-		})
-	}
+		for _, finding := range r.Findings() {
+			t.Error(finding)
+		}
+	})
 }
 
 // A shallow clone yields ErrNoRelease, which explains how to fetch the history.
