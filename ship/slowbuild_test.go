@@ -86,19 +86,24 @@ func TestNoNodeRepeatsALongBuildThatMakesProgress(t *testing.T) {
 func TestAMissedOfferDoesNotExtendTheWaitForAHungBuilder(t *testing.T) {
 	withClusters(t, func(t *testing.T, c *cluster, mint int64) {
 		began := time.Now()
-		hung := c.builder(mint)
+		var hung atomic.Value // the name of the first builder
 		c.fault = func(call, node string) error {
-			if call == "offer" && node == hung.cfg.Node && time.Since(began)%(30*time.Minute) > 27*time.Minute {
+			if call == "offer" && node == hung.Load() && time.Since(began)%(30*time.Minute) > 27*time.Minute {
 				return errors.New("timeout")
 			}
 			return nil
 		}
 		var waiting []int
-		hung.bucket.refuse = refuseBlocks(sync.OnceValue(func() error {
-			time.Sleep(2 * time.Hour)
-			waiting = c.pending(t)
-			return errors.New("timeout")
-		}))
+		for _, n := range c.nodes {
+			n.bucket.refuse = refuseBlocks(func() error {
+				if !hung.CompareAndSwap(nil, n.cfg.Node) {
+					return nil
+				}
+				time.Sleep(2 * time.Hour)
+				waiting = c.pending(t)
+				return errors.New("timeout")
+			})
+		}
 		c.run(t, 3*time.Hour)
 		require.Equal(t, make([]int, len(c.nodes)), waiting)
 	})
