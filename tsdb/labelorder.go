@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -129,7 +130,10 @@ func (r *ranks) sort(refs []storage.SeriesRef) []storage.SeriesRef {
 // update recomputes the ranks of the current head series, unless another goroutine has already
 // replaced the outdated ranks.
 func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
-	o.updating.Lock()
+	for !o.updating.TryLock() { // the other goroutine's sorting counts as progress
+		ix.step()
+		time.Sleep(time.Millisecond)
+	}
 	defer o.updating.Unlock()
 	old := o.ranks.Load()
 	if old != outdated {

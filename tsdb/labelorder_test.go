@@ -56,3 +56,14 @@ func TestTheRememberedOrderIsThatOfTheLabels(t *testing.T) {
 		require.Len(t, order.ranks.Load().refs, int(head.NumSeries()), "it remembers all series, and none that was dropped")
 	}
 }
+
+func TestAQueryReportsProgressWhileACompactionSorts(t *testing.T) {
+	var order labelOrder
+	sorted := &ranks{}
+	order.updating.Lock()
+	finishSorting := func() {
+		order.ranks.Store(sorted)
+		order.updating.Unlock()
+	}
+	require.Same(t, sorted, order.update(orderedIndex{step: finishSorting}, nil))
+}
