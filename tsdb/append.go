@@ -394,8 +394,7 @@ func (e *engine) appendAbsent(ctx context.Context, absent []deferredSample, out 
 	if len(absent) == 0 {
 		return nil
 	}
-	oldest, _ := timeRange(absent)
-	if err := e.allowOOO(oldest); err != nil {
+	if err := e.allowOOO(timeRange(absent)); err != nil {
 		failAll(absent, out)
 		return err
 	}

@@ -126,8 +126,8 @@ func endOf(window int64, d time.Duration) int64 { return (window+1)*d.Millisecon
 // compacts the out-of-order head. The caller holds the cutting mutex.
 func (e *engine) cutDue(ctx context.Context, due int64) (windows int, err error) {
 	windows, err = e.cutWindows(ctx, endOf(due, e.cfg.BlockDuration), false)
-	if err == nil && !e.oooHeadIsEmpty() { // the TSDB would sort all series, while late samples wait
-		err = e.cutOutOfOrder(ctx)
+	if err == nil {
+		err = e.cutOutOfOrderUnlessEmpty(ctx)
 	}
 	if err != nil {
 		e.backOffCuts()

@@ -228,7 +228,9 @@ func TestTheFirstLateSampleListsTheWBL(t *testing.T) {
 	d = d.clone(t)
 	closeDB(t, db)
 	d.remove(t, "wbl", 0)
-	require.Equal(t, 1, d.requireLossesInGaps(t, reopenDB(t, d.config())))
+	db = reopenDB(t, d.config())
+	require.Len(t, db.Status(acme).Gaps, 1)
+	require.Zero(t, d.requireLossesInGaps(t, db), "the WAL still has the late sample")
 }
 
 // idleDataDir returns a running node whose tenant is closed, with three blocks.

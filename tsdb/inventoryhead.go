@@ -94,7 +94,7 @@ func (v *inventory) replaceMissing(missing []string) error {
 // WAL segment affects all of them, because later segments and the WBL refer to its series records.
 func (v *inventory) declareLostLogs() error {
 	gap := Interval{Mint: v.Head.WBLSince, Maxt: v.t.d.cfg.Now().UnixMilli()}
-	if v.Lost.WAL || !v.Head.Checked { // restoreSkipped does not run on incomplete logs
+	if v.Lost.WAL {
 		gap.Mint = min(gap.Mint, v.Head.WALSince)
 	}
 	gap.Mint = max(gap.Mint, 0)
@@ -142,9 +142,10 @@ func (v *inventory) beforeOpen() (lostLogs bool, err error) {
 	if err := v.replaceMissing(missing); err != nil {
 		return false, err
 	}
-	if v.Lost.Chunks {
+	if v.Lost.Chunks || v.Head != nil && !v.Head.Checked {
 		// With only some chunk files left, WAL replay would skip all samples that precede the
-		// newest remaining chunk of their series.
+		// newest remaining chunk of their series. For unchecked logs, the files would make
+		// restoreSkipped overlook samples that a replay after a crash skips.
 		err = durable.RemoveDir(filepath.Join(v.t.dir, chunksName))
 	}
 	return v.Lost.Logs(), err

@@ -55,19 +55,20 @@ func (o *outOfOrder) rejects() bool { return o.cutPending.Load() || o.cutRuns() 
 // cutRuns reports whether the out-of-order head is being compacted.
 func (o *outOfOrder) cutRuns() bool { return o.cutDone != nil && !isClosed(o.cutDone) }
 
-// allowOOO widens the out-of-order window to include the given timestamp, until the TSDB is closed.
+// allowOOO widens the out-of-order window to include the given time range, until the TSDB is closed.
 // The node that received the write has already checked the samples' age, so the window extends back
 // to any sample, even if the tenant's newest sample is far in the future.
 //
 // The write-behind log (WBL) is opened for the first sample that needs it. Most tenants never need
 // it, and it costs an idle tenant 115 KiB. The caller holds the writing lock, no appender is open,
 // and no out-of-order compaction is running.
-func (e *engine) allowOOO(oldest int64) error {
+func (e *engine) allowOOO(oldest, newest int64) error {
 	if e.ooo.cutPending.Load() {
 		return errOOOCutFailed
 	}
 	ms := e.ooo.window
-	if newest := e.db.Head().MaxTime(); newest > oldest && newest-oldest > ms {
+	newest = max(newest, e.db.Head().MaxTime()) // appending the newest sample may move the window
+	if newest > oldest && newest-oldest > ms {
 		ms = newest - oldest + oooWindowStep
 	}
 	if e.ooo.open.Load() && ms == e.ooo.window {
@@ -96,13 +97,27 @@ func oooLogSize(dir string) (size int64, err error) {
 	return size, err
 }
 
-// oooHeadIsEmpty reports whether the out-of-order head has been compacted, and the log segment that was started then
+// cutOutOfOrderUnlessEmpty avoids the compaction of an empty out-of-order head, in which the TSDB sorts all series
+// while late samples wait.
+func (e *engine) cutOutOfOrderUnlessEmpty(ctx context.Context) error {
+	now := e.cfg.Now().UnixMilli()
+	t := e.owner.Load()
+	if t == nil || !e.ooo.isEmpty(e.dir) {
+		return e.cutOutOfOrder(ctx)
+	}
+	return t.files.changeHead(func(h *manifest.Head) error {
+		h.WBLSince = now
+		return nil
+	})
+}
+
+// isEmpty reports whether the out-of-order head has been compacted, and the log segment that was started then
 // is still empty.
-func (e *engine) oooHeadIsEmpty() bool {
-	if !e.ooo.compacted.Load() {
+func (o *outOfOrder) isEmpty(dir string) bool {
+	if !o.compacted.Load() {
 		return false
 	}
-	files, err := logFiles(e.dir, wblName)
+	files, err := logFiles(dir, wblName)
 	for _, size := range files {
 		if size != 0 {
 			return false

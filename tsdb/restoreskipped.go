@@ -12,11 +12,12 @@ import (
 // restoreBatch is the number of logged samples that are compared with the TSDB at a time.
 const restoreBatch = 1 << 15
 
-// logsUnchecked reports whether a release up to 0.5.0 may have written the head's logs.
+// logsUnchecked reports whether a release up to 0.5.0 may have written the head's logs. The loss of the WBL
+// removes the manifest's entry for the head, so the WAL is then checked in any case.
 func (v *inventory) logsUnchecked() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.Head != nil && !v.Head.Checked
+	return v.Head != nil && !v.Head.Checked || v.Lost.WBL && !v.Lost.WAL
 }
 
 // restoreSkipped appends the logged samples that the replay has skipped (see package walcheck). If there are any,
@@ -47,11 +48,10 @@ func restoreSkipped(ctx context.Context, e *engine) error {
 	if err != nil {
 		return fmt.Errorf("check the WAL of an earlier release: %w", err)
 	}
-	if r.restored == 0 {
-		return nil
+	if r.restored > 0 {
+		e.cfg.Log.Warn("restored samples that WAL replay had skipped", "tenant", e.key.Tenant, "samples", r.restored)
 	}
-	e.cfg.Log.Warn("restored samples that WAL replay had skipped", "tenant", e.key.Tenant, "samples", r.restored)
-	return syncLogs(e.dir, map[string]int{}, e.cfg.fsync)
+	return syncLogs(e.dir, map[string]int{}, e.cfg.fsync) // an interrupted attempt may have appended the samples
 }
 
 // restoration is the progress of restoreSkipped.

@@ -50,7 +50,7 @@ func TestSkippedSamplesBeforeTheNewestBlockAreRestored(t *testing.T) {
 	b.requireAll()
 }
 
-func TestAnOldWALWithoutItsWBLIsRecordedAsAGap(t *testing.T) {
+func TestAnOldWALWithoutItsWBLIsRestored(t *testing.T) {
 	b := newEvictionBed(t)
 	b.write(500)
 	b.cfg.Now = newClock(start.Add(time.Minute)).now
@@ -66,7 +66,6 @@ func TestAnOldWALWithoutItsWBLIsRecordedAsAGap(t *testing.T) {
 	b.downgradeManifest()
 	require.NoError(t, os.RemoveAll(filepath.Join(e.dir, wblName)))
 
-	gaps := reopenDB(t, b.cfg).Status(acme).Gaps
-	require.NotEmpty(t, gaps)
-	require.LessOrEqual(t, gaps[0].Mint, start.UnixMilli()+2000)
+	b.db = reopenDB(t, b.cfg)
+	b.requireAll()
 }
