@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
@@ -40,11 +41,21 @@ func childMain() {
 		n := c.nodes[0]
 		n.bucket.Bucket = steppingBucket{n.bucket.Bucket, reach}
 		n.cfg.Confirm = func(context.Context, Source) error { reach("confirm"); return nil }
-		n.cfg.Now = tomorrow
+		n.cfg.Now = anotherDayOfThisMonth
 		_, err = n.scanAll(context.Background(), false)
 	}
 	fmt.Fprintln(os.Stderr, "not killed:", err)
 	os.Exit(1)
+}
+
+// anotherDayOfThisMonth is a time at which all new blocks are due. A time in another month would add the upload
+// of a second record to the steps.
+func anotherDayOfThisMonth() time.Time {
+	now := time.Now().UTC()
+	if now.Day() < 28 {
+		return now.AddDate(0, 0, 1)
+	}
+	return now.AddDate(0, 0, -1)
 }
 
 // steppingBucket reports a step in the middle and at the end of each upload. The first upload is the
