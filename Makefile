@@ -52,13 +52,14 @@ test-short: ## run the unit tests
 
 .PHONY: test
 test: ## also run cluster tests on a virtual clock and a smoke test of the binary; needs only Go
-	$(GO) test -timeout 30m ./...
+	$(GO) test -vet=off -timeout 30m ./...
 
 # These packages start no goroutines, or only drive other processes. The race detector still covers the former
 # in the cluster tests.
 WITHOUT_RACE := ./scripts/upgrade/... ./scripts/robust/... ./scripts/packages ./scripts/bench ./scripts/reference ./scripts/repocheck \
 	./ring/... ./cluster/state ./cluster/health ./cluster/coverage
-WITH_RACE = $(filter-out $(shell $(GO) list -tags integration $(WITHOUT_RACE)),$(shell $(GO) list -tags integration ./...))
+# The longest package starts first. `make life-race` covers scripts/life.
+WITH_RACE = ./cmd/muster/e2e $(filter-out %/e2e %/scripts/life $(shell $(GO) list -tags integration $(WITHOUT_RACE)),$(shell $(GO) list -tags integration ./...))
 INTEGRATION = PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(GO) test -vet=off -tags integration -timeout 60m
 
 .PHONY: test-all
@@ -77,9 +78,13 @@ life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=
 	$(GO) test -vet=off -c -o $(BUILD)/life ./scripts/life
 	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
 
+.PHONY: life-race
+life-race: ## run the short simulations of make test with the race detector
+	CGO_ENABLED=1 $(GO) test -vet=off -race -timeout 60m ./scripts/life
+
 .PHONY: mutations
 mutations: ## compile one deliberate bug at a time, and check that the simulations find it
-	$(GO) test -vet=off -tags integration -timeout 60m -run 'Sabotage|ModelNeeds' ./scripts/life -mutations
+	$(GO) test -vet=off -timeout 60m -run 'Sabotage|ModelNeeds' ./scripts/life -mutations
 
 .PHONY: check
 check: format vet lint vulnerabilities generated breaking ## check formatting, vet, lint, known vulnerabilities, generated files, wire compatibility, import rules and size limits

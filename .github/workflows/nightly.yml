@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [robust, life, mutations, fuzz, compliance, upgrade]
+        target: [robust, life, life-race, mutations, fuzz, compliance, upgrade]
     steps:
       - uses: actions/checkout@v4
         with:
