@@ -266,7 +266,7 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 	defer t.erasure.adding.RUnlock()
 	kept := meta.Stats.NumSamples > 0
 	if err == nil && kept {
-		kept, err = eraseAdded(t, dir, meta)
+		kept, err = t.eraseAdded(dir, meta)
 	}
 	if err == nil && kept {
 		err = t.archive.fetched.addBlock(dir, spanOf(meta), d.cfg.oldestInHead())

@@ -193,19 +193,17 @@ func (c checkedChunks) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.
 	return chunk, samples, err
 }
 
-// openBlockOf returns the function with which an engine's TSDB queries its blocks. That function
-// skips quarantined blocks, which the TSDB keeps open until it is closed.
-func openBlockOf(e *engine) func(*promtsdb.Block, int64, int64) (storage.ChunkQuerier, error) {
-	return func(b *promtsdb.Block, mint, maxt int64) (storage.ChunkQuerier, error) {
-		owner := e.owner.Load()
-		switch {
-		case owner == nil:
-			q, err := promtsdb.NewBlockChunkQuerier(b, mint, maxt)
-			return plainQuerier{q, b}, err
-		case owner.isDamaged(b.Meta().ULID):
-			return storage.NoopChunkedQuerier(), nil
-		default:
-			return e.cfg.Blocks.queryBlock(b, mint, maxt, owner)
-		}
+// openBlock is the function with which the TSDB queries its blocks. It skips quarantined blocks, which
+// the TSDB keeps open until it is closed.
+func (e *engine) openBlock(b *promtsdb.Block, mint, maxt int64) (storage.ChunkQuerier, error) {
+	owner := e.owner.Load()
+	switch {
+	case owner == nil:
+		q, err := promtsdb.NewBlockChunkQuerier(b, mint, maxt)
+		return plainQuerier{q, b}, err
+	case owner.isDamaged(b.Meta().ULID):
+		return storage.NoopChunkedQuerier(), nil
+	default:
+		return e.cfg.Blocks.queryBlock(b, mint, maxt, owner)
 	}
 }

@@ -23,7 +23,7 @@ type blockSearch struct {
 
 // searchBlocks calls visit for each group of samples and each block that has chunks of the group's series in its
 // time range. It may repeat a call. The caller holds the writing lock.
-func searchBlocks(ctx context.Context, e *engine, groups [][]deferredSample, visit func(group int, it chunkenc.Iterator) error) (err error) {
+func (e *engine) searchBlocks(ctx context.Context, groups [][]deferredSample, visit func(group int, it chunkenc.Iterator) error) (err error) {
 	if len(groups) == 0 {
 		return nil
 	}

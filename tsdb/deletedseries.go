@@ -14,7 +14,7 @@ import (
 )
 
 // endedSeries returns the label hashes of the head series whose newest sample is deleted. They are not active.
-func endedSeries(ctx context.Context, e *engine, set deleted.Set) (map[uint64]bool, error) {
+func (e *engine) endedSeries(ctx context.Context, set deleted.Set) (map[uint64]bool, error) {
 	ended, head := map[uint64]bool{}, e.db.Head()
 	mint := min(head.MinTime(), head.MinOOOTime())
 	if set = set.Overlapping(mint, math.MaxInt64); len(set) == 0 {

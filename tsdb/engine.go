@@ -167,7 +167,7 @@ func (e *engine) openDB(windowed bool) error {
 	o.BlocksToDelete = e.blocksWritten
 	o.BlockChunkQuerierFunc = e.reads.openPart
 	o.PostingsDecoderFactory = keepRaw
-	e.reads.openBlock = openBlockOf(e)
+	e.reads.openBlock = e.openBlock
 	o.MaxExemplars = e.exemplars.size
 	e.counter = newSeriesCounter(e.cfg, e.key.Tenant)
 	o.SeriesLifecycleCallback = evictionCallback{stoppedCounter{e.counter, e.loss.done}, e}

@@ -203,7 +203,7 @@ func firstFailure(a, b error) error {
 func (j *Erasure) checkHead(ctx context.Context) (err error) {
 	t := j.t
 	if e := t.peek(); e != nil {
-		err = awaitAppend(ctx, e)
+		err = e.awaitAppend(ctx)
 		t.release(e)
 	} else if !t.isIdle() && !t.empty() {
 		err = WaitOpen
@@ -266,7 +266,7 @@ func (j *Erasure) clearEmptyHead() error {
 // clearHeadFiles removes the head files of a closed TSDB whose samples are all in blocks, and archives these
 // blocks. The manifest no longer lists the head. The order keeps the files valid after a crash: chunks and the WBL
 // refer to series in the WAL, and the newest block keeps a replay from repeating the WAL's samples.
-func clearHeadFiles(t *tenant) error {
+func (t *tenant) clearHeadFiles() error {
 	t.erasure.clearHead.Store(false)
 	for _, name := range []string{chunksName, wblName} {
 		if err := errors.Join(durable.RemoveDir(filepath.Join(t.dir, name)), durable.Sync(t.dir)); err != nil {

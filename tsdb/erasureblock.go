@@ -155,7 +155,7 @@ func (j *Erasure) releaseBlock(id ulid.ULID) error {
 
 // eraseAdded removes final deletions from the unfinished block in dir, because its source may not have known them.
 // It reports whether the block still has samples.
-func eraseAdded(t *tenant, dir string, meta promtsdb.BlockMeta) (kept bool, err error) {
+func (t *tenant) eraseAdded(dir string, meta promtsdb.BlockMeta) (kept bool, err error) {
 	set := t.d.cfg.Deletions(t.key).Final().Overlapping(meta.MinTime, meta.MaxTime-1)
 	if len(set) == 0 {
 		return true, nil

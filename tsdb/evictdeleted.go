@@ -39,7 +39,7 @@ func (r Relief) EvictDeleted(ctx context.Context, key Key) (err error) {
 			last.ids = append(last.ids, r.ID)
 		}
 		last.again.Store(false)
-		if err = evictEnded(ctx, e, set); err != nil {
+		if err = e.evictEnded(ctx, set); err != nil {
 			last.again.Store(true)
 			err = fmt.Errorf("evict deleted series of %s: %w", key, err)
 		}
@@ -49,13 +49,13 @@ func (r Relief) EvictDeleted(ctx context.Context, key Key) (err error) {
 
 // evictEnded frees the series limit first, because writing blocks takes longer and needs disk space. The caller
 // holds the cutting mutex.
-func evictEnded(ctx context.Context, e *engine, set deleted.Set) error {
-	if err := awaitAppend(ctx, e); err != nil {
+func (e *engine) evictEnded(ctx context.Context, set deleted.Set) error {
+	if err := e.awaitAppend(ctx); err != nil {
 		return err
 	}
 	var sel selection
 	err := e.run(func() error {
-		ended, err := endedSeries(ctx, e, set)
+		ended, err := e.endedSeries(ctx, set)
 		if len(ended) > 0 {
 			sel, err = selectSeries(ctx, e.db.Head(), func(hash uint64) bool { return ended[hash] })
 		}
@@ -76,7 +76,7 @@ func evictEnded(ctx context.Context, e *engine, set deleted.Set) error {
 }
 
 // awaitAppend waits for a running append, which may not know the newest deletions. It fails if the WAL is unusable.
-func awaitAppend(ctx context.Context, e *engine) error {
+func (e *engine) awaitAppend(ctx context.Context) error {
 	if err := e.lockWriting(ctx); err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ const evictionBatch = 4096
 var errEvicted = errors.New("the series has been evicted")
 
 // beginEviction starts an eviction without series. The caller holds the cutting mutex, and must call end.
-func beginEviction(ctx context.Context, e *engine) (v *eviction, end func()) {
+func (e *engine) beginEviction(ctx context.Context) (v *eviction, end func()) {
 	v = &eviction{head: e.db.Head(), series: map[uint64]storage.SeriesRef{}, pins: e.db.AppenderV2(ctx), logged: make(chan struct{})}
 	e.eviction.Store(v)
 	return v, func() {

@@ -192,7 +192,7 @@ const (
 // equally long time. TestAnEvictionEndsWhileQueriesRun covers this.
 func (e *engine) compactSelected(sel selection) error {
 	ctx := context.Background()
-	v, end := beginEviction(ctx, e)
+	v, end := e.beginEviction(ctx)
 	defer end()
 	refs, err := v.add(ctx, e, sel)
 	if err != nil {

@@ -65,7 +65,7 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 		err = t.d.cfg.archiveClosed(t.key, t.dir, t.archive)
 	}
 	if err == nil && clearHead {
-		err = clearHeadFiles(t)
+		err = t.clearHeadFiles()
 	}
 	if err == nil {
 		left, err = t.removeExpired(expired)

@@ -177,7 +177,7 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 		return nil, err
 	}
 	if t.files.logsUnchecked() {
-		err := e.recoverWrite(func() error { return restoreSkipped(d.ctx, e) })
+		err := e.recoverWrite(func() error { return e.restoreSkipped(d.ctx) })
 		if errors.Is(err, ErrGivenUp) {
 			return nil, err
 		} else if err != nil {
@@ -197,12 +197,12 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 		}
 		t.mu.Unlock()
 	}
-	if err := readmit(d.ctx, e); err != nil {
+	if err := e.readmit(d.ctx); err != nil {
 		return nil, errors.Join(err, e.close())
 	}
 	t.syncFailed.Store(false)
 	d.cfg.Log.Info("tenant opened", "tenant", s.Tenant, "incarnation", s.Incarnation,
-		"series", e.db.Head().NumSeries(), "blocks", blockCount(e), "took", time.Since(began))
+		"series", e.db.Head().NumSeries(), "blocks", e.blockCount(), "took", time.Since(began))
 	return e, nil
 }
 

@@ -23,15 +23,15 @@ func (d *DB) ChunkQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, erro
 	if _, err := d.find(key); err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	}
-	return querierWithout(d, d.cfg.Deletions(key), key, mint, maxt)
+	return d.querierWithout(d.cfg.Deletions(key), key, mint, maxt)
 }
 
 // RepairQuerier is like ChunkQuerier, but also reads deleted tenants and series that can still be restored.
 func (d *DB) RepairQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
-	return querierWithout(d, d.cfg.Deletions(key).Final(), key, mint, maxt)
+	return d.querierWithout(d.cfg.Deletions(key).Final(), key, mint, maxt)
 }
 
-func querierWithout(d *DB, hidden deleted.Set, key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+func (d *DB) querierWithout(hidden deleted.Set, key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	t, err := d.findAny(key)
 	if err != nil {
 		return nil, fmt.Errorf("query: %w", err)

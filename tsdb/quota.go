@@ -248,11 +248,11 @@ func (u Usage) Admit(ctx context.Context, key Key, series [][]byte) error {
 		return fmt.Errorf("admit series of %s: %w", key, err)
 	}
 	defer t.unlockEngine(e)
-	return admit(ctx, e, series)
+	return e.admit(ctx, series)
 }
 
 // limitedSeries returns the labels of all head series if the tenant has a series limit.
-func limitedSeries(ctx context.Context, e *engine) (series [][]byte, err error) {
+func (e *engine) limitedSeries(ctx context.Context) (series [][]byte, err error) {
 	if e.cfg.Quota(e.key).Series <= 0 {
 		return nil, nil
 	}
@@ -278,7 +278,7 @@ func limitedSeries(ctx context.Context, e *engine) (series [][]byte, err error) 
 
 // readmit gives the series of a salvaged head their place in the series limit again. It does nothing
 // while the logs are incomplete, because it would reuse the references of lost series.
-func readmit(ctx context.Context, e *engine) error {
+func (e *engine) readmit(ctx context.Context) error {
 	if e.torn {
 		return nil
 	}
@@ -286,12 +286,12 @@ func readmit(ctx context.Context, e *engine) error {
 	if err != nil {
 		e.cfg.Log.Warn("failed to read salvaged series, the series limit treats them as new", "tenant", e.key.Tenant, "err", err)
 	}
-	return admit(ctx, e, series)
+	return e.admit(ctx, series)
 }
 
 // admit creates head series without samples, regardless of the series limit. They count towards the
 // limit, and their samples are accepted. No append may run concurrently.
-func admit(ctx context.Context, e *engine, series [][]byte) error {
+func (e *engine) admit(ctx context.Context, series [][]byte) error {
 	head := e.db.Head()
 	from, ok := head.AppendableMinValidTime()
 	if !ok || len(series) == 0 { // the first real sample must set the time of a new head

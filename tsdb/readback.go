@@ -23,7 +23,7 @@ func (e *engine) readBack(ctx context.Context, refused []deferredSample, repeat 
 		e.cfg.headRead()
 	}
 	if err == nil {
-		err = searchBlocks(ctx, e, missing, func(k int, it chunkenc.Iterator) error { return r.compare(missing[k], it) })
+		err = e.searchBlocks(ctx, missing, func(k int, it chunkenc.Iterator) error { return r.compare(missing[k], it) })
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read back: %w", err)

@@ -44,10 +44,11 @@ func (d *DB) ReadSeries(ctx context.Context, key Key, series [][]byte, mint, max
 	}
 	// List the blocks after reading the head, so that samples that a compaction truncates from the
 	// head are already in a listed block.
-	err = searchBlocks(ctx, e, spans, func(k int, it chunkenc.Iterator) error {
+	err = e.searchBlocks(ctx, spans, func(k int, it chunkenc.Iterator) error {
 		visit(k, it)
 		return nil
 	})
+
 	if err != nil {
 		return fmt.Errorf("read series in a block: %w", err)
 	}

@@ -23,7 +23,7 @@ func (v *inventory) logsUnchecked() bool {
 // restoreSkipped appends the logged samples that the replay has skipped (see package walcheck). If there are any,
 // it marks the logs as incomplete, so that they are replaced. After a crash, the next opening repeats both steps.
 // The engine must have no other user yet.
-func restoreSkipped(ctx context.Context, e *engine) error {
+func (e *engine) restoreSkipped(ctx context.Context) error {
 	ix, err := e.db.Head().Index()
 	if err != nil {
 		return err

@@ -85,7 +85,7 @@ func (e *engine) minTime() int64 {
 	return oldest
 }
 
-func blockCount(e *engine) int {
+func (e *engine) blockCount() int {
 	archived, _ := e.archive.size()
 	return archived + len(e.db.Blocks())
 }

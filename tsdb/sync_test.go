@@ -117,7 +117,7 @@ func TestAFailedFsyncIsNotRetriedOnTheSameLog(t *testing.T) {
 		_, err := appendOne(t.Context(), db, "up")
 		return err
 	})
-	require.Equal(t, 1, blockCount(engineOf(t, db)), "the sample no longer depends on the old WAL")
+	require.Equal(t, 1, engineOf(t, db).blockCount(), "the sample no longer depends on the old WAL")
 	expectHeld(t, db, `{__name__="up"}`, sample{start.UnixMilli(), 1})
 	require.NoError(t, db.SyncLogs())
 }

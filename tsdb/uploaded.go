@@ -10,27 +10,26 @@ import (
 // given ID. It checks the time ranges of the head and the blocks, and returns false if they are
 // unknown.
 func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
-	return allBlocks(d, key, mint, maxt, func(b blockSpan, archived string) bool {
+	return d.allBlocks(key, mint, maxt, func(b blockSpan, archived string) bool {
 		if uploaded := d.cfg.uploaded(key, b.id); uploaded || archived == "" {
 			return uploaded
 		}
-		// A block fetched from another replica may already be in the bucket, but the record of
-		// uploads lists it only after the shipper's next scan. Check the block's own metadata
-		// instead.
+
 		fetched, err := blockdir.Read(archived, b.id)
 		return err == nil && fetched.ShippedTo(bucket)
 	})
+
 }
 
 // Shipped is like Uploaded, but also requires that Config.Ledger allows the blocks' deletion, so that
 // readers of the bucket have had time to find them.
 func (d *DB) Shipped(key Key, mint, maxt int64) bool {
-	return d.cfg.Ship && allBlocks(d, key, mint, maxt, func(b blockSpan, _ string) bool { return d.cfg.shipped(key, b.id) })
+	return d.cfg.Ship && d.allBlocks(key, mint, maxt, func(b blockSpan, _ string) bool { return d.cfg.shipped(key, b.id) })
 }
 
 // allBlocks reports whether all of a tenant's samples in [mint, maxt] are in blocks that satisfy ok. Its
 // second argument is the directory of an archived block, or "".
-func allBlocks(d *DB, key Key, mint, maxt int64, ok func(b blockSpan, archived string) bool) bool {
+func (d *DB) allBlocks(key Key, mint, maxt int64, ok func(b blockSpan, archived string) bool) bool {
 	t, err := d.findAny(key)
 	if err != nil {
 		return false

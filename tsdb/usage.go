@@ -127,7 +127,7 @@ func (u Usage) Cardinality(ctx context.Context, key Key, part Part, limit int) (
 }
 
 func (e *engine) cardinality(ctx context.Context, part Part, limit int) (*census.Cardinality, error) {
-	ended, err := endedSeries(ctx, e, e.cfg.Deletions(e.key))
+	ended, err := e.endedSeries(ctx, e.cfg.Deletions(e.key))
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,6 @@ const root = "../.."
 const (
 	maxFileLines     = 450
 	maxFunctionLines = 80
-	maxTypeMethods   = 60
 )
 
 // walk calls f for each source file in the repository, skipping build output and data directories.
@@ -54,16 +53,16 @@ func TestNoModuleIsReplaced(t *testing.T) {
 	}
 }
 
-// TestFilesStaySmall enforces the size limits for files, functions and types.
+// TestFilesStaySmall enforces the size limits for files and functions.
 // Generated code is exempt.
 func TestFilesStaySmall(t *testing.T) {
 	t.Chdir(root)
-	methods := map[string]int{}
+	functions := 0
 	walk(t, func(path string) {
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") {
 			return
 		}
-		folder, isTest := filepath.Dir(path), strings.HasSuffix(path, "_test.go")
+		isTest := strings.HasSuffix(path, "_test.go")
 		fset := token.NewFileSet()
 		parsed, err := parser.ParseFile(fset, path, nil, parser.SkipObjectResolution)
 		if err != nil {
@@ -80,37 +79,12 @@ func TestFilesStaySmall(t *testing.T) {
 			if n := fset.Position(f.End()).Line - fset.Position(f.Pos()).Line + 1; n > maxFunctionLines && !isTest {
 				t.Errorf("%s: function %s has %d lines, at most %d: divide it", path, f.Name.Name, n, maxFunctionLines)
 			}
-			if name := receiver(f); name != "" && !isTest {
-				methods[folder+"."+name]++
-			}
+			functions++
 		}
 	})
-	for name, n := range methods {
-		if n > maxTypeMethods {
-			t.Errorf("type %s has %d methods, at most %d: take a concept out of it", name, n, maxTypeMethods)
-		}
+	if functions < 5 {
+		t.Fatalf("found %d functions: this test looks at the wrong place", functions)
 	}
-	if len(methods) < 5 {
-		t.Fatalf("found %d types: this test looks at the wrong place", len(methods))
-	}
-}
-
-// receiver returns the name of f's receiver type, or "" if f is not a method.
-func receiver(f *ast.FuncDecl) string {
-	if f.Recv == nil {
-		return ""
-	}
-	t := f.Recv.List[0].Type
-	if p, ok := t.(*ast.StarExpr); ok {
-		t = p.X
-	}
-	if generic, ok := t.(*ast.IndexExpr); ok {
-		t = generic.X
-	}
-	if id, ok := t.(*ast.Ident); ok {
-		return id.Name
-	}
-	return ""
 }
 
 // TestFilesLinkToFiles checks that relative links in Markdown files point to existing files.

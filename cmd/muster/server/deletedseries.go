@@ -12,13 +12,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-func deletedSeriesConfig(n *Node) deletedseries.Config {
+func (n *Node) deletedSeriesConfig() deletedseries.Config {
 	return deletedseries.Config{
 		State: n.Cluster.State, Replayed: n.Ready.replayed.Load, DB: n.TSDB, Every: n.cfg.Timing.Interval(time.Second), Log: n.component("tsdb"),
 	}
 }
 
-func newSeriesEraser(n *Node) *deletedseries.Eraser {
+func (n *Node) newSeriesEraser() *deletedseries.Eraser {
 	// The ledger entry keeps the delay for readers of the bucket. The hint restores the entry if the shipper
 	// forgets it before the block is in place.
 	markShipped := func(key tsdb.Key, old ulid.ULID, meta *promtsdb.BlockMeta) error {
@@ -31,5 +31,5 @@ func newSeriesEraser(n *Node) *deletedseries.Eraser {
 		}
 		return n.ledger.Record(e)
 	}
-	return &deletedseries.Eraser{Config: deletedSeriesConfig(n), Storage: tsdb.Eraser{DB: n.TSDB, MarkShipped: markShipped, Adopted: n.Adopted.Erase}}
+	return &deletedseries.Eraser{Config: n.deletedSeriesConfig(), Storage: tsdb.Eraser{DB: n.TSDB, MarkShipped: markShipped, Adopted: n.Adopted.Erase}}
 }

@@ -59,7 +59,7 @@ func (n *Node) connectReport() {
 		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
 		catalogue: n.bucketWatch, custodian: n.Custodian, evacuator: n.Evacuator,
 		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
-		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB), eraser: newSeriesEraser(n),
+		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB), eraser: n.newSeriesEraser(),
 	}
 }
 
