@@ -93,7 +93,7 @@ func (s Space) measured() (size, largestHead int64) {
 	return size, largestHead
 }
 
-// Plan returns the oldest blocks of all tenants whose deletion ends the shortage, as far as blocks may
+// Plan returns the oldest blocks of the largest tenants whose deletion ends the shortage, as far as blocks may
 // be dropped. With a bucket, these are the blocks in the bucket. Without a bucket, blocks are dropped
 // only if mayDiscard is true, and only for the size limit: another program that fills the disk must
 // not cost the only copy of any sample.
@@ -102,39 +102,78 @@ func (s Space) Plan(mayDiscard bool) (plan []Drop) {
 	if !s.d.isOpen() || !c.Ship && !mayDiscard || s.needed() == 0 {
 		return nil
 	}
-	type candidate struct {
-		t *tenant
-		blockSpan
-	}
-	var all []candidate
-	tenants := s.d.all()
-	for _, t := range tenants {
-		for _, b := range t.archive.filter(t.mayDrop) {
-			all = append(all, candidate{t, b})
-		}
-	}
-	if len(all) > 0 && c.MaxBytes > 0 { // the directories may have shrunk since their last measurement
-		for _, t := range tenants {
-			t.measureDisk()
-		}
-	}
-	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.maxt, b.maxt) })
-	index, needed := map[*tenant]int{}, s.needed()
-	for _, b := range all {
-		i, listed := index[b.t]
-		if needed <= 0 || !listed && len(plan) == maxDrops {
+	users := s.diskUsers()
+	index := map[*tenant]int{}
+	for needed := s.needed(); needed > 0 && len(users) > 0; {
+		k := nextToDrop(users)
+		u := &users[k]
+		i, listed := index[u.t]
+		if !listed && len(plan) == maxDrops {
 			break
 		}
 		if !listed {
-			i, index[b.t] = len(plan), len(plan)
-			plan = append(plan, Drop{Key: b.t.key, Discards: !c.Ship, blocks: map[blockSpan]int64{}})
+			i, index[u.t] = len(plan), len(plan)
+			plan = append(plan, Drop{Key: u.t.key, Discards: !c.Ship, blocks: map[blockSpan]int64{}})
 		}
-		drop, size := &plan[i], bytesBelow(b.t.archive.path(b.blockSpan))
-		drop.Before, drop.Early = max(b.maxt, 1), drop.Early || !c.shipped(b.t.key, b.id)
-		drop.blocks[b.blockSpan] = size
+		drop, b := &plan[i], u.blocks[0]
+		size := bytesBelow(u.t.archive.path(b))
+		drop.Before = max(b.maxt, 1)
+		drop.Early = drop.Early || !c.shipped(u.t.key, b.id)
+		drop.blocks[b] = size
 		needed -= size
+		u.bytes = max(u.bytes-size, 0)
+		u.blocks = u.blocks[1:]
+		if len(u.blocks) == 0 {
+			users = slices.Delete(users, k, k+1)
+		}
 	}
 	return plan
+}
+
+// A diskUser is a tenant that has blocks to drop.
+type diskUser struct {
+	t      *tenant
+	bytes  int64       // size of its directory
+	blocks []blockSpan // oldest first
+}
+
+func (s Space) diskUsers() (users []diskUser) {
+	tenants := s.d.all()
+	for _, t := range tenants {
+		if blocks := t.archive.filter(t.mayDrop); len(blocks) > 0 {
+			slices.SortStableFunc(blocks, func(a, b blockSpan) int { return cmp.Compare(a.maxt, b.maxt) })
+			users = append(users, diskUser{t: t, blocks: blocks})
+		}
+	}
+	if len(users) == 0 {
+		return nil
+	}
+	for _, t := range tenants { // the directories have changed since their last measurement
+		t.measureDisk()
+	}
+	for i := range users {
+		if u := users[i].t.disk.last.Load(); u != nil {
+			users[i].bytes = u.bytes - u.temporary
+		}
+	}
+	return users
+}
+
+// nextToDrop returns the index of the large tenant with the oldest block. A tenant is large if it has at least the
+// mean size, and half the size of the largest, because many tiny tenants lower the mean.
+func nextToDrop(users []diskUser) int {
+	var total, largest int64
+	for _, u := range users {
+		total += u.bytes
+		largest = max(largest, u.bytes)
+	}
+	large, next := max(total/int64(len(users)), largest/2), -1
+	for i, u := range users {
+		if u.bytes >= large && (next < 0 || u.blocks[0].maxt < users[next].blocks[0].maxt) {
+			next = i
+		}
+	}
+	return next
 }
 
 // needed returns how many bytes of blocks to drop.
