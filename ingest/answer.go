@@ -22,7 +22,7 @@ func (n nodeUnready) Error() string { return "not ready: " + string(n) }
 // this node.
 func concernsNode(err error) bool {
 	var unready nodeUnready
-	return errors.As(err, &unready) || errors.Is(err, gate.ErrOverloaded)
+	return errors.As(err, &unready) || errors.Is(err, gate.ErrOverloaded) || errors.Is(err, gate.ErrThrottled)
 }
 
 // retryAfter is the default value of the Retry-After header, in seconds.
@@ -33,6 +33,9 @@ func retryAfterOf(err error) string {
 	var e *rate.Exceeded
 	if errors.As(err, &e) {
 		return e.Seconds()
+	}
+	if errors.Is(err, gate.ErrThrottled) {
+		return account.ThrottledRetryAfter
 	}
 	return retryAfter
 }

@@ -67,7 +67,7 @@ func New(cfg Config, storage replica.Storage, dialer peer.Dialer, ensure Ensurer
 	i.Account = account.New(account.Config{Now: cfg.Now, Log: log, Offered: i.Rates.Measured}, reg)
 	i.replica = replica.New(replica.Config{
 		Storage: storage, Views: i.fence, MaxAge: cfg.PeerAge, Overloaded: i.admission.Memory.RefusesShares, Room: i.admission.Shares,
-		Refused: cfg.Refused, Tracer: i.tracer,
+		Throttles: i.admission.Memory.Throttles, Refused: cfg.Refused, Tracer: i.tracer,
 	}, reg)
 	i.writer = quorum.New(quorum.Config{
 		Views: i.fence, Store: i.replica.Store, Dialer: dialer, Missed: cfg.Missed, NewSeries: i.Rates.ChargeNewSeries, Tracer: i.tracer,
@@ -86,6 +86,9 @@ func (i *Ingester) SetView(v *view.View) { i.fence.Set(v) }
 // appends of shares that were admitted under an older revision have finished. It returns 0 before
 // the first call of SetView.
 func (i *Ingester) Announced() uint64 { return i.fence.Announced() }
+
+// MemoryShortage returns the current or last period in which all writes were refused for lack of memory, or nil.
+func (i *Ingester) MemoryShortage() *admit.Shortage { return i.admission.Memory.LastShortage() }
 
 // ServeWrite serves a remote write request of an authenticated tenant.
 func (i *Ingester) ServeWrite(w http.ResponseWriter, r *http.Request, tenant string) {

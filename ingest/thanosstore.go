@@ -181,7 +181,8 @@ func (i *Ingester) writeForwarded(ctx context.Context, p *storepb.RawTenantTuple
 // drops the samples. That includes a deleted or suspended tenant (403 over HTTP), whose senders
 // would otherwise retry forever. All other codes cause a retry, even InvalidArgument, which the
 // router turns into 503. After Unavailable the router avoids this node briefly, so Aborted is
-// returned instead if only HA deduplication is holding back a standby sender's samples.
+// returned instead if only HA deduplication is holding back a standby sender's samples, or a tenant is
+// throttled.
 func grpcError(r *account.Result, failed []error) error {
 	code, text := http.StatusNoContent, ""
 	if r.Samples+r.DeferredExemplars+r.Waiting > 0 {
@@ -195,7 +196,7 @@ func grpcError(r *account.Result, failed []error) error {
 	switch {
 	case code/100 == 2:
 		return nil
-	case r.OnlyWaits() && len(failed) == 0:
+	case (r.OnlyWaits() || r.IsThrottled()) && len(failed) == 0:
 		return status.Error(codes.Aborted, text)
 	case code == http.StatusServiceUnavailable:
 		return status.Error(codes.Unavailable, text)

@@ -64,8 +64,12 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	if formatErr != nil {
 		return 0, "", formatErr
 	}
-	if v.SplitLabel == "" { // if a label selects each series' tenant, rate limits are applied per tenant later
+	if v.SplitLabel == "" { // if a label selects each series' tenant, limits are applied per tenant later
 		if err := i.countOverRate(i.Rates.Admit(tenant, t), false); err != nil {
+			return 0, "", err
+		}
+		if err := i.admission.Memory.Throttles(tenant); err != nil {
+			q.Throttled = true
 			return 0, "", err
 		}
 	}
@@ -97,6 +101,7 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	}
 	i.storeMetadata(r.Context(), tenant, b) // a failure to store metadata does not change the response
 	q.Result, q.Known = out, i.fence.Latest().Knows(tenant)
+	q.Throttled = out.IsThrottled()
 	if out.RetryAfter != "" {
 		w.Header().Set("Retry-After", out.RetryAfter)
 	}

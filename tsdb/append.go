@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -78,12 +77,18 @@ func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repea
 	s.seen.reset(len(out))
 	e.lookUpRefs(s, share)
 	share.Reset()
-	for k := 0; share.Next() && k < len(s.ids); k++ {
+	var err error
+	for k := 0; err == nil && share.Next() && k < len(s.ids); k++ {
 		p.appendSeries(share, s.ids[k], s.refs[k])
+		if e.growth.buckets >= commitBuckets {
+			err = p.commitPart(ctx)
+		}
 	}
 	setAll(out[p.i:], Failed)
 	e.newSeries = p.newSeries
-	err := e.commit(p.app)
+	if err == nil {
+		err = e.commit(p.app)
+	}
 	if err != nil {
 		for i, o := range out {
 			if o == Stored {
@@ -95,6 +100,16 @@ func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repea
 		return err
 	}
 	p.deferWaiting()
+	return nil
+}
+
+// commitPart commits the samples so far, and starts a new appender if that succeeds.
+func (p *pass) commitPart(ctx context.Context) error {
+	if err := p.engine.commit(p.app); err != nil {
+		return err
+	}
+	p.app = p.engine.db.AppenderV2(ctx)
+	p.refs, _ = p.app.(storage.GetRef)
 	return nil
 }
 
@@ -253,10 +268,16 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 }
 
 // appendSample appends a sample by reference, or with a copy of its labels if the series is new. It
-// returns ErrInvalidSample if the TSDB has removed the series or the labels are invalid, and
-// errSeriesLimit if the tenant has reached its series limit.
+// returns ErrInvalidSample if the TSDB has removed the series or the labels are invalid,
+// errSeriesLimit if the tenant has reached its series limit, and the errors of checkGrowth.
 func (p *pass) appendSample(ref storage.SeriesRef, t int64, v sampleValue) (storage.SeriesRef, error) {
+	buckets := v.buckets()
 	if ref != 0 {
+		if buckets > 0 && !p.engine.mayGrow() {
+			p.engine.growth.refuse(viewLabels(p.raw), v)
+			return 0, errThrottled
+		}
+		p.engine.growth.buckets += buckets
 		return p.app.Append(ref, labels.EmptyLabels(), 0, t, v.v, v.h, v.fh, p.opts)
 	}
 	if p.overQuota() {
@@ -266,6 +287,10 @@ func (p *pass) appendSample(ref storage.SeriesRef, t int64, v sampleValue) (stor
 	if !ok {
 		return 0, promtsdb.ErrInvalidSample
 	}
+	if err := p.checkGrowth(ls, t, v); err != nil {
+		return 0, err
+	}
+	p.engine.growth.buckets += buckets
 	ref, err := p.app.Append(0, ls, 0, t, v.v, v.h, v.fh, p.opts)
 	if ref != 0 {
 		p.newSeries++
@@ -303,117 +328,6 @@ func (s *deferredSample) refusedBy(err error) bool {
 	return s.newest || s.tooOld || errors.Is(err, storage.ErrOutOfOrderSample) || errors.Is(err, storage.ErrOutOfBounds)
 }
 
-// appendAgain appends a deferred sample. It uses the labels if the series has been created or
-// removed since the first attempt.
-func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptions) error {
-	if s.start != 0 && !s.startIsNew { // reject it if out of order, because it must first be compared with the stored samples
-		opts.RejectOutOfOrder = true
-	}
-	if s.ref != 0 {
-		_, err := app.Append(s.ref, labels.EmptyLabels(), 0, s.t, s.v, s.h, s.fh, opts)
-		if !errors.Is(err, promtsdb.ErrInvalidSample) {
-			return err
-		}
-	}
-	ls, ok := keepLabels(strings.Clone(s.labels))
-	if !ok {
-		return promtsdb.ErrInvalidSample
-	}
-	_, err := app.Append(0, ls, 0, s.t, s.v, s.h, s.fh, opts)
-	return err
-}
-
-// appendSorted appends sorted samples, but only the first of several with the same series and
-// timestamp. It returns the samples that were refused because of their timestamp; they have no
-// final outcome yet.
-func (e *engine) appendSorted(ctx context.Context, sorted []deferredSample, reject bool, out []Outcome) (refused []deferredSample, err error) {
-	groups := groupByTime(sorted)
-	// Append in batches. After a crash or an error, all samples count as failed, although earlier
-	// batches are in the WAL. They are found to be stored when the sender retries.
-	for left := groups; len(left) > 0; {
-		if left, err = e.appendRound(ctx, left, storage.AOptions{RejectOutOfOrder: reject}, out); err != nil {
-			failAll(sorted, out)
-			return nil, err
-		}
-	}
-	for _, group := range groups {
-		first := group[0]
-		if first.refused {
-			refused = append(refused, first)
-		}
-		for _, s := range group[1:] {
-			switch {
-			case first.refused:
-				s.newest, s.tooOld = first.newest, first.tooOld
-				refused = append(refused, s)
-			case out[first.i] == Stored && !s.same(first.sampleValue):
-				out[s.i] = Conflict
-			default:
-				out[s.i] = out[first.i]
-			}
-		}
-	}
-	return refused, nil
-}
-
-// roundSize is the maximum number of samples that appendRound appends. The commit time of the TSDB
-// (v0.316.0) is quadratic in the number of series that receive their first out-of-order sample.
-const roundSize = 256
-
-// appendRound appends one batch: the first sample of each group of duplicates. It returns the
-// groups that must wait because they follow an uncommitted stale marker or exceed roundSize.
-func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opts storage.AOptions, out []Outcome) (wait [][]deferredSample, err error) {
-	app := e.db.AppenderV2(ctx)
-	var before *deferredSample
-	now := min(len(groups), roundSize)
-	for _, group := range groups[:now] {
-		first := &group[0]
-		if before != nil && before.bits() == staleBits && before.compareSeries(first) == 0 {
-			wait = append(wait, group)
-			continue
-		}
-		first.appendZero(e, app, before)
-		before = first
-		first.refused, first.newest, first.tooOld = false, false, false
-		err := first.appendAgain(app, opts)
-		out[first.i] = Stored
-		if err != nil {
-			out[first.i] = first.classify(err)
-			first.refused = out[first.i] == Failed && first.refusedBy(err)
-		}
-	}
-	if len(wait) == 0 {
-		return groups[now:], e.commit(app)
-	}
-	return append(wait, groups[now:]...), e.commit(app)
-}
-
-// appendAbsent appends, out of order, the samples that the TSDB refused and that turned out not to
-// be stored yet (step 4 of appendShare).
-func (e *engine) appendAbsent(ctx context.Context, absent []deferredSample, out []Outcome) error {
-	if len(absent) == 0 {
-		return nil
-	}
-	if err := e.allowOOO(timeRange(absent)); err != nil {
-		failAll(absent, out)
-		return err
-	}
-	refused, err := e.appendSorted(ctx, absent, false, out)
-	for _, s := range refused {
-		out[s.i] = s.outcome()
-	}
-	return err
-}
-
-// outcome returns the final outcome of a sample that the TSDB refused: Conflict if a different
-// value is stored for its timestamp, and TooOld otherwise.
-func (s *deferredSample) outcome() Outcome {
-	if s.newest || s.differs {
-		return Conflict
-	}
-	return TooOld
-}
-
 // commit writes the samples of app to the WAL and makes them readable. They survive a process
 // crash, but not a power failure before the next fsync.
 //
@@ -425,8 +339,9 @@ func (e *engine) commit(app storage.AppenderV2) error {
 	e.unmapped.Store(true)
 	err := app.Commit()
 	if e.ooo.open.Load() {
-		e.late.update()
+		e.growth.addLate(e.late.update())
 	}
+	e.growth.buckets = 0
 	if err == nil && e.events.unlogged.Load() {
 		err = errUnlogged
 	}

@@ -269,7 +269,7 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 		kept, err = t.eraseAdded(dir, meta)
 	}
 	if err == nil && kept {
-		err = t.archive.fetched.addBlock(dir, spanOf(meta), d.cfg.oldestInHead())
+		err = t.archive.fetched.addBlock(dir, spanOf(meta), d.cfg.oldestInHead(), d.cfg.maxFetched())
 	}
 	if err == nil && kept {
 		err = errors.Join(t.archive.add(dir, spanOf(meta)), durable.Sync(t.archive.dir), t.files.addBlock(spanOf(meta)))

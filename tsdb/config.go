@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
+	"github.com/muster-metrics/muster/tsdb/throttle"
 )
 
 // A Ledger records which blocks have been uploaded to the bucket.
@@ -80,6 +81,13 @@ type Config struct {
 	// Quota returns a tenant's series limit. It is called for each share that has new series, so it
 	// must be fast. If Quota is nil, there is no limit.
 	Quota func(Key) Quota
+	// MemoryBudget is the node's memory budget in bytes, or 0 if it has none.
+	MemoryBudget int64
+	// Throttle limits the growth of heads. It may be nil.
+	Throttle *throttle.Governor
+	// SeriesBytes returns a size that is added to the estimate for each series of a tenant, so that simulations
+	// can fill the memory with few series. It may be nil.
+	SeriesBytes func(tenant string) int64
 	// Deletions returns a tenant's deleted series. It is called for each read and write. If it is nil, there are none.
 	Deletions func(Key) deleted.Set
 	// SlotKey returns a tenant's function that maps the xxhash64 of a series' canonical labels to

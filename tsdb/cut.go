@@ -133,6 +133,9 @@ func (e *engine) cutDue(ctx context.Context, due int64) (windows int, err error)
 		e.backOffCuts()
 		return windows, err
 	}
+	if windows > 0 {
+		e.counter.removedBytes.Store(0) // scheduled compactions truncate the WAL often enough for ordinary churn
+	}
 	e.boundary = due
 	return windows, nil
 }
@@ -319,13 +322,16 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 	for !ended && !hasNewBlock(e.db, old, func(m promtsdb.BlockMeta) bool { return m.Compaction.FromOutOfOrder() }) {
 		err, ended = waitFor(cut, blockPoll)
 	}
+	var compactedBytes int64
 	if err == nil {
 		e.ooo.cutPending.Store(false)
+		compactedBytes = e.growth.lateBytes.Load()
 	}
 	close(written)
 	if !ended {
 		err = <-cut
 	}
+	e.growth.lateBytes.Add(-compactedBytes)
 	e.ooo.compacted.Store(err == nil)
 	if err != nil {
 		return fmt.Errorf("compact out-of-order head: %w", err)

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/muster-metrics/muster/tsdb/pace"
+	"github.com/muster-metrics/muster/tsdb/throttle"
 )
 
 var (
@@ -115,9 +116,9 @@ func (d *DB) ifOpen(key Key, f func(*engine)) {
 
 // eachOpen calls f with each open engine, pausing between calls to limit CPU use.
 func (d *DB) eachOpen(f func(*engine)) {
-	var throttle pace.Throttle
+	var pacing pace.Throttle
 	for _, t := range d.all() {
-		throttle.Wait()
+		pacing.Wait()
 		t.ifOpen(f)
 	}
 }
@@ -135,7 +136,8 @@ func (d *DB) Keys() []Key {
 
 // Append appends a share and sets the outcome of each sample in out, in share order. len(out) must
 // equal the number of samples. Writes to one tenant are serialized. After an error, the samples
-// marked Failed are not stored and the other outcomes remain valid.
+// marked Failed are not stored and the other outcomes remain valid. The error wraps throttle.ErrThrottled
+// if samples were refused because the head may not grow.
 //
 // If repeat is set, the share is a retry and may already be stored. If replicated is set, another
 // replica has stored the share, and it may exceed the tenant's quota. The opening result identifies
@@ -170,7 +172,7 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 		}
 	}
 	d.met.count(out)
-	if err != nil {
+	if err != nil && !errors.Is(err, throttle.ErrThrottled) {
 		err = fmt.Errorf("append to %s: %w", key, err)
 	}
 	return opening, created, err
@@ -196,9 +198,13 @@ func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *e
 func (t *tenant) appendAndUnlock(ctx context.Context, e *engine, f func(context.Context, *engine) error) error {
 	defer func() { <-e.writing }()
 	e.zeroSamples = 0
+	e.growth.beginAppend()
 	// An append is never canceled once started, because the caller needs the outcome of every
 	// sample.
 	err := e.recoverWrite(func() error { return f(context.WithoutCancel(ctx), e) })
+	if err == nil && e.growth.refused {
+		err = e.growth.limits.Refuse()
+	}
 	t.growIndex(e)
 	if e.zeroSamples > 0 {
 		t.d.met.zeroSamples.Add(float64(e.zeroSamples))

@@ -50,6 +50,7 @@ type engine struct {
 	writing     chan struct{}
 	ooo         outOfOrder
 	late        *lateCounter
+	growth      growth
 	refs        refTable
 	stripes     int // size of the series index
 	exemplars   exemplarRing
@@ -66,8 +67,9 @@ type engine struct {
 	cutRetry time.Time // earliest time to retry a failed compaction
 	// relieved holds when Relief last compacted each head. Only Relief uses it.
 	relieved struct{ inOrder, outOfOrder time.Time }
-	boundary int64  // number of the newest block time range that was due for compaction at the last check
-	endTurn  func() // releases the node-wide semaphore for writing blocks; nil before the first compaction
+	urgent   atomic.Bool // whether the running compaction frees memory, and so does not pause
+	boundary int64       // number of the newest block time range that was due for compaction at the last check
+	endTurn  func()      // releases the node-wide semaphore for writing blocks; nil before the first compaction
 
 	deletedEvictions deletedEvictions
 	eviction         atomic.Pointer[eviction] // nil unless series are being evicted
@@ -154,6 +156,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 	if err := e.exemplars.shrink(e); err != nil {
 		return nil, errors.Join(err, e.close())
 	}
+	e.growth.lateBytes.Store(size * heapPerWBLByte)
 	e.markCreations()
 	e.recallFetched()
 	return e, nil
@@ -208,7 +211,10 @@ func (e *engine) restoreMinValidTime() error {
 }
 
 // release subtracts the head's series from the node's total. It may be called more than once.
-func (e *engine) release() { e.counter.close() }
+func (e *engine) release() {
+	e.counter.close()
+	e.growth.limits.Close(governedHead{e})
+}
 
 // close flushes and closes the TSDB. The engine must not be used afterwards, because its files are
 // unmapped.

@@ -1,6 +1,7 @@
 package tsdb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,9 @@ import (
 // blocks. A replica that has such a sample only in a block would store a value that the other replicas refuse,
 // and queries could return that value. The record is kept in memory and is rebuilt from the blocks
 // when the tenant opens.
+//
+// The record is bounded. For the times of a block that does not fit, every sample is compared with the stored
+// value, as in a retry.
 type fetchedSamples struct {
 	mu     sync.Mutex // serializes updates of the snapshot
 	newest atomic.Pointer[newestSamples]
@@ -33,24 +37,29 @@ type fetchedSamples struct {
 // newestSamples is an immutable snapshot of fetchedSamples. Times are Unix milliseconds.
 type newestSamples struct {
 	times  map[uint64]int64 // newest timestamp by series hash
-	maxt   int64            // latest timestamp in the map; newer samples, such as live writes, need no lookup
+	maxt   int64            // latest timestamp of all; newer samples, such as live writes, need no lookup
 	blocks []blockSpan      // the blocks that have been read
+	// unlisted is the latest timestamp of the series that did not fit into the map.
+	unlisted int64
 }
 
 func (f *fetchedSamples) load() newestSamples {
 	if n := f.newest.Load(); n != nil {
 		return *n
 	}
-	return newestSamples{maxt: math.MinInt64}
+	return newestSamples{maxt: math.MinInt64, unlisted: math.MinInt64}
 }
 
 // oldestInHead returns the time, in Unix milliseconds, before which every replica has compacted its
 // head.
 func (c *Config) oldestInHead() int64 { return c.Now().Add(-2 * c.BlockDuration).UnixMilli() }
 
+// maxFetched returns how many series a tenant's fetchedSamples may list, which take about 2% of the memory.
+func (c *Config) maxFetched() int { return int(cmp.Or(c.MemoryBudget, 8<<30) >> 11) }
+
 // addBlock records the newest timestamp of each series in the fetched block in dir, and drops all
 // recorded timestamps older than the since argument.
-func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
+func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64, maxSeries int) error {
 	if b.maxt <= since {
 		return nil
 	}
@@ -63,8 +72,12 @@ func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
 	times := make(map[uint64]int64, len(next.times))
 	maps.Copy(times, next.times)
 	err := readNewestTimes(dir, func(hash uint64, t int64) {
-		if known, ok := times[hash]; !ok || known < t {
-			times[hash], next.maxt = t, max(next.maxt, t)
+		next.maxt = max(next.maxt, t)
+		if known, ok := times[hash]; t > next.unlisted && (!ok || known < t) {
+			times[hash] = t
+		}
+		if len(times) > maxSeries {
+			times, next.unlisted = map[uint64]int64{}, next.maxt
 		}
 	})
 	if err != nil {
@@ -72,7 +85,7 @@ func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
 	}
 	maps.DeleteFunc(times, func(_ uint64, t int64) bool { return t < since })
 	blocks := slices.DeleteFunc(slices.Clone(next.blocks), func(read blockSpan) bool { return read.maxt <= since })
-	f.newest.Store(&newestSamples{times, next.maxt, append(blocks, b)})
+	f.newest.Store(&newestSamples{times, next.maxt, append(blocks, b), next.unlisted})
 	return nil
 }
 
@@ -117,7 +130,7 @@ func readNewestTimes(dir string, f func(hash uint64, t int64)) (err error) {
 func (e *engine) recallFetched() {
 	since := max(e.cfg.oldestInHead(), e.inOrderSince())
 	add := func(dir string, b blockSpan) {
-		if err := e.archive.fetched.addBlock(dir, b, since); err != nil {
+		if err := e.archive.fetched.addBlock(dir, b, since, e.cfg.maxFetched()); err != nil {
 			e.cfg.Log.Warn("failed to index block, writes are not checked against it for conflicts", "tenant", e.key.Tenant, "err", err)
 		}
 	}
@@ -151,7 +164,7 @@ func (e *engine) inOrderSince() int64 {
 // This replica must make the same decision.
 func (n *newestSamples) isNewest(e *engine, s *deferredSample) bool {
 	newest, ok := n.times[s.hash]
-	found := ok && newest == s.t
+	found := ok && newest == s.t || s.t <= n.unlisted
 	head, err := newHeadReader(e.db, s.t, math.MaxInt64)
 	if err != nil || !head.load(head.indexes[0], s) {
 		return found
@@ -171,7 +184,7 @@ func (n *newestSamples) mayBeNewest(e *engine, hash uint64, t int64) bool {
 	if t > n.maxt || ok && newest > t {
 		return false
 	}
-	if head := e.db.Head(); !ok || newest < t {
+	if head := e.db.Head(); t > n.unlisted && (!ok || newest < t) {
 		if from, _ := head.AppendableMinValidTime(); t >= from || t > head.MaxOOOTime() {
 			return false
 		}
@@ -183,6 +196,9 @@ func (n *newestSamples) mayBeNewest(e *engine, hash uint64, t int64) bool {
 // reports whether the sample was postponed.
 func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool {
 	if !p.fetched.mayBeNewest(p.engine, p.hash, t) {
+		return false
+	}
+	if ref == 0 && t <= p.fetched.unlisted && p.overQuota() { // the series may be new
 		return false
 	}
 	s := p.deferSample(ref, t, v)

@@ -15,7 +15,7 @@ const lateMetric = `"prometheus_tsdb_head_out_of_order_samples_appended_total"`
 // so lateCounter is a prometheus.Registerer that keeps that metric and ignores all others.
 type lateCounter struct {
 	appended []prometheus.Counter // the TSDB's counters for floats and histograms
-	counted  float64              // number of this tenant's out-of-order samples that the node-wide total already includes
+	counted  [2]int64             // their values at the last update
 	total    *atomic.Int64        // number of out-of-order samples across all tenants
 }
 
@@ -43,20 +43,19 @@ func (l *lateCounter) MustRegister(all ...prometheus.Collector) {
 // Unregister implements prometheus.Registerer.
 func (*lateCounter) Unregister(prometheus.Collector) bool { return true }
 
-// update adds the out-of-order samples of the last commit to the total. The caller holds the
-// writing lock.
-func (l *lateCounter) update() {
-	var sum float64
-	for _, c := range l.appended {
+// update adds the out-of-order samples of the last commit to the total, and returns how many
+// floats and histograms they are. The caller holds the writing lock.
+func (l *lateCounter) update() (floats, histograms int64) {
+	before := l.counted
+	for i, c := range l.appended {
 		var m dto.Metric
 		if c.Write(&m) == nil {
-			sum += m.GetCounter().GetValue()
+			l.counted[i] = int64(m.GetCounter().GetValue())
 		}
 	}
-	if sum != l.counted {
-		l.total.Add(int64(sum - l.counted))
-		l.counted = sum
-	}
+	floats, histograms = l.counted[0]-before[0], l.counted[1]-before[1]
+	l.total.Add(floats + histograms)
+	return floats, histograms
 }
 
 // LateSamples returns the number of out-of-order samples accepted since startup. Every replica

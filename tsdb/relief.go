@@ -3,8 +3,12 @@ package tsdb
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/prometheus/prometheus/tsdb/wlog"
 )
 
 // Relief compacts heads before they are due, to free memory. It uses the same steps as a scheduled
@@ -42,7 +46,7 @@ func (r Relief) CompactOutOfOrder(ctx context.Context, worthwhile int64, urgent 
 			return 0
 		}
 		size, _ := oooLogSize(e.dir) // the next scheduled compaction reports an error
-		return size * heapPerWBLByte
+		return max(size*heapPerWBLByte, e.growth.lateBytes.Load())
 	})
 	if total < worthwhile && !urgent {
 		return 0
@@ -59,12 +63,12 @@ func (r Relief) CompactOutOfOrder(ctx context.Context, worthwhile int64, urgent 
 	return 0
 }
 
-// CompactInOrder compacts all samples up to the present of the tenant with the most head series, and
+// CompactInOrder compacts all samples up to the present of the tenant with the largest head, and
 // returns an estimate of the memory that its series used, or 0 if nothing was compacted. Series that
 // are still active return with their next sample. A tenant with a limit on its series keeps the active
 // series in the head instead, because the limit could refuse them on their return.
 func (r Relief) CompactInOrder(ctx context.Context, worthwhile int64) (freed int64) {
-	heads, _ := r.largestFirst(func(e *engine) int64 { return seriesBytes * int64(e.db.Head().NumSeries()) })
+	heads, _ := r.largestFirst(func(e *engine) int64 { return e.size().Bytes })
 	for _, h := range heads {
 		pause := smallHeadPause
 		if h.bytes >= worthwhile {
@@ -103,26 +107,24 @@ func (r Relief) compact(ctx context.Context, t *tenant, pause time.Duration, inO
 			return
 		}
 		defer e.cutting.Unlock()
-		until := e.cfg.Now() // a later end would make all current samples out of order
-		if e.cfg.Quota(e.key).Series > 0 {
-			until = until.Add(-activeFor)
-		}
-		if time.Now().Before(e.cutRetry) || inOrder && !e.holdsUntil(until.UnixMilli()) {
+		if time.Now().Before(e.cutRetry) || inOrder && !e.holdsUntil(e.earlyCutEnd()) && e.growth.lateBytes.Load() == 0 {
 			return
 		}
+		e.urgent.Store(true)
+		defer e.urgent.Store(false)
 		var err error
-		if series := e.db.Head().NumSeries(); inOrder {
+		if inOrder {
 			var windows int
-			windows, err = e.cutUntil(ctx, until.UnixMilli())
-			e.recallFetched()
+			windows, err = e.cutEarly(ctx)
 			r.d.met.cuts.Add(float64(windows))
-			if err == nil {
-				e.cfg.Log.Info("head compacted early to free memory", "tenant", t.key.Tenant, "series", series, "left", e.db.Head().NumSeries())
-			}
 		} else {
 			err = e.cutOutOfOrder(ctx)
 		}
-		if *last, done = time.Now(), err == nil; done {
+		if err == nil && e.logsManyRemovedSeries() {
+			err = e.checkpointAll(ctx)
+		}
+		*last, done = time.Now(), err == nil
+		if done {
 			r.d.met.reliefs.Inc()
 		} else if ctx.Err() == nil {
 			e.backOffCuts()
@@ -131,4 +133,65 @@ func (r Relief) compact(ctx context.Context, t *tenant, pause time.Duration, inO
 		}
 	})
 	return done
+}
+
+// earlyCutEnd returns the time up to which a head may be compacted early. A later end would make all
+// current samples out of order.
+func (e *engine) earlyCutEnd() int64 {
+	if e.cfg.Quota(e.key).Series > 0 {
+		return e.cfg.Now().Add(-activeFor).UnixMilli()
+	}
+	return e.cfg.Now().UnixMilli()
+}
+
+// cutEarly compacts both heads. The caller holds the cutting mutex.
+func (e *engine) cutEarly(ctx context.Context) (windows int, err error) {
+	before := e.size()
+	windows, err = e.cutUntil(ctx, e.earlyCutEnd())
+	if err == nil && e.logsManyRemovedSeries() {
+		// The WAL keeps removed series until it is truncated beyond the oldest sample that the head had then.
+		_, err = e.cutWindows(ctx, min(e.db.Head().MaxTime(), e.earlyCutEnd()), true)
+	}
+	e.recallFetched()
+	if err != nil {
+		return windows, err
+	}
+	e.cfg.Log.Info("head compacted early to free memory", "tenant", e.key.Tenant, "series", before.Series, "left", e.db.Head().NumSeries())
+	return windows, nil
+}
+
+// logsManyRemovedSeries reports whether a WAL replay would need much more memory than the head does. It creates all
+// series in the WAL, even those without samples to replay.
+func (e *engine) logsManyRemovedSeries() bool {
+	return e.cfg.MemoryBudget > 0 && e.counter.removedBytes.Load() > max(e.cfg.MemoryBudget/16, e.counter.bytes.Load())
+}
+
+// checkpointAll replaces all current WAL segments with a checkpoint, which omits removed series. The TSDB
+// (v0.316.0) covers two thirds of the segments per compaction, so it compacts one millisecond at a time. The
+// caller holds the cutting mutex.
+func (e *engine) checkpointAll(ctx context.Context) error {
+	const maxRounds = 12
+	from := e.db.Head().MinTime()
+	if from > e.earlyCutEnd()+maxRounds {
+		return nil
+	}
+	defer e.recallFetched()
+	newest := -1
+	for at := from; at < from+maxRounds; at++ {
+		first, last, err := wlog.Segments(filepath.Join(e.dir, walName))
+		if err != nil {
+			return fmt.Errorf("list WAL segments: %w", err)
+		}
+		if newest < 0 {
+			newest = last
+		}
+		if first > newest {
+			break
+		}
+		if err := e.cutRange(ctx, at, at); err != nil {
+			return err
+		}
+	}
+	e.counter.removedBytes.Store(0)
+	return nil
 }

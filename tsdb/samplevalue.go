@@ -29,6 +29,18 @@ func (a sampleValue) bits() uint64 {
 	return math.Float64bits(a.v)
 }
 
+// buckets returns the number of a histogram's buckets, or 0 for a float.
+func (a sampleValue) buckets() int {
+	switch {
+	case a.h != nil:
+		return len(a.h.PositiveBuckets) + len(a.h.NegativeBuckets)
+	case a.fh != nil:
+		return len(a.fh.PositiveBuckets) + len(a.fh.NegativeBuckets)
+	default:
+		return 0
+	}
+}
+
 func (a sampleValue) stale() bool {
 	switch {
 	case a.h != nil:

@@ -16,8 +16,11 @@ type seriesCounter struct {
 	keyOf func(hash uint64) (key uint64)
 	// headSeries is the number of series in this head. allSeries is the total across all tenants,
 	// and may be nil.
-	headSeries atomic.Int64
-	allSeries  *atomic.Int64
+	headSeries   atomic.Int64
+	allSeries    *atomic.Int64
+	bytes        atomic.Int64 // estimated memory of this head's series
+	removedBytes atomic.Int64 // the same for removed series that the WAL may still list
+	extraBytes   int64        // see Config.SeriesBytes
 
 	mu       sync.Mutex
 	slots    map[uint16]int32 // series count per slot; empty slots are omitted
@@ -37,6 +40,9 @@ func newSeriesCounter(cfg *Config, tenant string) *seriesCounter {
 	if cfg.SlotKey != nil {
 		c.keyOf = cfg.SlotKey(tenant)
 	}
+	if cfg.SeriesBytes != nil {
+		c.extraBytes = cfg.SeriesBytes(tenant)
+	}
 	return c
 }
 
@@ -47,6 +53,7 @@ func (*seriesCounter) PreCreation(labels.Labels) error { return nil }
 // PostCreation counts a new series.
 func (c *seriesCounter) PostCreation(ls labels.Labels) {
 	c.change(1)
+	c.bytes.Add(bytesOf(ls) + c.extraBytes)
 	key := c.keyOf(ls.Hash())
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,6 +87,9 @@ func (c *seriesCounter) PostDeletion(gone map[chunks.HeadSeriesRef]labels.Labels
 	}
 	all := make([]one, 0, len(gone))
 	for ref, ls := range gone {
+		size := bytesOf(ls) + c.extraBytes
+		c.bytes.Add(-size)
+		c.removedBytes.Add(size)
 		all = append(all, one{storage.SeriesRef(ref), c.keyOf(ls.Hash())})
 	}
 	c.mu.Lock()

@@ -195,6 +195,7 @@ func (t *tenant) openNow() {
 	if err == nil {
 		t.opened, t.chunksLost, t.idle, t.lastBlocks = true, false, false, nil
 		e.owner.Store(t)
+		e.growth.limits = t.d.cfg.Throttle.Open(t.key.Tenant, governedHead{e})
 		e.giveUp = func(cause error) { t.giveUp(e, cause) }
 	}
 	if err != nil {

@@ -19,7 +19,8 @@ import (
 // Compacting a large head takes minutes, and nothing waits for the block.
 //
 // Out-of-order blocks are written without pauses, because out-of-order appends are blocked until
-// they are complete (see cutOutOfOrder). So are the blocks of a salvage, which delays the opening.
+// they are complete (see cutOutOfOrder). So are the blocks of a salvage, which delays the opening, and those
+// that free memory.
 //
 // It writes no block for an abandoned engine, because the next engine compacts the same samples.
 type throttledCompactor struct {
@@ -44,7 +45,7 @@ func (c throttledCompactor) Write(dest string, b promtsdb.BlockReader, mint, max
 		b = orderedHead{head, &c.engine.reads.order}
 	}
 	late := base != nil && base.Compaction.FromOutOfOrder()
-	ids, err := c.Compactor.Write(dest, throttledBlock{b, c.engine, !late && c.engine.owner.Load() != nil}, mint, maxt, base)
+	ids, err := c.Compactor.Write(dest, throttledBlock{b, c.engine, !late && !c.engine.urgent.Load() && c.engine.owner.Load() != nil}, mint, maxt, base)
 	if late {
 		c.engine.reads.wroteLate(ids, c.engine.db.Head().MaxOOOTime())
 	}

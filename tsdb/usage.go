@@ -92,7 +92,7 @@ func (u Usage) Tenant(ctx context.Context, key Key, part Part) (use TenantUse, e
 		return use, nil
 	}
 	defer t.release(e)
-	use.MemoryBytes = openBytes + seriesBytes*int64(e.db.Head().NumSeries())
+	use.MemoryBytes = openBytes + max(seriesBytes*int64(e.db.Head().NumSeries()), e.size().Bytes)
 	if part.Slots == nil {
 		return use, nil
 	}

@@ -43,6 +43,8 @@ type Status struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Alarms repeats the problems and warnings, with suggested commands.
 	Alarms []Alarm `json:"alarms,omitempty"`
+	// Throttled lists the tenants that nodes have throttled in the last ten minutes, the most recent first.
+	Throttled []ThrottledTenant `json:"throttled_tenants,omitempty"`
 	SenderGroups
 	// Bucket is omitted until a member has listed the bucket.
 	Bucket *BucketStatus `json:"bucket,omitempty"`
@@ -189,6 +191,9 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)
 	o.addZones(st, sure, now)
+	o.addThrottled(healths)
+	o.addShortages(healths)
+	o.addDrops(healths)
 	o.addRefusals(healths)
 	o.addLosses(healths)
 	o.addUnpromoted(st, healths)

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -78,7 +79,7 @@ func NotHeardFor(healths []*clusterpb.Health, maxAge time.Duration) state.Absenc
 }
 
 // RefusingSamples returns a function that treats members as unavailable if they refuse samples,
-// usually because their disk is full. Such members still serve reads and vote.
+// usually because their disk or memory is full. Such members still serve reads and vote.
 func RefusingSamples(healths []*clusterpb.Health) state.Absence {
 	why := map[string]string{}
 	for _, h := range healths {
@@ -87,6 +88,14 @@ func RefusingSamples(healths []*clusterpb.Health) state.Absence {
 		}
 	}
 	return func(m *clusterpb.Member) string { return why[m.GetName()] }
+}
+
+// RefusingShares is like RefusingSamples, but omits members that are short of memory and still store the writes
+// that other members receive. Their slots must be able to move to a new node.
+func RefusingShares(healths []*clusterpb.Health) state.Absence {
+	return RefusingSamples(slices.DeleteFunc(slices.Clone(healths), func(h *clusterpb.Health) bool {
+		return h.GetReport().GetMemoryShortage().GetAcceptsShares()
+	}))
 }
 
 // replaying returns a function that treats members as unavailable while they replay

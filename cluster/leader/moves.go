@@ -89,7 +89,7 @@ func (s *slotMoves) run(ctx context.Context) error {
 	}
 	round := &moveRound{Facts: f, healths: f.Healths(), due: s.budget.Due(f.now) && !f.st.Settings().GetMaintenance()}
 	round.rate = moveRate(f.st.Settings().GetMoveSeriesPerSecond(), round.healths, f.timing.Fresh)
-	round.absent = health.RefusingSamples(round.healths).OrElse(func(m *clusterpb.Member) string {
+	round.absent = health.RefusingShares(round.healths).OrElse(func(m *clusterpb.Member) string {
 		if f.heard.Silent(m, f.now) {
 			return "is not responding"
 		}

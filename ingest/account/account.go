@@ -54,6 +54,7 @@ type Request struct {
 	Source
 	Protocol               string
 	Known                  bool // whether the tenant exists
+	Throttled              bool // whether the request failed because of the tenant's own memory use
 	Bytes, Series, Samples int
 	Result                 *Result // nil if the request failed as a whole and nothing was stored
 }
@@ -138,7 +139,11 @@ func (a *Account) Write(who Source, r *Result) {
 	a.activity.acknowledge(who.Tenant, r.Stored)
 	if r.Deferred > 0 {
 		status, text := r.Answer()
-		a.log.add(who.Tenant, "no quorum", status, r.Deferred, Excerpt(text))
+		kind := "no quorum"
+		if r.IsThrottled() {
+			kind = "throttled"
+		}
+		a.log.add(who.Tenant, kind, status, r.Deferred, Excerpt(text))
 	} else if r.HA != (HACounts{}) && r.Waiting == 0 { // if a standby's samples are held back, HA statistics are counted on the retry
 		a.countGrouped(who.Tenant, r.HA)
 	}

@@ -33,6 +33,7 @@ type metrics struct {
 	refusedExemplars *prometheus.CounterVec
 	metadata         *prometheus.CounterVec
 	overRate         *prometheus.CounterVec
+	throttled        *prometheus.CounterVec
 	waits            *prometheus.CounterVec
 	grouped          *prometheus.CounterVec
 
@@ -83,6 +84,9 @@ func (m *metrics) registerRequests(f promauto.Factory) {
 	m.overRate = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ingest_requests_limited_total", Help: "Write requests refused with 429 because their tenant exceeded a rate limit.",
 	}, []string{"tenant", "limit"})
+	m.throttled = f.NewCounterVec(prometheus.CounterOpts{
+		Name: "muster_ingest_requests_throttled_total", Help: "Write requests that got 503 because their tenant is throttled. They are also counted in http_requests_total.",
+	}, []string{"tenant"})
 	m.waits = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ha_waiting_requests_total", Help: "Write requests from HA standby senders that were asked to retry later (503). They are not failures and are not counted in http_requests_total.",
 	}, []string{"tenant"})
@@ -138,6 +142,9 @@ func (m *metrics) answered(q *Request, status int, took time.Duration) {
 	if q.Result.OnlyWaits() {
 		m.waits.WithLabelValues(tenant).Inc()
 		return
+	}
+	if q.Throttled {
+		m.throttled.WithLabelValues(tenant).Inc()
 	}
 	code := strconv.Itoa(status)
 	m.requests.WithLabelValues(code, "post", tenant).Inc()
@@ -259,7 +266,7 @@ func (m *metrics) sweep(known func(string) bool) {
 		of := prometheus.Labels{"tenant": t}
 		for _, v := range []interface{ DeletePartialMatch(prometheus.Labels) int }{
 			m.requests, m.seconds, m.size, m.samples, m.series, m.accepted, m.refused, m.deferred, m.limited, m.served, m.relabel, m.overRate, m.exemplars, m.refusedExemplars,
-			m.waits, m.grouped,
+			m.waits, m.grouped, m.throttled,
 		} {
 			v.DeletePartialMatch(of)
 		}

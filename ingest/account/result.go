@@ -43,6 +43,7 @@ type Result struct {
 	// field counts the samples that were refused because their tenant's entire part of the request
 	// was refused, and deniedBy is the HTTP status of that refusal.
 	limited, denied, deniedBy int
+	throttled                 int // samples that must be retried because their tenant is throttled
 }
 
 // Dropped counts the data dropped by relabelling rules or by HA deduplication. It is reported to
@@ -121,6 +122,7 @@ func (r *Result) RefuseExemplars(why Reason) {
 func (r *Result) Add(where string, of *Result) {
 	r.Samples, r.Stored, r.Refused, r.Deferred = r.Samples+of.Samples, r.Stored+of.Stored, r.Refused+of.Refused, r.Deferred+of.Deferred
 	r.Histograms, r.Waiting = r.Histograms+of.Histograms, r.Waiting+of.Waiting
+	r.throttled += of.throttled
 	r.Dropped.Add(of.Dropped)
 	r.retryAfter(of.RetryAfter)
 	r.Exemplars, r.DeferredExemplars, r.RefusedExemplars = r.Exemplars+of.Exemplars, r.DeferredExemplars+of.DeferredExemplars, r.RefusedExemplars+of.RefusedExemplars
@@ -153,6 +155,18 @@ func (r *Result) Fail(why Reason, status int, retryAfter string) {
 		r.retryAfter(retryAfter)
 	}
 }
+
+// ThrottledRetryAfter is the Retry-After header for a throttled tenant, in seconds.
+const ThrottledRetryAfter = "5"
+
+// SetThrottled records that the deferred samples were refused because of their tenant's memory use.
+func (r *Result) SetThrottled() {
+	r.throttled = r.Deferred
+	r.retryAfter(ThrottledRetryAfter)
+}
+
+// IsThrottled reports whether samples must be retried, and only because their tenant is throttled.
+func (r *Result) IsThrottled() bool { return r.Deferred > 0 && r.throttled == r.Deferred }
 
 // Wait adds samples that HA deduplication holds back, which the standby sender must retry later.
 func (r *Result) Wait(why Reason, retryAfter string) {
@@ -192,6 +206,8 @@ const maxLines = 10
 // status with which all parts of the request were refused.
 func (r *Result) Answer() (status int, text string) {
 	switch {
+	case r.IsThrottled():
+		return http.StatusServiceUnavailable, format(fmt.Sprintf("%d of %d samples must wait", r.Deferred, r.Samples), r.Deferrals, r.Refusals)
 	case r.Deferred > 0:
 		status = http.StatusServiceUnavailable
 		if r.limited == r.Deferred && r.Waiting == 0 { // use 429 only if nothing else needs a retry: some senders drop a request after 429

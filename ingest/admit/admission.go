@@ -36,6 +36,8 @@ type Config struct {
 	MemoryInUse func(collect bool) int64
 	// Heads is compacted while memory use is high. It may be nil.
 	Heads Compactor
+	// Tenants throttles the tenants that fill the memory. It may be nil.
+	Tenants Throttler
 	// MinMemoryInterval is a lower bound for the interval of memory checks. Simulations set it to save
 	// CPU time.
 	MinMemoryInterval time.Duration
@@ -63,8 +65,8 @@ func (c Config) Within(n, part int64) int64 {
 // Admission limits the memory and CPUs that writes use. A request first reserves the size of its
 // body, then its decoded size before anything is decompressed, and finally a CPU for each CPU-bound
 // step. All requests reserve in this order, so they cannot deadlock. Each resource is shared fairly
-// between tenants; see package gate. When the process nears its memory budget, all requests are
-// refused.
+// between tenants; see package gate. When the process nears its memory budget, requests are
+// refused; see memoryGuard.
 //
 // Shares from other members have a separate limit and never wait, because they are already in
 // memory. Package peer limits the memory of shares that are still queued for slow replicas.

@@ -80,7 +80,7 @@ func (a *Admission) LimitBodyTime(w http.ResponseWriter) (lift func()) {
 // ReadBody reserves memory for a request body and reads it. Without a Content-Length, it reserves
 // memory in steps as the body arrives.
 func (a *Admission) ReadBody(r *http.Request, tenant string, limit int64) (*pool.Buffer, *gate.Reservation, error) {
-	if err := a.Memory.RefusesWrites(); err != nil {
+	if err := a.Memory.RefusesWritesOf(tenant); err != nil {
 		return nil, nil, err
 	}
 	length := r.ContentLength

@@ -23,6 +23,8 @@ import (
 //	0 ─────── 5/8 ──────────────────────── 3/4 ───────────── 7/8 ───────── budget
 //	           late samples are compacted    writes get 503    shares too
 //
+// With several tenants, a Throttler refuses those that cause the memory use, and raises the thresholds for the rest.
+//
 // Memory use is the live heap after the last garbage collection plus the runtime's overhead. The
 // rest of the budget is headroom for garbage. The collector runs more often as that headroom
 // shrinks, which is the reason for the margins.
@@ -33,13 +35,18 @@ type memoryGuard struct {
 	budget      int64 // memory budget in bytes; 0 means no limit
 	inUse       func(collect bool) int64
 	heads       Compactor // may be nil
+	tenants     Throttler // may be nil
 	minInterval time.Duration
 	log         *slog.Logger
 
 	refusingSince    atomic.Pointer[time.Time] // nil while writes are accepted
+	shortage         atomic.Pointer[Shortage]
 	used             atomic.Int64
 	state            atomic.Int32
-	collected        time.Time     // when the garbage collector was last triggered
+	writeLimit       int64     // memory use from which all writes are refused
+	wantsCollection  bool      // whether the Throttler waits for a garbage collection
+	collected        time.Time // when the garbage collector was last triggered
+	collectionTook   time.Duration
 	closed, rejected atomic.Uint64 // how often memory pressure started, and how many requests were refused because of it
 }
 
@@ -54,6 +61,8 @@ const (
 	// collectEvery is the minimum interval between forced garbage collections, which limits their
 	// cost.
 	collectEvery = 2 * time.Second
+	// collectionShare limits them to this fraction of the time while some tenants are still served.
+	collectionShare = 20
 	// compactPause is the pause between two rounds of compactions. It is longer than memoryTick, so that
 	// each round knows the effect of the last.
 	compactPause = 500 * time.Millisecond
@@ -79,7 +88,8 @@ var (
 )
 
 func newMemoryGuard(cfg Config, log *slog.Logger) *memoryGuard {
-	m := &memoryGuard{budget: cfg.MemoryBudget, inUse: cfg.MemoryInUse, heads: cfg.Heads, minInterval: cfg.MinMemoryInterval, log: log}
+	m := &memoryGuard{budget: cfg.MemoryBudget, inUse: cfg.MemoryInUse, heads: cfg.Heads, tenants: cfg.Tenants, minInterval: cfg.MinMemoryInterval, log: log}
+	m.writeLimit = m.budget / 8 * 6
 	if m.inUse == nil {
 		m.inUse = runtimeMemory
 	}
@@ -138,7 +148,8 @@ func (m *memoryGuard) runCompactions(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if m.compact(ctx) > 0 && ctx.Err() == nil {
+		compacted := m.tenants != nil && m.tenants.Maintain(ctx)
+		if (compacted || m.compact(ctx) > 0) && ctx.Err() == nil {
 			m.inUse(true) // the freed memory counts only after a garbage collection
 		}
 	}
@@ -158,7 +169,8 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 		}
 		return sum
 	}
-	freed = repeat(func() int64 { return m.heads.CompactOutOfOrder(ctx, worthwhile, since != nil) })
+	urgent := since != nil || m.used.Load() >= m.budget/8*6
+	freed = repeat(func() int64 { return m.heads.CompactOutOfOrder(ctx, worthwhile, urgent) })
 	if since != nil && time.Since(*since) >= inOrderAfter {
 		freed += repeat(func() int64 { return m.heads.CompactInOrder(ctx, worthwhile) })
 	}
@@ -169,12 +181,17 @@ func (m *memoryGuard) compact(ctx context.Context) (freed int64) {
 func (m *memoryGuard) Check(now time.Time) {
 	was := m.state.Load()
 	used := m.inUse(false)
-	if was != memoryFree && m.stateFor(used, was) == was && now.Sub(m.collected) >= collectEvery {
+	keepsRefusing := was != memoryFree && m.stateFor(used, was) == was
+	if pause := now.Sub(m.collected); pause >= collectEvery && (keepsRefusing || m.wantsCollection && pause >= collectionShare*m.collectionTook) {
 		used = m.inUse(true)
-		m.collected = now
+		m.collected, m.collectionTook = now, time.Since(now)
 	}
 	m.used.Store(used)
+	if m.tenants != nil {
+		m.writeLimit, m.wantsCollection = m.tenants.Update(used)
+	}
 	is := m.stateFor(used, was)
+	m.recordShortage(now, is)
 	if is == was {
 		return
 	}
@@ -191,8 +208,8 @@ func (m *memoryGuard) Check(now time.Time) {
 // stateFor returns the state for the given memory use in bytes. Because of hysteresis, the result
 // depends on the previous state.
 func (m *memoryGuard) stateFor(used int64, was int32) int32 {
-	writeLimit := m.budget / 8 * 6
-	shareLimit := m.budget / 8 * 7
+	writeLimit := m.writeLimit
+	shareLimit := max(m.budget/8*7, writeLimit)
 	hysteresis := m.budget / 16 // how far memory use must fall below a threshold to lift its restriction
 	switch {
 	case used >= shareLimit || (was == memoryFull && used >= shareLimit-hysteresis):
@@ -225,7 +242,7 @@ func (m *memoryGuard) register(reg prometheus.Registerer) {
 			Name: "muster_ingest_memory_budget_bytes", Help: "Memory that this process may use; 0 if there is no budget.",
 		}, func() float64 { return float64(m.budget) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "muster_ingest_memory_held_bytes", Help: "Memory in use by this process, excluding garbage. Writes are refused from three quarters of the budget, and replication from other nodes from seven eighths.",
+			Name: "muster_ingest_memory_held_bytes", Help: "Memory in use by this process, excluding garbage. Tenants that grow are throttled from half of the budget, and writes are refused from three quarters.",
 		}, func() float64 { return float64(m.used.Load()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "muster_ingest_memory_shut_total", Help: "Number of times that this node started refusing writes because it was low on memory.",

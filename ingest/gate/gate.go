@@ -65,12 +65,21 @@ type waiter struct {
 var (
 	// ErrOverloaded means that a request did not get capacity in time.
 	ErrOverloaded = errors.New("overloaded")
+	// ErrThrottled matches the errors of Throttled.
+	ErrThrottled = errors.New("throttled")
 	// ErrFull means that a request was refused immediately, because there was no capacity and it
 	// could not wait.
 	ErrFull = errors.New("no capacity left")
 
 	errWaitTimeout = errors.New("timed out waiting for capacity")
 )
+
+// Throttled marks an error as a refusal that the tenant's own memory use has caused. It keeps the error's text.
+func Throttled(err error) error { return throttledError{err} }
+
+type throttledError struct{ error }
+
+func (throttledError) Is(target error) bool { return target == ErrThrottled }
 
 // New returns a Gate with no reservations.
 func New(cfg Config) *Gate {

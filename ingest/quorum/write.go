@@ -60,6 +60,10 @@ type write struct {
 	// failures counts the reasons why replicas did not store samples, for the response to the
 	// sender.
 	failures map[string]int
+	// throttled holds the responses of the replicas that throttle the tenant.
+	throttled []shareReply
+	// retried is true if the sender must retry the write. It is set before the replies are closed.
+	retried bool
 }
 
 // shareReply is a replica's response to one share of a write.
@@ -111,14 +115,19 @@ func (q *Writer) write(ctx context.Context, r Request) *account.Result {
 		w.quorum.refuseLimitConflicts()
 	}
 	w.quorum.refuseSettled()
-	return w.result()
+	result := w.result()
+	w.retried = result.Deferred > 0
+	if w.retried && len(w.throttled) > 0 {
+		result.SetThrottled()
+	}
+	return result
 }
 
 // end completes a write once the results of all samples are known. Replica responses
 // that arrive later are no longer passed to the write.
 func (w *write) end() {
-	for _, r := range w.replies.close() {
-		if !w.question && r.behind() && w.writer.metrics.missed(r) > 0 {
+	for _, r := range append(w.replies.close(), w.throttled...) {
+		if !w.question && (r.behind() || r.isThrottled() && !w.retried) && w.writer.metrics.missed(r) > 0 {
 			r.share.each(func(n uint32) { w.writer.cfg.Missed.note(r.share.store, w.Batch.Frame(w.Batch.Series[n])) })
 		}
 	}
@@ -181,9 +190,15 @@ func (w *write) sendShares(ctx context.Context, v *view.View, t view.Tenant, all
 	defer w.packer.Release()
 	for k := range all {
 		all[k].view, all[k].tenant = v, t
-		w.sendShare(ctx, v, &all[k], w.shareMessage(v, t, &all[k]), w.replies.put)
+		w.sendShare(ctx, v, &all[k], w.shareMessage(v, t, &all[k]), w.deliver)
 	}
 }
+
+// deliver passes a response to the write, and reports whether the write takes care of it. A throttled share
+// needs no repair if the sender retries it: usually no replica has its samples.
+func (w *write) deliver(r shareReply) bool { return w.replies.put(r) || r.isThrottled() && w.retried }
+
+func (r *shareReply) isThrottled() bool { return r.err == nil && r.res.Throttled }
 
 func (w *write) sendShare(ctx context.Context, v *view.View, s *share, m *peerpb.Share, done func(shareReply) bool) {
 	if s.buf == nil {
@@ -219,6 +234,10 @@ func (w *write) handleReply(ctx context.Context, r shareReply, again *rerouteQue
 	case r.behind():
 		w.failures[fmt.Sprintf("%s: %s", r.who, r.res.Detail)]++
 		w.sendInParts(ctx, r)
+	case r.isThrottled():
+		w.throttled = append(w.throttled, r)
+		w.failures[r.res.Detail]++
+		w.countAll(r.share, peerpb.Outcome_FAILED)
 	case r.res.Status != peerpb.Status_DONE:
 		w.failures[fmt.Sprintf("%s: %s", r.who, r.res.Detail)]++
 		w.countAll(r.share, peerpb.Outcome_FAILED)

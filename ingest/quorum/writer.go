@@ -108,8 +108,8 @@ func (q *Writer) Close() {
 }
 
 // sendShare sends a share to its store, which may be on this node. The done callback is called once
-// with the result, possibly after the write has completed, and reports whether the write is still
-// in progress. If the store may be missing samples, their timestamps are recorded in Config.Missed.
+// with the result, possibly after the write has completed, and reports whether the write takes
+// care of it. If the store may be missing samples, their timestamps are recorded in Config.Missed.
 // If the returned function is not nil, call it when the write completes.
 func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerpb.Share, packer *peer.Packer, done func(shareReply) bool) (abandon func()) {
 	who, ok := v.Store(s.store)
@@ -129,8 +129,8 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		}
 		q.chargeNewSeries(v, m, a.Result)
 		r := shareReply{share: s, who: who.Node, res: a.Result, err: a.Err}
-		if open := done(r); open && r.behind() || m.Question {
-			return // no samples to repair: the write resends the share to a lagging replica, or this is only a query for HA duplicates
+		if open := done(r); open && (r.behind() || r.isThrottled()) || m.Question {
+			return // the write decides about the repair, or this is only a query for HA duplicates
 		}
 		if q.metrics.missed(r) > 0 {
 			q.cfg.Missed.note(s.store, frames())

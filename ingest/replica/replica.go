@@ -8,6 +8,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -43,6 +44,8 @@ type Config struct {
 	// storage.
 	Overloaded func() error
 	Room       *gate.Gate
+	// Throttles returns an error that wraps gate.ErrThrottled while all samples of a tenant are refused.
+	Throttles func(tenant string) error
 	// Refused is called with the timestamps, in Unix minutes, of samples that this node has refused
 	// but that other replicas may have stored.
 	Refused func(tenant string, minutes []int64)
@@ -145,11 +148,14 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 		return
 	}
 	scan, err := checkShare(s, own, h)
+	if err == nil {
+		err = rep.cfg.Throttles(s.Tenant)
+	}
 	if err == nil && len(s.Active) > 0 {
 		err = rep.admitActive(ctx, s)
 	}
 	if err != nil {
-		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
+		rep.fail(s, res, err)
 		return
 	}
 	out := outcomesOf(int(s.Samples))
@@ -169,7 +175,7 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 		res.Opening, born, err = rep.storeParts(ctx, s, h, *out)
 	}
 	if err != nil {
-		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
+		rep.fail(s, res, err)
 		return
 	}
 	if sent != nil {
@@ -181,10 +187,21 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 	}
 }
 
+// fail makes the sender retry a share. The coordinator has a throttled share repaired only if the write needs no
+// retry, so this node records it too, in case a minority stores it and the sender gives up.
+func (rep *Replica) fail(s *peerpb.Share, res *peerpb.ShareResult, err error) {
+	res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
+	res.Throttled = errors.Is(err, gate.ErrThrottled)
+	if res.Throttled {
+		rep.refuse("throttled")
+		rep.noteRefused(s, nil)
+	}
+}
+
 // noteRefused reports the timestamps of refused samples, as Unix minutes, to Config.Refused, so that
 // this node can later fetch the samples from other replicas that stored them. It covers samples
 // refused for outdated routing or the series limit, and conflicting values, which another replica may
-// have stored. The out argument is nil if the whole share was refused for outdated routing.
+// have stored. The out argument is nil if the whole share was refused.
 func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 	var minutes []int64
 	r := wire.NewReader(s.Frames)

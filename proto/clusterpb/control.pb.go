@@ -145,7 +145,7 @@ func (x TenantLoss_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantLoss_Kind.Descriptor instead.
 func (TenantLoss_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{12, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{15, 0}
 }
 
 type Dismissal_Kind int32
@@ -208,7 +208,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{48, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{51, 0}
 }
 
 type ProposeRequest struct {
@@ -602,7 +602,13 @@ type Report struct {
 	// Absent if the node has no bucket or runs an older release.
 	Catalogue *CatalogueStatus `protobuf:"bytes,210,opt,name=catalogue,proto3" json:"catalogue,omitempty"`
 	// Absent until the node has seen a deletion of series.
-	Erasure       *Erasure `protobuf:"bytes,220,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	Erasure *Erasure `protobuf:"bytes,220,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	// The first few tenants that the node has throttled in the last minutes, the most recent first.
+	ThrottledTenants []*ThrottledTenant `protobuf:"bytes,230,rep,name=throttled_tenants,json=throttledTenants,proto3" json:"throttled_tenants,omitempty"`
+	// Absent unless the node has refused all writes for lack of memory in the last minutes.
+	MemoryShortage *MemoryShortage `protobuf:"bytes,231,opt,name=memory_shortage,json=memoryShortage,proto3" json:"memory_shortage,omitempty"`
+	// Absent unless the node has dropped blocks for disk space in the last minutes.
+	RecentDrops   *RecentDrops `protobuf:"bytes,232,opt,name=recent_drops,json=recentDrops,proto3" json:"recent_drops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1099,6 +1105,274 @@ func (x *Report) GetErasure() *Erasure {
 	return nil
 }
 
+func (x *Report) GetThrottledTenants() []*ThrottledTenant {
+	if x != nil {
+		return x.ThrottledTenants
+	}
+	return nil
+}
+
+func (x *Report) GetMemoryShortage() *MemoryShortage {
+	if x != nil {
+		return x.MemoryShortage
+	}
+	return nil
+}
+
+func (x *Report) GetRecentDrops() *RecentDrops {
+	if x != nil {
+		return x.RecentDrops
+	}
+	return nil
+}
+
+// ThrottledTenant describes a tenant when a node last refused its writes because of its memory use.
+type ThrottledTenant struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// "series", "histograms" or "backlog".
+	Cause string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	// Time since the refusal; 0 while the tenant is throttled.
+	AgoMs int64 `protobuf:"varint,3,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
+	// Whether all writes were refused, and not only those that need more memory.
+	Stopped bool  `protobuf:"varint,4,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Series  int64 `protobuf:"varint,5,opt,name=series,proto3" json:"series,omitempty"`
+	// Estimated memory, including late samples.
+	Bytes      int64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	UsualBytes int64 `protobuf:"varint,7,opt,name=usual_bytes,json=usualBytes,proto3" json:"usual_bytes,omitempty"`
+	// The metric and the label that have grown; either may be empty.
+	Metric        string `protobuf:"bytes,8,opt,name=metric,proto3" json:"metric,omitempty"`
+	Label         string `protobuf:"bytes,9,opt,name=label,proto3" json:"label,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ThrottledTenant) Reset() {
+	*x = ThrottledTenant{}
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ThrottledTenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ThrottledTenant) ProtoMessage() {}
+
+func (x *ThrottledTenant) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ThrottledTenant.ProtoReflect.Descriptor instead.
+func (*ThrottledTenant) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ThrottledTenant) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ThrottledTenant) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *ThrottledTenant) GetAgoMs() int64 {
+	if x != nil {
+		return x.AgoMs
+	}
+	return 0
+}
+
+func (x *ThrottledTenant) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+func (x *ThrottledTenant) GetSeries() int64 {
+	if x != nil {
+		return x.Series
+	}
+	return 0
+}
+
+func (x *ThrottledTenant) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ThrottledTenant) GetUsualBytes() int64 {
+	if x != nil {
+		return x.UsualBytes
+	}
+	return 0
+}
+
+func (x *ThrottledTenant) GetMetric() string {
+	if x != nil {
+		return x.Metric
+	}
+	return ""
+}
+
+func (x *ThrottledTenant) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+type MemoryShortage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Time since its end; 0 while it lasts.
+	AgoMs int64 `protobuf:"varint,1,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
+	// The tenant that used the most memory.
+	LargestTenant string `protobuf:"bytes,2,opt,name=largest_tenant,json=largestTenant,proto3" json:"largest_tenant,omitempty"`
+	// Whether Report.refuses_samples is set although the node still stores other members' shares.
+	AcceptsShares bool `protobuf:"varint,3,opt,name=accepts_shares,json=acceptsShares,proto3" json:"accepts_shares,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemoryShortage) Reset() {
+	*x = MemoryShortage{}
+	mi := &file_clusterpb_control_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemoryShortage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemoryShortage) ProtoMessage() {}
+
+func (x *MemoryShortage) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemoryShortage.ProtoReflect.Descriptor instead.
+func (*MemoryShortage) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MemoryShortage) GetAgoMs() int64 {
+	if x != nil {
+		return x.AgoMs
+	}
+	return 0
+}
+
+func (x *MemoryShortage) GetLargestTenant() string {
+	if x != nil {
+		return x.LargestTenant
+	}
+	return ""
+}
+
+func (x *MemoryShortage) GetAcceptsShares() bool {
+	if x != nil {
+		return x.AcceptsShares
+	}
+	return false
+}
+
+// RecentDrops sums up the blocks that a node has dropped in the last minutes.
+type RecentDrops struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Blocks int64                  `protobuf:"varint,1,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	Bytes  int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The first few tenants, by dropped bytes, and the number of all.
+	Tenants       []string `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	TenantsTotal  int64    `protobuf:"varint,4,opt,name=tenants_total,json=tenantsTotal,proto3" json:"tenants_total,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecentDrops) Reset() {
+	*x = RecentDrops{}
+	mi := &file_clusterpb_control_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecentDrops) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecentDrops) ProtoMessage() {}
+
+func (x *RecentDrops) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecentDrops.ProtoReflect.Descriptor instead.
+func (*RecentDrops) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RecentDrops) GetBlocks() int64 {
+	if x != nil {
+		return x.Blocks
+	}
+	return 0
+}
+
+func (x *RecentDrops) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *RecentDrops) GetTenants() []string {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+func (x *RecentDrops) GetTenantsTotal() int64 {
+	if x != nil {
+		return x.TenantsTotal
+	}
+	return 0
+}
+
 // Erasure is a node's progress in erasing deleted series from its disk.
 type Erasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1111,7 +1385,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1397,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1410,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Erasure) GetThrough() uint64 {
@@ -1167,7 +1441,7 @@ type UnfinishedErasure struct {
 
 func (x *UnfinishedErasure) Reset() {
 	*x = UnfinishedErasure{}
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1179,7 +1453,7 @@ func (x *UnfinishedErasure) String() string {
 func (*UnfinishedErasure) ProtoMessage() {}
 
 func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1192,7 +1466,7 @@ func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedErasure.ProtoReflect.Descriptor instead.
 func (*UnfinishedErasure) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *UnfinishedErasure) GetIncarnation() uint64 {
@@ -1232,7 +1506,7 @@ type CatalogueStatus struct {
 
 func (x *CatalogueStatus) Reset() {
 	*x = CatalogueStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1518,7 @@ func (x *CatalogueStatus) String() string {
 func (*CatalogueStatus) ProtoMessage() {}
 
 func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1531,7 @@ func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueStatus.ProtoReflect.Descriptor instead.
 func (*CatalogueStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CatalogueStatus) GetListedMs() int64 {
@@ -1308,7 +1582,7 @@ type BucketSummary struct {
 
 func (x *BucketSummary) Reset() {
 	*x = BucketSummary{}
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1594,7 @@ func (x *BucketSummary) String() string {
 func (*BucketSummary) ProtoMessage() {}
 
 func (x *BucketSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1607,7 @@ func (x *BucketSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketSummary.ProtoReflect.Descriptor instead.
 func (*BucketSummary) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BucketSummary) GetBlocks() int64 {
@@ -1395,7 +1669,7 @@ type SomeBlocks struct {
 
 func (x *SomeBlocks) Reset() {
 	*x = SomeBlocks{}
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1407,7 +1681,7 @@ func (x *SomeBlocks) String() string {
 func (*SomeBlocks) ProtoMessage() {}
 
 func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1420,7 +1694,7 @@ func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SomeBlocks.ProtoReflect.Descriptor instead.
 func (*SomeBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SomeBlocks) GetCount() int64 {
@@ -1452,7 +1726,7 @@ type StoreGateway struct {
 
 func (x *StoreGateway) Reset() {
 	*x = StoreGateway{}
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1738,7 @@ func (x *StoreGateway) String() string {
 func (*StoreGateway) ProtoMessage() {}
 
 func (x *StoreGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1751,7 @@ func (x *StoreGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreGateway.ProtoReflect.Descriptor instead.
 func (*StoreGateway) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StoreGateway) GetAddress() string {
@@ -1522,7 +1796,7 @@ type TenantLoss struct {
 
 func (x *TenantLoss) Reset() {
 	*x = TenantLoss{}
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1808,7 @@ func (x *TenantLoss) String() string {
 func (*TenantLoss) ProtoMessage() {}
 
 func (x *TenantLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1821,7 @@ func (x *TenantLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantLoss.ProtoReflect.Descriptor instead.
 func (*TenantLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TenantLoss) GetTenant() string {
@@ -1591,7 +1865,7 @@ type UnpromotedAttributes struct {
 
 func (x *UnpromotedAttributes) Reset() {
 	*x = UnpromotedAttributes{}
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1877,7 @@ func (x *UnpromotedAttributes) String() string {
 func (*UnpromotedAttributes) ProtoMessage() {}
 
 func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1890,7 @@ func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpromotedAttributes.ProtoReflect.Descriptor instead.
 func (*UnpromotedAttributes) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UnpromotedAttributes) GetTenant() string {
@@ -1648,7 +1922,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1934,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1947,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -1727,7 +2001,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +2013,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +2026,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -1834,7 +2108,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1846,7 +2120,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1859,7 +2133,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -1948,7 +2222,7 @@ type Watermark struct {
 
 func (x *Watermark) Reset() {
 	*x = Watermark{}
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2234,7 @@ func (x *Watermark) String() string {
 func (*Watermark) ProtoMessage() {}
 
 func (x *Watermark) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2247,7 @@ func (x *Watermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
 func (*Watermark) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Watermark) GetRevision() uint64 {
@@ -2010,7 +2284,7 @@ type MissedStore struct {
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2022,7 +2296,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2035,7 +2309,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -2066,7 +2340,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2352,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2365,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -2133,7 +2407,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2145,7 +2419,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2158,7 +2432,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -2201,7 +2475,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2487,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2500,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -2307,7 +2581,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2593,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2606,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -2399,7 +2673,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2685,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2698,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -2489,7 +2763,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2775,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2788,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -2555,7 +2829,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +2841,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +2854,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -2649,7 +2923,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2661,7 +2935,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2674,7 +2948,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -2704,7 +2978,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2990,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +3003,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -2754,7 +3028,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2766,7 +3040,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2779,7 +3053,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 type LogResponse struct {
@@ -2802,7 +3076,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +3088,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +3101,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -2899,7 +3173,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2911,7 +3185,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2924,7 +3198,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -2979,7 +3253,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2991,7 +3265,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3004,7 +3278,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -3112,7 +3386,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3124,7 +3398,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3137,7 +3411,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Health) GetReport() *Report {
@@ -3199,7 +3473,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3211,7 +3485,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3224,7 +3498,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -3253,7 +3527,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3265,7 +3539,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3552,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -3318,7 +3592,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3330,7 +3604,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3343,7 +3617,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -3361,7 +3635,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3373,7 +3647,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3386,7 +3660,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 type HandLeadershipRequest struct {
@@ -3401,7 +3675,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3413,7 +3687,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3426,7 +3700,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -3453,7 +3727,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3465,7 +3739,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3478,7 +3752,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -3508,7 +3782,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3520,7 +3794,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3533,7 +3807,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -3566,7 +3840,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3578,7 +3852,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3865,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -3613,7 +3887,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +3899,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +3912,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -3666,7 +3940,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3678,7 +3952,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3691,7 +3965,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -3745,7 +4019,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3757,7 +4031,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3770,7 +4044,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -3917,7 +4191,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3929,7 +4203,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3942,7 +4216,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -4015,7 +4289,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4301,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4314,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Announcement) GetNode() string {
@@ -4084,7 +4358,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4096,7 +4370,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4109,7 +4383,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -4154,7 +4428,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4166,7 +4440,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4179,7 +4453,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -4229,7 +4503,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4241,7 +4515,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4254,7 +4528,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -4350,7 +4624,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xf2\x16\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xd5\x18\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
@@ -4431,7 +4705,30 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x0estore_gateways\x18\xb4\x01 \x03(\v2\x1f.muster.cluster.v1.StoreGatewayR\rstoreGateways\x12C\n" +
 	"\rneeded_shards\x18\xb5\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\fneededShards\x12A\n" +
 	"\tcatalogue\x18\xd2\x01 \x01(\v2\".muster.cluster.v1.CatalogueStatusR\tcatalogue\x125\n" +
-	"\aerasure\x18\xdc\x01 \x01(\v2\x1a.muster.cluster.v1.ErasureR\aerasureJ\x04\b\\\x10]\"i\n" +
+	"\aerasure\x18\xdc\x01 \x01(\v2\x1a.muster.cluster.v1.ErasureR\aerasure\x12P\n" +
+	"\x11throttled_tenants\x18\xe6\x01 \x03(\v2\".muster.cluster.v1.ThrottledTenantR\x10throttledTenants\x12K\n" +
+	"\x0fmemory_shortage\x18\xe7\x01 \x01(\v2!.muster.cluster.v1.MemoryShortageR\x0ememoryShortage\x12B\n" +
+	"\frecent_drops\x18\xe8\x01 \x01(\v2\x1e.muster.cluster.v1.RecentDropsR\vrecentDropsJ\x04\b\\\x10]\"\xed\x01\n" +
+	"\x0fThrottledTenant\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x15\n" +
+	"\x06ago_ms\x18\x03 \x01(\x03R\x05agoMs\x12\x18\n" +
+	"\astopped\x18\x04 \x01(\bR\astopped\x12\x16\n" +
+	"\x06series\x18\x05 \x01(\x03R\x06series\x12\x14\n" +
+	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\x12\x1f\n" +
+	"\vusual_bytes\x18\a \x01(\x03R\n" +
+	"usualBytes\x12\x16\n" +
+	"\x06metric\x18\b \x01(\tR\x06metric\x12\x14\n" +
+	"\x05label\x18\t \x01(\tR\x05label\"u\n" +
+	"\x0eMemoryShortage\x12\x15\n" +
+	"\x06ago_ms\x18\x01 \x01(\x03R\x05agoMs\x12%\n" +
+	"\x0elargest_tenant\x18\x02 \x01(\tR\rlargestTenant\x12%\n" +
+	"\x0eaccepts_shares\x18\x03 \x01(\bR\racceptsShares\"z\n" +
+	"\vRecentDrops\x12\x16\n" +
+	"\x06blocks\x18\x01 \x01(\x03R\x06blocks\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x18\n" +
+	"\atenants\x18\x03 \x03(\tR\atenants\x12#\n" +
+	"\rtenants_total\x18\x04 \x01(\x03R\ftenantsTotal\"i\n" +
 	"\aErasure\x12\x18\n" +
 	"\athrough\x18\x01 \x01(\x04R\athrough\x12D\n" +
 	"\n" +
@@ -4736,7 +5033,7 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_clusterpb_control_proto_goTypes = []any{
 	(Refusal_Kind)(0),              // 0: muster.cluster.v1.Refusal.Kind
 	(TenantLoss_Kind)(0),           // 1: muster.cluster.v1.TenantLoss.Kind
@@ -4747,136 +5044,142 @@ var file_clusterpb_control_proto_goTypes = []any{
 	(*BarrierRequest)(nil),         // 6: muster.cluster.v1.BarrierRequest
 	(*BarrierResponse)(nil),        // 7: muster.cluster.v1.BarrierResponse
 	(*Report)(nil),                 // 8: muster.cluster.v1.Report
-	(*Erasure)(nil),                // 9: muster.cluster.v1.Erasure
-	(*UnfinishedErasure)(nil),      // 10: muster.cluster.v1.UnfinishedErasure
-	(*CatalogueStatus)(nil),        // 11: muster.cluster.v1.CatalogueStatus
-	(*BucketSummary)(nil),          // 12: muster.cluster.v1.BucketSummary
-	(*SomeBlocks)(nil),             // 13: muster.cluster.v1.SomeBlocks
-	(*StoreGateway)(nil),           // 14: muster.cluster.v1.StoreGateway
-	(*TenantLoss)(nil),             // 15: muster.cluster.v1.TenantLoss
-	(*UnpromotedAttributes)(nil),   // 16: muster.cluster.v1.UnpromotedAttributes
-	(*RefusedTenant)(nil),          // 17: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                 // 18: muster.cluster.v1.Repair
-	(*Gap)(nil),                    // 19: muster.cluster.v1.Gap
-	(*Watermark)(nil),              // 20: muster.cluster.v1.Watermark
-	(*MissedStore)(nil),            // 21: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),           // 22: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),           // 23: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),        // 24: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),              // 25: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),           // 26: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),             // 27: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                 // 28: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),      // 29: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),     // 30: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),             // 31: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),            // 32: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),       // 33: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 34: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                 // 35: muster.cluster.v1.Health
-	(*PingRequest)(nil),            // 36: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),           // 37: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),        // 38: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),       // 39: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),  // 40: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil), // 41: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),           // 42: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),          // 43: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),       // 44: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),      // 45: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),            // 46: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),           // 47: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),           // 48: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),           // 49: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),          // 50: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),              // 51: muster.cluster.v1.Dismissal
-	nil,                            // 52: muster.cluster.v1.CatalogueStatus.ImportsEntry
-	nil,                            // 53: muster.cluster.v1.BucketSummary.TenantBytesEntry
-	(*Command)(nil),                // 54: muster.cluster.v1.Command
-	(*UploadProgress)(nil),         // 55: muster.cluster.v1.UploadProgress
-	(*ShardCount)(nil),             // 56: muster.cluster.v1.ShardCount
-	(*Member)(nil),                 // 57: muster.cluster.v1.Member
+	(*ThrottledTenant)(nil),        // 9: muster.cluster.v1.ThrottledTenant
+	(*MemoryShortage)(nil),         // 10: muster.cluster.v1.MemoryShortage
+	(*RecentDrops)(nil),            // 11: muster.cluster.v1.RecentDrops
+	(*Erasure)(nil),                // 12: muster.cluster.v1.Erasure
+	(*UnfinishedErasure)(nil),      // 13: muster.cluster.v1.UnfinishedErasure
+	(*CatalogueStatus)(nil),        // 14: muster.cluster.v1.CatalogueStatus
+	(*BucketSummary)(nil),          // 15: muster.cluster.v1.BucketSummary
+	(*SomeBlocks)(nil),             // 16: muster.cluster.v1.SomeBlocks
+	(*StoreGateway)(nil),           // 17: muster.cluster.v1.StoreGateway
+	(*TenantLoss)(nil),             // 18: muster.cluster.v1.TenantLoss
+	(*UnpromotedAttributes)(nil),   // 19: muster.cluster.v1.UnpromotedAttributes
+	(*RefusedTenant)(nil),          // 20: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                 // 21: muster.cluster.v1.Repair
+	(*Gap)(nil),                    // 22: muster.cluster.v1.Gap
+	(*Watermark)(nil),              // 23: muster.cluster.v1.Watermark
+	(*MissedStore)(nil),            // 24: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),           // 25: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),           // 26: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),        // 27: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),              // 28: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),           // 29: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),             // 30: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                 // 31: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),      // 32: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),     // 33: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),             // 34: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),            // 35: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),       // 36: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 37: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                 // 38: muster.cluster.v1.Health
+	(*PingRequest)(nil),            // 39: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),           // 40: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),        // 41: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),       // 42: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),  // 43: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil), // 44: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),           // 45: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),          // 46: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),       // 47: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),      // 48: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),            // 49: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),           // 50: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),           // 51: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),           // 52: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),          // 53: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),              // 54: muster.cluster.v1.Dismissal
+	nil,                            // 55: muster.cluster.v1.CatalogueStatus.ImportsEntry
+	nil,                            // 56: muster.cluster.v1.BucketSummary.TenantBytesEntry
+	(*Command)(nil),                // 57: muster.cluster.v1.Command
+	(*UploadProgress)(nil),         // 58: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),             // 59: muster.cluster.v1.ShardCount
+	(*Member)(nil),                 // 60: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	54, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	57, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
 	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	28, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	26, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	22, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	23, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	55, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
-	25, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	18, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	21, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	19, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	20, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	17, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	15, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	16, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	14, // 16: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	56, // 17: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
-	11, // 18: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
-	9,  // 19: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
-	10, // 20: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
-	52, // 21: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	12, // 22: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	53, // 23: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	13, // 24: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	13, // 25: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	13, // 26: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	1,  // 27: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	19, // 28: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	19, // 29: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 30: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	24, // 31: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	35, // 32: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	51, // 33: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	27, // 34: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	24, // 35: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 36: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	5,  // 37: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 38: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	57, // 39: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	57, // 40: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 41: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	48, // 42: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	48, // 43: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	48, // 44: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	48, // 45: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	51, // 46: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 47: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 48: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 49: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 50: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	33, // 51: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	36, // 52: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	38, // 53: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	40, // 54: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	42, // 55: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	31, // 56: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	29, // 57: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	46, // 58: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	49, // 59: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	44, // 60: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 61: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 62: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 63: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	34, // 64: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	37, // 65: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	39, // 66: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	41, // 67: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	43, // 68: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	32, // 69: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	30, // 70: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	47, // 71: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	50, // 72: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	45, // 73: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	61, // [61:74] is the sub-list for method output_type
-	48, // [48:61] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	31, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	29, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	25, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	26, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	58, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	28, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	21, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	24, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	22, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	23, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	20, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	18, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	19, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
+	17, // 16: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	59, // 17: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	14, // 18: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
+	12, // 19: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
+	9,  // 20: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
+	10, // 21: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
+	11, // 22: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
+	13, // 23: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
+	55, // 24: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	15, // 25: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	56, // 26: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	16, // 27: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	16, // 28: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	16, // 29: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	1,  // 30: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	22, // 31: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	22, // 32: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 33: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	27, // 34: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	38, // 35: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	54, // 36: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	30, // 37: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	27, // 38: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 39: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	5,  // 40: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 41: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	60, // 42: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	60, // 43: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 44: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	51, // 45: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	51, // 46: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	51, // 47: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	51, // 48: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	54, // 49: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 50: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 51: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 52: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 53: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	36, // 54: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	39, // 55: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	41, // 56: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	43, // 57: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	45, // 58: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	34, // 59: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	32, // 60: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	49, // 61: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	52, // 62: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	47, // 63: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 64: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 65: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 66: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	37, // 67: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	40, // 68: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	42, // 69: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	44, // 70: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	46, // 71: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	35, // 72: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	33, // 73: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	50, // 74: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	53, // 75: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	48, // 76: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	64, // [64:77] is the sub-list for method output_type
+	51, // [51:64] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -4886,14 +5189,14 @@ func file_clusterpb_control_proto_init() {
 	}
 	file_clusterpb_state_proto_init()
 	file_clusterpb_command_proto_init()
-	file_clusterpb_control_proto_msgTypes[17].OneofWrappers = []any{}
+	file_clusterpb_control_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   51,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

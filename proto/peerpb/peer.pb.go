@@ -488,7 +488,9 @@ type ShareResult struct {
 	// Random ID that changes each time the tenant's TSDB is opened.
 	Opening uint64 `protobuf:"varint,7,opt,name=opening,proto3" json:"opening,omitempty"`
 	// Number of series in the share that were new to the store.
-	Born          uint32 `protobuf:"varint,90,opt,name=born,proto3" json:"born,omitempty"`
+	Born uint32 `protobuf:"varint,90,opt,name=born,proto3" json:"born,omitempty"`
+	// Set with UNAVAILABLE if the store throttles the tenant because of its memory use.
+	Throttled     bool `protobuf:"varint,91,opt,name=throttled,proto3" json:"throttled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +579,13 @@ func (x *ShareResult) GetBorn() uint32 {
 		return x.Born
 	}
 	return 0
+}
+
+func (x *ShareResult) GetThrottled() bool {
+	if x != nil {
+		return x.Throttled
+	}
+	return false
 }
 
 type SampleOutcome struct {
@@ -2057,7 +2066,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x06active\x18o \x03(\bR\x06active\x12\x16\n" +
 	"\x06frames\x18\x0f \x01(\fR\x06frames\x12\x16\n" +
 	"\x06packed\x18\x10 \x01(\fR\x06packed\x12 \n" +
-	"\vtraceparent\x18d \x01(\tR\vtraceparent\"\x91\x02\n" +
+	"\vtraceparent\x18d \x01(\tR\vtraceparent\"\xaf\x02\n" +
 	"\vShareResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.muster.peer.v1.StatusR\x06status\x12\x1a\n" +
@@ -2066,7 +2075,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\boutcomes\x18\x05 \x03(\v2\x1d.muster.peer.v1.SampleOutcomeR\boutcomes\x12\x16\n" +
 	"\x06detail\x18\x06 \x01(\tR\x06detail\x12\x18\n" +
 	"\aopening\x18\a \x01(\x04R\aopening\x12\x12\n" +
-	"\x04born\x18Z \x01(\rR\x04born\"X\n" +
+	"\x04born\x18Z \x01(\rR\x04born\x12\x1c\n" +
+	"\tthrottled\x18[ \x01(\bR\tthrottled\"X\n" +
 	"\rSampleOutcome\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x121\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x17.muster.peer.v1.OutcomeR\aoutcome\"\x8f\x01\n" +

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"math"
 	"sync"
 	"time"
 
@@ -61,6 +62,35 @@ func (q *Quotas) Of(key tsdb.Key) tsdb.Quota {
 	self, now := ring.Store(st.StoreByID(q.store[:]).GetNumber()), q.now()
 	resharded := t.GetRoute().GetBeginMs() <= now.UnixMilli() && st.GainedSeries(t, self, now.Add(-minTenure).UnixMilli())
 	return tsdb.Quota{Series: limit, Slots: q.countedSlots(st, t, self), Resharded: resharded}
+}
+
+// arrivalTime is how long after a slot's move its active series have all sent a sample.
+const arrivalTime = 5 * time.Minute
+
+// Arriving reports whether this store has gained slots of an existing tenant so recently that their series may
+// still be arriving.
+func (q *Quotas) Arriving(tenant string) bool {
+	st, now := q.state(), q.now()
+	t := st.Tenant(tenant)
+	if t == nil {
+		return false
+	}
+	self := ring.Store(st.StoreByID(q.store[:]).GetNumber())
+	since := now.Add(-arrivalTime).UnixMilli()
+	arrived, moved := state.ArrivalOnRing(t)
+	if moved && arrived > since || st.GainedSeries(t, self, since) {
+		return true
+	}
+	table := st.TableOf(t, t.GetRoute())
+	if table == nil {
+		return false
+	}
+	for slot := range table.Slots() {
+		if held := table.HeldSince(slot, self, now.UnixMilli()); held > max(since, arrived) && held != math.MaxInt64 {
+			return true
+		}
+	}
+	return false
 }
 
 // countedSlots returns the slots whose series this store counts against a tenant's active series

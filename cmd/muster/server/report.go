@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
 	"github.com/muster-metrics/muster/cmd/muster/deletedseries"
 	"github.com/muster-metrics/muster/cmd/muster/quota"
+	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
 	"github.com/muster-metrics/muster/ingest"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/rate"
@@ -21,6 +22,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
+	"github.com/muster-metrics/muster/tsdb/throttle"
 )
 
 // localReport provides this node's health report for heartbeats to the leader. On the leader it also
@@ -36,6 +38,8 @@ type localReport struct {
 	limits    *oslimit.Limits
 	shards    *quota.Shards
 	db        *tsdb.DB
+	throttle  *throttle.Governor
+	dropper   *tenantdata.Dropper
 	adopted   *adopted.Stores
 	bucket    *ship.MonitoredBucket // the bucket and shipper fields are nil if no bucket is configured
 	shipper   *ship.Shipper
@@ -59,6 +63,7 @@ func (n *Node) connectReport() {
 		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
 		catalogue: n.bucketWatch, custodian: n.Custodian, evacuator: n.Evacuator,
 		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
+		throttle: n.throttle, dropper: n.dropper,
 		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB), eraser: n.newSeriesEraser(),
 	}
 }
@@ -114,6 +119,9 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	if !out.Ready {
 		out.NotReadyReason = lines[0]
 	}
+	r.reportShortage(out)
+	r.reportThrottled(out)
+	out.RecentDrops = r.dropper.Recent(maxReportedTenants)
 }
 
 // reportLimits adds to a heartbeat how close the process is to its OS limits and whether this node

@@ -8,11 +8,13 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/cluster/read"
+	"github.com/muster-metrics/muster/ingest/gate"
 	"github.com/muster-metrics/muster/ingest/replica"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/deleted"
+	"github.com/muster-metrics/muster/tsdb/throttle"
 )
 
 // storage adapts the TSDB to the storage interface of the write path, because the packages tsdb and
@@ -32,6 +34,9 @@ func (s storage) Append(ctx context.Context, tenant string, incarnation uint64, 
 	opening, born, err = s.db.Append(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, share, repeat, replicated, got)
 	for i, o := range got {
 		out[i] = peerpb.Outcome(o) // a test checks that tsdb.Outcome and peerpb.Outcome have the same values
+	}
+	if errors.Is(err, throttle.ErrThrottled) {
+		err = gate.Throttled(err)
 	}
 	return opening, born, err
 }

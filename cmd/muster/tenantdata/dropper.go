@@ -41,7 +41,7 @@ type DropperConfig struct {
 	Log               *slog.Logger
 }
 
-// A Dropper deletes this node's oldest blocks when its disk is nearly full or its size limit is
+// A Dropper deletes old blocks when this node's disk is nearly full or its size limit is
 // exceeded. The steps of a round, and the effect of a crash after each:
 //
 //  1. It commits the end of each tenant's planned blocks to the control state. Queries then warn or
@@ -56,6 +56,7 @@ type Dropper struct {
 	unknownSince time.Time
 	hasBucket    map[string]bool // each member's last report
 	logged       map[string]time.Time
+	recent       recentDrops
 }
 
 const (
@@ -147,7 +148,11 @@ func (d *Dropper) execute(ctx context.Context, plan []tsdb.Drop) error {
 			continue
 		}
 		n, size, err := d.cfg.Space.Execute(drop)
-		blocks, bytes, before, errs = blocks+int64(n), bytes+size, max(before, drop.Before), append(errs, err)
+		d.recent.add(drop.Tenant, int64(n), size)
+		blocks += int64(n)
+		bytes += size
+		before = max(before, drop.Before)
+		errs = append(errs, err)
 	}
 	if blocks > 0 {
 		d.cfg.Log.Info("blocks dropped for disk space", "tenants", len(plan), "blocks", blocks, "bytes", bytes,

@@ -1,0 +1,18 @@
+// Package throttle makes a node's memory pressure fall on the tenants that cause it. It needs neither
+// configuration nor the control state, and does nothing while only one tenant has series.
+//
+// A tenant is growing if its head is clearly larger than its usual size (history.go). Only such a
+// tenant, or one with a backlog of late samples, is ever throttled. By the node's memory use:
+//
+//	from 1/2   a growing tenant has an allowance for further growth, which refills slowly.
+//	           New series beyond it are refused. Ordinary churn never uses it up.
+//	from 3/4   allowances no longer refill. A tenant that has used up its allowance, or has a backlog,
+//	           is stopped: all of its writes are refused. The other tenants continue until 7/8.
+//
+// After a minute, the head of a tenant that was stopped for its growth is compacted. The tenant is then
+// confined for a while: it gets no allowance, and its head is compacted whenever it is refused. That
+// keeps memory free for queries, and lets the sender's queue drain.
+//
+// Refusals are retryable, and compactions are those of package tsdb, so a crash loses no sample. It
+// resets everything except the usual sizes.
+package throttle

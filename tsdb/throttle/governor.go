@@ -1,0 +1,248 @@
+package throttle
+
+import (
+	"cmp"
+	"log/slog"
+	"runtime/metrics"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Levels of memory use, in 64ths of the budget.
+const (
+	calmParts     = 24 // below this, a tenant's size becomes usual at once
+	ceilingParts  = 32 // from here, growth needs an allowance; large queries have another 8 parts
+	tightParts    = 48 // from here, tenants are stopped, or all writes are refused if there is only one tenant
+	sharedParts   = 50 // all writes are refused if no tenant is the cause; the margin lets one stand out
+	criticalParts = 52 // from here, smaller causes count too, and compactions do not wait
+	isolatedParts = 56 // all writes are refused although some tenants are the cause
+	// allParts replaces isolatedParts during a compaction, which needs memory before it frees any.
+	allParts = 64
+
+	burstParts  = 1 // the largest allowance, and the smallest growth that counts
+	refillParts = 2 // per minute, so that a tenant gets from ceilingParts to tightParts in eight minutes
+)
+
+const (
+	// blamedFor is how long after a refusal a tenant counts as a cause of the memory use.
+	blamedFor = 15 * time.Second
+	// activeFor is how long a tenant counts as present after its head was emptied.
+	activeFor = 10 * time.Minute
+	// collectedWithin is the time after which freed memory no longer appears as used.
+	collectedWithin = 30 * time.Second
+)
+
+// Config configures a Governor.
+type Config struct {
+	// Node is this node's name in messages.
+	Node string
+	// Budget is the node's memory budget in bytes. It must be positive.
+	Budget int64
+	// File keeps the usual sizes across restarts.
+	File string
+	// Reads returns the memory that queries use.
+	Reads func() int64
+	// Arriving reports whether series that a tenant already has may be arriving on this node, because
+	// slots have moved.
+	Arriving func(tenant string) bool
+	// Collections returns the number of garbage collections so far. Default: that of the Go runtime.
+	Collections func() uint64
+	Log         *slog.Logger
+}
+
+// A Governor decides which tenants are throttled. Its user calls Update several times per second, and
+// Maintain from another goroutine.
+type Governor struct {
+	cfg       Config
+	published atomic.Pointer[decisions]
+
+	// Only New and Maintain use these fields.
+	saved   savedSizes
+	savedAt time.Time
+
+	mu           sync.Mutex
+	tenants      map[string]*Tenant
+	trustsReplay bool // whether no sizes were saved, so that the sizes after a WAL replay are usual
+	pressure     pressure
+	collections  uint64
+	uncollected  int64 // growth since the last garbage collection, which the measured memory use omits
+	compacting   bool
+
+	updatedAt, tightSince, causedAt, compactedAt time.Time
+}
+
+// pressure is the node's situation at an update. Sizes are in bytes.
+type pressure struct {
+	shared          bool // whether more than one tenant has series
+	tight, critical bool
+	// Free memory below ceilingParts and tightParts.
+	belowCeiling, belowTight int64
+
+	tolerance int64 // growth beyond the usual size that needs no allowance
+	burst     int64 // largest allowance
+	backlog   int64 // memory of late samples from which a tenant is stopped
+}
+
+// totals summarizes the tenants.
+type totals struct {
+	bytes, largestExcess, largestBacklog int64
+	active, grown                        int64 // numbers of tenants
+}
+
+// New returns a Governor with the saved usual sizes.
+func New(cfg Config) *Governor {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	if cfg.Collections == nil {
+		cfg.Collections = runtimeCollections
+	}
+	g := &Governor{cfg: cfg, tenants: map[string]*Tenant{}, updatedAt: time.Now()}
+	g.published.Store(&decisions{})
+	g.load()
+	return g
+}
+
+func runtimeCollections() uint64 {
+	s := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
+	metrics.Read(s)
+	return s[0].Value.Uint64()
+}
+
+func (g *Governor) parts(n int64) int64 { return g.cfg.Budget / allParts * n }
+
+// negligible returns a size that never matters.
+func (g *Governor) negligible() int64 { return max(g.cfg.Budget/1024, 1) }
+
+// smallBacklog returns the least memory of late samples that can be a cause. It is low because the estimate
+// omits the overhead of each series' first late sample.
+func (g *Governor) smallBacklog() int64 { return 3 * g.negligible() }
+
+// Open starts to measure a head whose WAL has been replayed. A nil Governor returns nil.
+func (g *Governor) Open(name string, head Head) *Tenant {
+	if g == nil {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	size := head.Size()
+	t := g.tenants[name]
+	switch {
+	case t == nil && g.trustsReplay:
+		t = g.add(name, size.Bytes)
+	case t == nil:
+		t = g.add(name, 0)
+	}
+	t.head, t.size = head, size
+	p := g.pressure
+	if sole := g.published.Load().sole; sole != "" && sole != name {
+		p.shared = true
+	}
+	t.setLimits(p)
+	return t
+}
+
+func (g *Governor) add(name string, usual int64) *Tenant {
+	t := &Tenant{governor: g, name: name, usual: usual, allowance: g.parts(burstParts)}
+	t.history.record(usual, true, 0)
+	g.tenants[name] = t
+	return t
+}
+
+// Update takes the node's memory use as of the last garbage collection. It returns the memory use from which the
+// writes of all tenants must be refused, and whether a decision is waiting for the next collection.
+func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
+	reads := g.cfg.Reads()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	elapsed := now.Sub(g.updatedAt)
+	g.updatedAt = now
+
+	sum := g.measure(now)
+	base := max(used-reads+g.uncollected, sum.bytes)
+	p := g.pressureOf(now, used, base, sum)
+	if !g.pressure.tight {
+		g.tightSince = now
+	}
+	g.pressure = p
+	for name, t := range g.tenants {
+		t.age(now, base < g.parts(calmParts), elapsed)
+		if !p.tight {
+			t.allowance = min(t.allowance+int64(float64(g.parts(refillParts))*elapsed.Minutes()), p.burst)
+		}
+		t.decideStop(now, p)
+		t.setLimits(p)
+		if t.head == nil && t.peak < g.negligible() && now.Sub(t.activeAt) > activeFor {
+			delete(g.tenants, name)
+		}
+	}
+	if sum.largestExcess >= g.parts(burstParts) || sum.largestBacklog >= g.smallBacklog() || sum.grown > manyTenants {
+		g.causedAt = now
+	}
+	d := g.publish(now, sum)
+	collect = len(d.stopped) > 0 || p.shared && !p.tight && used+g.uncollected >= g.parts(tightParts)
+	return g.writeLimit(now), collect && !g.compacting
+}
+
+func (g *Governor) measure(now time.Time) (sum totals) {
+	if n := g.cfg.Collections(); n != g.collections {
+		g.collections = n
+		g.uncollected = 0
+	}
+	for _, t := range g.tenants {
+		g.uncollected += t.measure(now)
+		sum.bytes += t.size.Bytes
+		sum.largestExcess = max(sum.largestExcess, t.excess())
+		sum.largestBacklog = max(sum.largestBacklog, t.size.LateBytes)
+		if now.Sub(t.activeAt) < activeFor {
+			sum.active++
+		}
+		if t.excess() >= g.negligible() {
+			sum.grown++
+		}
+	}
+	return sum
+}
+
+// manyTenants is the number of tenants whose full allowances fit between tightParts and criticalParts.
+const manyTenants = (criticalParts - tightParts) / burstParts
+
+// pressureOf evaluates the measured memory use, and base, which is the estimated memory use without queries.
+func (g *Governor) pressureOf(now time.Time, used, base int64, sum totals) pressure {
+	p := pressure{
+		shared:       sum.active > 1,
+		tight:        used >= g.parts(tightParts) || g.pressure.tight && used >= g.parts(tightParts-1),
+		critical:     used >= g.parts(criticalParts) && !g.isFreeing(now),
+		belowCeiling: max(g.parts(ceilingParts)-base, 0),
+		belowTight:   max(g.parts(tightParts)-base, 0),
+		tolerance:    max(g.parts(burstParts), (g.parts(isolatedParts)-base)/8),
+		burst:        g.parts(burstParts),
+		backlog:      max(g.parts(burstParts), sum.largestBacklog/4),
+	}
+	if p.critical {
+		p.backlog = max(g.smallBacklog(), sum.largestBacklog/4)
+	}
+	if p.critical && sum.grown > manyTenants { // they share half of the remaining memory
+		p.burst = g.parts(isolatedParts-criticalParts) / 2 / sum.grown
+		p.tolerance = p.burst
+	}
+	return p
+}
+
+// isFreeing reports whether the memory use includes a compaction or its garbage.
+func (g *Governor) isFreeing(now time.Time) bool {
+	return g.compacting || now.Sub(g.compactedAt) < collectedWithin
+}
+
+func (g *Governor) writeLimit(now time.Time) int64 {
+	switch {
+	case !g.pressure.shared:
+		return g.parts(tightParts)
+	case g.isFreeing(now):
+		return g.parts(allParts)
+	case now.Sub(g.causedAt) < collectedWithin:
+		return g.parts(isolatedParts)
+	default:
+		return g.parts(sharedParts)
+	}
+}
