@@ -69,6 +69,7 @@ var parts = []struct {
 	{"growth", growth, true},
 	{"overload", overload, true},
 	{"storm", storm, true},
+	{"neighbours", noisyNeighbour, true},
 	{"heal", heal, true},
 	{"large", largeTenant, true},
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/fencing"
 	"github.com/muster-metrics/muster/scripts/robust/large"
 	"github.com/muster-metrics/muster/scripts/robust/load"
+	"github.com/muster-metrics/muster/scripts/robust/neighbours"
 	"github.com/muster-metrics/muster/scripts/robust/scenarios"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
@@ -114,6 +115,11 @@ func backlog(ctx context.Context, o options) error {
 func largeTenant(ctx context.Context, o options) error {
 	c := large.Config{Series: cmp.Or(o.series, large.FullSize), Block: o.block}
 	return o.play(ctx, "large", 3, o.first, c.Run)
+}
+
+// noisyNeighbour runs steady tenants beside a tenant that exhausts the memory in several ways.
+func noisyNeighbour(ctx context.Context, o options) error {
+	return o.onEachSize(ctx, "neighbours", neighbours.Run)
 }
 
 // growthTime limits the duration of the growth measurement, excluding the final count of samples.
