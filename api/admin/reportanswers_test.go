@@ -14,6 +14,8 @@ import (
 )
 
 func TestReportsFitOpenAPI(t *testing.T) {
+	finished := []prom.FinishedQuery{{Query: "up", Series: 3, Error: "timeout"}}
+	recent := &prom.RecentQueries{Slowest: finished, Largest: finished, Failed: finished}
 	one, known := usage.Tenant{
 		State: "active", RefusedByReason: []usage.Refused{{Reason: "too old", Samples: 1}}, Limits: []usage.Limit{{Limit: "active_series"}},
 	}, 1.5
@@ -29,7 +31,7 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		"GET /api/v1/differences": admin.Differences{
 			Differences: []admin.Difference{{Node: "n3", Tenant: "a", From: "2026-12-20T10:00:00Z", To: "2026-12-20T10:01:00Z", Samples: 1, Others: []string{"n1"}}}, Incomplete: []string{"n2 did not answer"},
 		},
-		"GET /api/v1/queries":         prom.QueryList{Queries: []prom.RunningQuery{{ID: "n1-x", Query: "up", Started: now, Seconds: 1.5}}, Missing: missing},
+		"GET /api/v1/queries":         prom.QueryList{Queries: []prom.RunningQuery{{ID: "n1-x", Query: "up", Started: now, Seconds: 1.5}}, Missing: missing, Recent: recent},
 		"DELETE /api/v1/queries/{id}": prom.CancelledQuery{ID: "n1-x", Cancelled: true},
 		"GET /api/v1/senders":         admin.Senders{Senders: []admin.Sender{{Tenant: "a", Nodes: []string{"n1"}, SamplesPerSecond: 1.5, Last: now}}, Total: 1, Missing: missing},
 		"GET /api/v1/tenants/{id}/refusals": admin.Refusals{

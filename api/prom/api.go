@@ -50,6 +50,8 @@ type Config struct {
 	Memory *budget.Memory
 	// HeadSeries returns the number of a tenant's series in this node's memory. If it is nil, queries get no precheck.
 	HeadSeries func(tsdb.Key) uint64
+	// LogSlowerThan is the duration above which a query is logged. If it is 0, no query is logged.
+	LogSlowerThan time.Duration
 	// Version is muster's version, as reported by the buildinfo endpoint.
 	Version string
 	// Now returns the current time. Default time.Now.
@@ -81,6 +83,7 @@ type API struct {
 	metrics            *metrics
 	readPoint          readPoint
 	running            runningQueries
+	record             queryRecord
 }
 
 // New returns a query API with the given configuration.

@@ -19,6 +19,7 @@ type ClusterQueries struct {
 	group  *fanout.Group
 	list   fanout.Call[queriesRequest, []RunningQuery]
 	cancel fanout.Call[cancelRequest, bool]
+	recent fanout.Call[Caller, RecentQueries]
 }
 
 type queriesRequest struct {
@@ -31,11 +32,13 @@ type cancelRequest struct {
 	By Caller `json:"by"`
 }
 
-// QueryList holds the running queries of the members that responded, and the names of the members
-// that did not.
+// QueryList holds the running and recent queries of the members that responded, and the names of the
+// members that did not.
 type QueryList struct {
 	Queries []RunningQuery `json:"queries"`
 	Missing []string       `json:"missing"`
+	// Recent is nil in the response of a release that keeps no record.
+	Recent *RecentQueries `json:"recent,omitempty"`
 }
 
 // CancelledQuery is the response to a request to cancel a query.
@@ -52,6 +55,9 @@ func ShareQueries(a *API, g *fanout.Group) *ClusterQueries {
 		list: fanout.Handle(g, "queries", func(_ context.Context, q queriesRequest) ([]RunningQuery, error) {
 			return a.Running(q.By, q.Limit), nil
 		}),
+		recent: fanout.Handle(g, "recent queries", func(_ context.Context, who Caller) (RecentQueries, error) {
+			return a.recent(who), nil
+		}),
 		cancel: fanout.Handle(g, "cancel query", func(_ context.Context, q cancelRequest) (bool, error) {
 			return a.Cancel(q.ID, q.By), nil
 		}),
@@ -60,13 +66,30 @@ func ShareQueries(a *API, g *fanout.Group) *ClusterQueries {
 
 // List returns the queries that the caller may see, longest-running first.
 func (c *ClusterQueries) List(ctx context.Context, who Caller) QueryList {
+	recent := make(chan *RecentQueries, 1)
+	go func() { recent <- c.listRecent(ctx, who) }()
 	answers, missing := c.list.DoAll(ctx, queriesRequest{c.group.Share(10*maxListed, 20), who})
 	all := QueryList{Queries: []RunningQuery{}, Missing: append([]string{}, missing...)}
 	for _, a := range answers {
 		all.Queries = append(all.Queries, a.Body...)
 	}
 	all.Queries = longestFirst(all.Queries, maxListed)
+	all.Recent = <-recent
 	return all
+}
+
+// listRecent merges the members' records. It does not report missing members, because older releases
+// reject the request, and the list of running queries already names the unreachable members.
+func (c *ClusterQueries) listRecent(ctx context.Context, who Caller) *RecentQueries {
+	answers, _ := c.recent.DoAll(ctx, who)
+	var all RecentQueries
+	for _, a := range answers {
+		all.Slowest = append(all.Slowest, a.Body.Slowest...)
+		all.Largest = append(all.Largest, a.Body.Largest...)
+		all.Failed = append(all.Failed, a.Body.Failed...)
+	}
+	all = all.trimmed()
+	return &all
 }
 
 // Cancel cancels a query on the node that runs it. It returns ErrNoQuery if there is no such query.

@@ -33,7 +33,8 @@
 // Remote read (remoteread.go) selects through the same querier, without the engine.
 //
 // Each request is listed while it runs (runningqueries.go). ClusterQueries lists and cancels the
-// running queries of all members.
+// running queries of all members. Expensive and failed queries stay listed for an hour
+// (recentqueries.go).
 //
 // A query reserves memory from tsdb/budget before using it: cost.go charges for the series that it
 // reads, and package estimate for their evaluation. The bytes of chunks stay out of the heap.

@@ -45,7 +45,7 @@ func (q *query) precheck(ctx context.Context, req *peerpb.SelectRequest, reducer
 	lookups := q.account.Part()
 	defer lookups.Close()
 	set := lookups.Querier(data).Select(ctx, false, hints, ms...)
-	for ctx.Err() == nil && set.Next() {
+	for count := int64(1); ctx.Err() == nil && set.Next(); count++ {
 		series := dedup.Series{Lset: set.At().Labels()}
 		size := int64(dedup.SeriesCost + dedup.ChunkCost)
 		if reducer != nil {
@@ -53,6 +53,7 @@ func (q *query) precheck(ctx context.Context, req *peerpb.SelectRequest, reducer
 			size = reducedSeriesCost
 		}
 		if forecast.Add(&series, size+selectedSize(series.Lset)) != nil {
+			q.selected.Add(count)
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -47,6 +48,7 @@ type query struct {
 	stepBytes int64           // estimated memory of the evaluation, if it has several steps
 	reduce    bool            // whether aggregations get reduced series; see reducer
 	canReduce bool            // whether another attempt with reduce would need less memory
+	selected  atomic.Int64    // number of series that the selectors have matched so far
 	votes     dedup.Votes
 	bucket    bucketReads
 

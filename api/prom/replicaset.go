@@ -61,6 +61,7 @@ func (s *replicaSet) Next() bool {
 	}
 	for s.advance() {
 		if s.count++; s.limit <= 0 || s.count <= s.limit {
+			s.query.selected.Add(1)
 			size := max(s.merge(), 0)
 			if s.reducer != nil {
 				s.current, size = s.reducer.reduce(s.current)

@@ -138,6 +138,7 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode d
 	q.reduce = x.reduce
 	x.listed.setAccount(account)
 	out, err := e.handler(a, ctx, q, x.request)
+	x.listed.noteSeries(q.selected.Load())
 	if err != nil {
 		x.stepMatters = q.stepBytes > account.Charged()/4
 		x.canReduce = q.canReduce

@@ -54,7 +54,7 @@ type Caller struct {
 }
 
 func (c Caller) sees(q *runningQuery) bool {
-	return c.Operator || c.Tenant != "" && !q.byOperator && q.info.Tenant == c.Tenant
+	return c.Operator || c.Tenant != "" && !q.sender.operator && q.info.Tenant == c.Tenant
 }
 
 // runningQueries is the set of queries running on this node. The zero value is an empty set.
@@ -64,12 +64,17 @@ type runningQueries struct {
 }
 
 type runningQuery struct {
-	info       RunningQuery // the fields that do not change while the query runs
-	byOperator bool
-	start      time.Time
-	admitted   atomic.Bool
-	account    atomic.Pointer[budget.Account]
-	cancel     context.CancelCauseFunc
+	info     RunningQuery // the fields that do not change while the query runs
+	sender   querySender
+	start    time.Time
+	admitted atomic.Bool
+	account  atomic.Pointer[budget.Account]
+	cancel   context.CancelCauseFunc
+
+	// Only the request's goroutine uses the remaining fields.
+	series      int64 // most series that an attempt selected
+	earlierPeak int64 // peak memory of the earlier attempts, in bytes
+	incomplete  error // why the result is partial, if the client accepts partial results
 }
 
 // setAdmitted records whether the query runs or waits. q may be nil for a query that is not listed.
@@ -82,7 +87,18 @@ func (q *runningQuery) setAdmitted(admitted bool) {
 // setAccount records the memory account that the query currently charges.
 func (q *runningQuery) setAccount(to *budget.Account) {
 	if q != nil {
+		q.earlierPeak = q.peakMemory()
 		q.account.Store(to)
+	}
+}
+
+// peakMemory returns the most bytes that any attempt has used.
+func (q *runningQuery) peakMemory() int64 { return max(q.earlierPeak, q.account.Load().Peak()) }
+
+// noteSeries records the number of series that an attempt selected.
+func (q *runningQuery) noteSeries(n int64) {
+	if q != nil {
+		q.series = max(q.series, n)
 	}
 }
 
@@ -90,8 +106,16 @@ func (q *runningQuery) setAccount(to *budget.Account) {
 // context is canceled if a caller cancels the query.
 func (a *API) track(ctx context.Context, r *http.Request, s scope, endpoint string) (_ context.Context, one *runningQuery, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
+	one = a.newRunningQuery(r, s, endpoint)
+	one.cancel = cancel
+	a.running.add(one)
+	return ctx, one, func() { a.running.remove(one); cancel(nil) }
+}
+
+// newRunningQuery describes a request that starts now.
+func (a *API) newRunningQuery(r *http.Request, s scope, endpoint string) *runningQuery {
 	now := a.cfg.Now()
-	one = &runningQuery{byOperator: s.operator, start: now, cancel: cancel, info: RunningQuery{
+	one := &runningQuery{sender: a.senderOf(s), start: now, info: RunningQuery{
 		Node: a.cfg.Self, Tenant: s.tenant, AllTenants: s.all, Endpoint: endpoint, Query: truncateText(queryText(r), maxQueryText),
 		From: hostOf(r.RemoteAddr), Client: truncateText(r.UserAgent(), maxClientText), Started: now.UTC().Truncate(time.Millisecond),
 	}}
@@ -101,8 +125,7 @@ func (a *API) track(ctx context.Context, r *http.Request, s scope, endpoint stri
 	if step, err := parseDuration(r.FormValue("step")); err == nil {
 		one.info.StepSeconds = step.Seconds()
 	}
-	a.running.add(one)
-	return ctx, one, func() { a.running.remove(one); cancel(nil) }
+	return one
 }
 
 // add lists the query under a new ID. IDs are random, so that a tenant cannot infer how many

@@ -143,7 +143,7 @@ func TestATenantSeesAndCancelsItsOwnQueries(t *testing.T) {
 		byOperator := askInBackground(t, http.HandlerFunc(api.ServeOperator), "query?tenant=a&"+instant("m"), hangs)
 		code, text := call(http.MethodGet, "/api/v1/queries")
 		require.Equal(t, http.StatusOK, code)
-		require.Equal(t, `{"queries":[],"missing":[]}`, text, "the operator's queries are not the tenant's")
+		require.Equal(t, `{"queries":[],"missing":[],"recent":{"slowest":[],"largest":[],"failed":[]}}`, text, "the operator's queries are not the tenant's")
 		operators := api.Running(Caller{Operator: true}, 10)[0].ID
 		code, refusal := call(http.MethodDelete, "/api/v1/queries/"+operators)
 		require.Equal(t, http.StatusNotFound, code)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -54,21 +55,21 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	form := a.cfg.Memory.OpenParameters(s.tenant) // reserve memory for the parsed parameters, which stay in memory while the request is queued
 	defer form.Close()
 	if err := readForm(w, r, form); err != nil {
-		return err
+		return a.refuse(r, s, e, err)
 	}
 	if e.decode != nil {
 		var err error
 		if e.handler, err = e.decode(r, form); err != nil {
-			return err
+			return a.refuse(r, s, e, err)
 		}
 	}
 	partial, err := boolParam(r, "partial_response")
 	if err != nil && !e.local {
-		return err
+		return a.refuse(r, s, e, err)
 	}
 	ctx, cancel, err := a.withDeadline(r, e.evaluates)
 	if err != nil {
-		return err
+		return a.refuse(r, s, e, err)
 	}
 	defer cancel()
 	ctx, listed, done := a.track(ctx, r, s, e.name)
@@ -76,7 +77,30 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	if start := time.Now(); !e.local {
 		defer func() { a.metrics.seconds.WithLabelValues(e.name).Observe(time.Since(start).Seconds()) }()
 	}
+	failure := errAborted // remains if writeResponse aborts the connection, which it does by panicking
+	defer func() {
+		if errors.Is(failure, errAborted) && ctx.Err() != nil {
+			failure = fmt.Errorf("%w: %w", errAborted, context.Cause(ctx))
+		}
+		a.finish(e, listed, cmp.Or(failure, listed.incomplete))
+	}()
+	failure = a.runAndSend(ctx, w, r, s, e, listed, partial)
+	return failure
+}
 
+var errAborted = errors.New("the response was not sent completely")
+
+// refuse records a request that failed before it could run, and returns err.
+func (a *API) refuse(r *http.Request, s scope, e endpoint, err error) error {
+	if r.Form == nil {
+		r.Form = url.Values{} // keep FormValue from parsing the refused parameters
+	}
+	a.finish(e, a.newRunningQuery(r, s, e.name), err)
+	return err
+}
+
+// runAndSend runs a listed query and sends its result, which must be complete unless partial is set.
+func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Request, s scope, e endpoint, listed *runningQuery, partial bool) error {
 	out, v, err := a.run(ctx, s, e, r, listed)
 	if err == nil {
 		defer out.close()
@@ -97,6 +121,7 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	if !partial {
 		return apiError{http.StatusServiceUnavailable, "unavailable", errors.New(text)}
 	}
+	listed.incomplete = errors.New(text)
 	out.warnings = append(out.warnings, text)
 	return a.writeResponse(ctx, w, out)
 }

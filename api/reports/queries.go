@@ -10,7 +10,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// ListQueries returns the handler of GET /queries, which lists the running queries of all members.
+// ListQueries returns the handler of GET /queries, which lists the running and recent queries of
+// all members.
 func ListQueries(current func() *state.State, queries *prom.ClusterQueries) admin.Report {
 	return func(r *http.Request) (any, error) {
 		if current().Cluster() == nil {

@@ -32,6 +32,7 @@ type Account struct {
 
 	mu       sync.Mutex
 	charged  int64
+	peak     int64 // highest value of charged
 	reserved int64 // bytes reserved from Memory, at least accountStep at a time
 	granted  int64 // reservation that the query has waited for, which refunds do not release
 	needed   int64 // largest total that was refused with ErrBusy, or 0
@@ -80,6 +81,7 @@ func (a *Account) Charge(n int64) error {
 		}
 	}
 	a.charged += n
+	a.peak = max(a.peak, a.charged)
 	return nil
 }
 
@@ -122,6 +124,7 @@ func (a *Account) Borrow(n int64) bool {
 		m.resize(a, size)
 	}
 	a.charged += n
+	a.peak = max(a.peak, a.charged)
 	return true
 }
 
@@ -159,6 +162,16 @@ func (a *Account) Charged() int64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.charged
+}
+
+// Peak returns the most bytes that were charged at once, even after Close.
+func (a *Account) Peak() int64 {
+	if a == nil {
+		return 0
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.peak
 }
 
 // Adjust charges n bytes, or refunds them if n is negative.

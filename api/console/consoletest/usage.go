@@ -160,7 +160,12 @@ func (c Cluster) blocks() any {
 }
 
 func queries(since time.Duration) any {
-	return object{"missing": []string{}, "queries": []object{
+	finished := []object{{
+		"node": "n1", "tenant": "team-0", "all_tenants": false, "endpoint": "query", "query": Hostile, "from": "10.0.0.9", "client": Hostile,
+		"finished": ago(time.Minute), "seconds": 12.5, "series": 48_000, "memory_bytes": 310 << 20, "error": Hostile,
+	}}
+	recent := object{"slowest": finished, "largest": finished, "failed": finished}
+	return object{"missing": []string{}, "recent": recent, "queries": []object{
 		{
 			"id": "n1-42", "node": "n1", "tenant": "team-0", "endpoint": "query_range", "query": `sum by (path) (rate(http_requests_total{path!="` + Hostile + `"}[5m]))`, "range_seconds": 2_592_000, "step_seconds": 60,
 			"from": "10.0.0.9", "client": "Grafana/11.2", "started": ago(since), "seconds": since.Seconds(), "waiting": false, "memory_bytes": int64(740) << 20,

@@ -26,7 +26,7 @@ const views = [
   ['senders', 'Senders', 'senders', later('senders', 'Senders')],
   ['Queries'],
   ['query', 'Query', 'query', later('query', 'Query')],
-  ['queries', 'Running queries', 'running', later('queries', 'Queries')],
+  ['queries', 'Query activity', 'running', later('queries', 'Queries')],
 ]
 
 /** Hues that identify clusters. Red, amber and green are reserved for health. */

@@ -60,6 +60,8 @@ func TestServerTakesFlagsAndFilesAsPeopleWriteThem(t *testing.T) {
 		{"--advertise-address 10.0.0.1:0", ""},
 		{"--advertise-address fe80::1%eth0", ""},
 		{"--memory-budget 8589934592 --max-request-bytes 8Mi", ""},
+		{"--query.log-slower-than 0", ""},
+		{"--query.log-slower-than -1s", "or 0 to disable the log"},
 		{"--memory-budget 8G", ""},
 		{"--memory-budget 8Gi", ""},
 		{"--memory-budget 8Q", "want a size such as 32MiB"},
@@ -79,6 +81,7 @@ func TestServerTakesFlagsAndFilesAsPeopleWriteThem(t *testing.T) {
 
 	cfg, err := serverStarts(t, "--tenant-header", " X-Tenant: ", "--advertise-address", "10.0.0.1:19391", "--memory-budget", "8Gi", "--tracing.config-file", input("tracing-endpoint-url.yml"))
 	require.NoError(t, err)
+	require.Equal(t, "10s", cfg.SlowQuery.String())
 	require.Equal(t, "X-Tenant", cfg.TenantHeader)
 	require.Equal(t, "10.0.0.1", cfg.Advertise)
 	require.EqualValues(t, 8<<30, cfg.MemoryBudget)

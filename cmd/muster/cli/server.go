@@ -55,6 +55,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "tsdb.retention.size", Usage: "size of this node's blocks and WALs, such as 500GiB, above which it deletes its oldest blocks; with a bucket, only uploaded blocks", DefaultText: "no limit"},
 		&cli.StringFlag{Name: "tenant-header", Value: "THANOS-TENANT", Usage: "header that identifies the tenant when tenant_auth is header"},
 		&cli.DurationFlag{Name: "write-quorum-timeout", Value: 5 * time.Second, Usage: "how long a write waits for its quorum"},
+		&cli.DurationFlag{Name: "query.log-slower-than", Value: 10 * time.Second, Usage: "log queries that take longer than this; 0 disables the log"},
 		&cli.StringFlag{Name: "max-request-bytes", Value: "32MiB", Usage: "maximum compressed request size"},
 		&cli.StringFlag{Name: "max-decoded-bytes", Value: "128MiB", Usage: "maximum decompressed request size"},
 		&cli.StringFlag{Name: "memory-budget", Usage: "memory limit, such as 8GiB or 50%; the node refuses writes rather than exceed it", DefaultText: "80% of container or machine memory"},
@@ -116,7 +117,7 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 		DataDir: dataDir(c), Name: c.String("node-name"), Zone: c.String("zone"), Advertise: c.String("advertise-address"),
 		Write: c.String("remote-write.address"), HTTP: c.String("http.address"), GRPC: c.String("grpc.address"), Peer: c.String("peer.address"), OTLP: c.String("otlp.grpc-address"),
 		BlockDuration: c.Duration("tsdb.block-duration"), TenantHeader: c.String("tenant-header"),
-		QuorumTimeout: c.Duration("write-quorum-timeout"), WebConfig: c.String("web.config.file"),
+		QuorumTimeout: c.Duration("write-quorum-timeout"), WebConfig: c.String("web.config.file"), SlowQuery: c.Duration("query.log-slower-than"),
 		StoreTLS: server.StoreTLS{Mode: c.String("grpc.tls"), Cert: c.String("grpc.tls-cert"), Key: c.String("grpc.tls-key"), ClientCA: c.String("grpc.tls-client-ca")},
 		Init:     c.Bool("init"), JoinTokenFile: c.String("join-token-file"), SecretFile: c.String("cluster-secret-file"), Expect: c.Int("bootstrap-expect"), Version: c.App.Version, Log: log,
 	}
@@ -148,6 +149,9 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	}
 	if cfg.QuorumTimeout < 0 {
 		return cfg, fmt.Errorf("--write-quorum-timeout %v: want a non-negative duration, such as 5s", cfg.QuorumTimeout)
+	}
+	if cfg.SlowQuery < 0 {
+		return cfg, fmt.Errorf("--query.log-slower-than %v: want a duration such as 10s, or 0 to disable the log", cfg.SlowQuery)
 	}
 	if cfg.MaxRequestBytes, err = bytesOf(c, "max-request-bytes"); err != nil {
 		return cfg, err

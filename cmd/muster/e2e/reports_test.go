@@ -26,10 +26,10 @@ func TestWhatATenantsOwnerSees(t *testing.T) {
 	b := slottedBed(t, 1, 1, fewSlots)
 	b.cli(0, "tenant", "create", "a", "--relabel", `[{"source_labels":["__name__"],"regex":"go_.*","action":"drop"},{"target_label":"cluster","replacement":"eu"}]`)
 	b.refusedAndStored(t)
-	b.cancelsAQuery(t)
 	b.story(t, "reports", 0,
 		`tenant relabel a 'up{job="node"}' go_gc`, "tenant relabel a -o json go_gc", `tenant relabel a up --relabel '[{"regex":".+","action":"labeldrop"}]'`,
 		"tenant relabel a", "tenant relabel nosuch up", "cluster queries", "cluster queries -o json", "cluster queries --cancel n1-0")
+	b.cancelsAQuery(t)
 }
 
 func (b *bed) refusedAndStored(t *testing.T) {
@@ -94,7 +94,7 @@ func (b *bed) cancelsAQuery(t *testing.T) {
 	}
 	status, text := asTenant(http.MethodGet, "")
 	require.Equal(t, http.StatusOK, status)
-	require.Equal(t, `{"queries":[],"missing":[]}`, text)
+	require.Equal(t, `{"queries":[],"missing":[],"recent":{"slowest":[],"largest":[],"failed":[]}}`, text)
 	status, _ = asTenant(http.MethodDelete, "/"+id)
 	require.Equal(t, http.StatusNotFound, status, "it is the operator's")
 
@@ -108,4 +108,5 @@ func (b *bed) cancelsAQuery(t *testing.T) {
 		}
 		return nil
 	})
+	require.Regexp(t, `Failed queries of the last hour:\n.*\n.* n1 +all tenants +\S+ +100 .* wide +the query was cancelled by `, b.cli(0, "cluster", "queries"))
 }

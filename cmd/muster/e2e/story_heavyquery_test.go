@@ -58,4 +58,6 @@ func TestAnOperatorCancelsAHeavyQuery(t *testing.T) {
 	require.NoError(t, got.err)
 	require.Contains(t, got.text, "the query was cancelled by ")
 	w.until("no query runs", func() bool { return w.texts("running-query") == "" })
+	evaluate[any](w, `document.querySelector('[data-test="recent-queries"] button:last-child').click() ?? true`)
+	require.Contains(t, w.sees("finished-query", "the query was cancelled by "), "quantile_over_time")
 }

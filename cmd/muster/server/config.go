@@ -46,6 +46,7 @@ type Config struct {
 	BlockDuration   time.Duration
 	RetentionBytes  int64 // size limit of the tenants' directories; 0 means unlimited
 	QuorumTimeout   time.Duration
+	SlowQuery       time.Duration // duration above which a query is logged; 0 disables the log
 	MaxRequestBytes int64
 	MaxDecodedBytes int64
 	MemoryBudget    int64 // the node's memory budget in bytes; 0 means unlimited
