@@ -52,6 +52,13 @@ var maintenance = map[string]func(*busyBed){
 	"full compaction":     func(b *busyBed) { require.NoError(b.t, b.db.Cut(b.t.Context(), acme)) },
 	"memory relief":       func(b *busyBed) { b.db.Relief().CompactInOrder(b.t.Context(), 0) },
 	"relief of a backlog": func(b *busyBed) { b.db.Relief().CompactOutOfOrder(b.t.Context(), 0, true) },
+	"checkpoint of the whole WAL": func(b *busyBed) {
+		b.db.ifOpen(acme, func(e *engine) {
+			e.cutting.Lock()
+			defer e.cutting.Unlock()
+			require.NoError(b.t, e.checkpointAll(b.t.Context()))
+		})
+	},
 	"moved and returning slots": func(b *busyBed) {
 		stays := b.random.Uint64N(4)
 		_, err := b.db.EvictMoved(b.t.Context(), acme, 0, func(hash uint64) bool { return hash%4 != stays })
@@ -99,6 +106,7 @@ func newBusyBed(t *testing.T, seed uint64) *busyBed {
 	b := &busyBed{t: t, clock: newClock(start.Add(100 * time.Minute)), random: rand.New(rand.NewPCG(seed, 0))}
 	b.deletions.Store(&deleted.Set{})
 	b.cfg = Config{Dir: t.TempDir(), MinFree: -1, ChunkFileBytes: 1 << 20, Now: b.clock.now, Log: slog.New(slog.DiscardHandler)}
+	b.cfg.MemoryBudget = 1 << 20
 	b.cfg.Deletions = func(Key) deleted.Set { return *b.deletions.Load() }
 	b.db = reopenDB(t, b.cfg)
 	for i := range b.acked {

@@ -148,10 +148,6 @@ func (e *engine) earlyCutEnd() int64 {
 func (e *engine) cutEarly(ctx context.Context) (windows int, err error) {
 	before := e.size()
 	windows, err = e.cutUntil(ctx, e.earlyCutEnd())
-	if err == nil && e.logsManyRemovedSeries() {
-		// The WAL keeps removed series until it is truncated beyond the oldest sample that the head had then.
-		_, err = e.cutWindows(ctx, min(e.db.Head().MaxTime(), e.earlyCutEnd()), true)
-	}
 	e.recallFetched()
 	if err != nil {
 		return windows, err
@@ -171,11 +167,15 @@ func (e *engine) logsManyRemovedSeries() bool {
 // caller holds the cutting mutex.
 func (e *engine) checkpointAll(ctx context.Context) error {
 	const maxRounds = 12
+	defer e.recallFetched()
+	// A checkpoint keeps a removed series until it passes the oldest sample that the head had at the removal.
+	if _, err := e.cutWindows(ctx, min(e.db.Head().MaxTime(), e.earlyCutEnd()), true); err != nil {
+		return err
+	}
 	from := e.db.Head().MinTime()
 	if from > e.earlyCutEnd()+maxRounds {
 		return nil
 	}
-	defer e.recallFetched()
 	newest := -1
 	for at := from; at < from+maxRounds; at++ {
 		first, last, err := wlog.Segments(filepath.Join(e.dir, walName))

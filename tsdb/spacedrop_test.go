@@ -215,3 +215,24 @@ func TestTemporaryFilesCauseNeitherDropsNorRefusals(t *testing.T) {
 	onDisk, _ := space.Shortage()
 	require.Zero(t, onDisk)
 }
+
+func TestAFullDiskDropsTheBlocksOfTheTenantThatFillsIt(t *testing.T) {
+	b := newSpaceBed(t, func(*Config) {})
+	large, err := b.findAny(globex)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(large.archive.path(b.archived(globex)[3]), "burst"), make([]byte, 8*paddedBytes), 0o600))
+	large.disk.archiveShrank()
+
+	b.free = 2*durable.MinFree - 10*paddedBytes
+	require.Equal(t, 4, b.execute(b.Space().Plan(true)))
+	require.Len(t, b.archived(acme), 4)
+
+	b.free = 2*durable.MinFree - paddedBytes/2
+	require.Equal(t, 1, b.execute(b.Space().Plan(true)), "a small tenant follows when nothing else may be dropped")
+}
+
+func TestTinyTenantsDoNotMakeASmallTenantLarge(t *testing.T) {
+	old, recent := []blockSpan{{maxt: 1}}, []blockSpan{{maxt: 2}}
+	users := append(slices.Repeat([]diskUser{{bytes: 1, blocks: old}}, 100), diskUser{bytes: 50, blocks: old}, diskUser{bytes: 1000, blocks: recent})
+	require.Equal(t, 101, nextToDrop(users))
+}

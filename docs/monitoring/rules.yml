@@ -7,8 +7,10 @@ groups:
         expr: muster_ingest_memory_held_bytes / (muster_ingest_memory_budget_bytes > 0)
       - record: job:muster_ingest_writes_failed:ratio_rate5m
         expr: |
-          sum by (job) (rate(http_requests_total{job=~"muster.*", handler="receive", code=~"5.."}[5m]))
-            / sum by (job) (rate(http_requests_total{job=~"muster.*", handler="receive"}[5m]))
+          sum by (job) (
+            rate(http_requests_total{job=~"muster.*", handler="receive", code=~"5.."}[5m])
+              or -rate(muster_ingest_requests_throttled_total{job=~"muster.*"}[5m])
+          ) / sum by (job) (rate(http_requests_total{job=~"muster.*", handler="receive"}[5m]))
       - record: job_tenant:muster_ingest_samples_acknowledged:rate5m
         expr: sum by (job, tenant) (rate(muster_ingest_samples_acknowledged_total[5m]))
       - record: job_tenant:muster_ingest_samples_refused:rate5m
@@ -47,6 +49,11 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of writes fail with 5xx: muster cluster status"}
+      - alert: MusterTenantThrottled
+        expr: max by (job, tenant) (max_over_time(muster_ingest_tenant_throttled[2m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.tenant }} fills the memory and its writes get 503: muster cluster status names the metric and label that grew"}
       - alert: MusterSamplesRefused
         expr: |
           job_tenant:muster_ingest_samples_refused:rate5m

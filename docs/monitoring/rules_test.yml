@@ -152,3 +152,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: muster, instance: n1}
             exp_annotations: {summary: "n1 has a block that ended 8h 30m 0s ago and is not in the bucket: muster cluster status"}
+
+  - name: a throttled tenant is no failure of the cluster
+    interval: 1m
+    input_series:
+      - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", tenant="b", code="204"}', values: 0+1000x60}
+      - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", tenant="a", code="503"}', values: 0+500x60}
+      - {series: 'muster_ingest_requests_throttled_total{job="muster", instance="n1", tenant="a"}', values: 0+500x60}
+      - {series: 'muster_ingest_tenant_throttled{job="muster", instance="n1", tenant="a", cause="series"}', values: 1x60}
+      - {series: 'muster_ingest_tenant_throttled{job="muster", instance="n1", tenant="b", cause="backlog"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (alertname, tenant) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MusterTenantThrottled", tenant="a"}', value: 1}

@@ -43,6 +43,7 @@ var actions = map[string]func(*chaos){
 	"retention": (*chaos).shortenRetention,
 	"space":     (*chaos).fillDisks,
 	"memory":    (*chaos).fillMemory,
+	"explosion": (*chaos).explode,
 	"power":     (*chaos).cutPower,
 	"recover":   (*chaos).recoverQuorum,
 	"restore":   (*chaos).restoreCluster,

@@ -66,11 +66,12 @@ type cluster struct {
 	settings
 	*testkit.World
 	*journal
-	t       *testing.T
-	limits  *oslimit.Limits
-	added   int // number of nodes ever created
-	disks   disks
-	gateway *storeGateway // nil without settings.thanos
+	t         *testing.T
+	limits    *oslimit.Limits
+	added     int                    // number of nodes ever created
+	exploding atomic.Pointer[tenant] // the tenant that fills the memory, or nil
+	disks     disks
+	gateway   *storeGateway // nil without settings.thanos
 	// droppable is the latest time before which a full disk may have caused a drop, in Unix
 	// milliseconds.
 	droppable atomic.Int64
@@ -148,6 +149,7 @@ func (c *cluster) add() *node {
 		Bucket: fmt.Appendf(nil, "type: FILESYSTEM\nconfig:\n  directory: %s\n", c.bucket()),
 	}}
 	n.cfg.MemoryBudget, n.cfg.MemoryInUse = memoryBudget, n.memory.inUse
+	n.cfg.SeriesBytes = seriesBytes
 	n.cfg.Fsync = n.fsync
 	if c.noBucket {
 		n.cfg.Bucket = nil

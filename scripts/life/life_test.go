@@ -79,6 +79,9 @@ func TestLife(t *testing.T) {
 			if slices.Contains(names, "import") { // Two days are too short for all actions, but each run needs imported samples.
 				x.importBlocks()
 			}
+			if slices.Contains(names, "explosion") {
+				x.explode()
+			}
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < day-4*time.Hour })
 			x.useAllSlots()
 			c.recover()

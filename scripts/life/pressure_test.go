@@ -231,6 +231,9 @@ func TestDroppedBlocksStayDroppedAndAreNeverMissedSilently(t *testing.T) {
 
 		began, first, empty := time.Now(), kept.oldest(c.nodes[2]), c.fill(full, c.nodes[:2]...)
 		c.await("the uploaded blocks are dropped", time.Hour, func() error { return c.checkDropped(c.nodes[:2], began) })
+		c.sleep(3 * time.Minute)
+		status, _ := c.try(c.nodes[2], "cluster", "status")
+		require.Regexp(t, `n2 dropped \d+ blocks .* of kept for disk space`, status)
 		empty()
 		left := kept.oldest(c.nodes[0])
 		require.Greater(t, left, first)
@@ -280,5 +283,27 @@ func TestWithoutABucketOnlyTheSizeLimitDeletesSamples(t *testing.T) {
 		c.await("the old blocks are dropped", time.Hour, func() error { return c.checkDropped(c.nodes, began) })
 		require.Greater(t, kept.oldest(c.nodes[0]), first)
 		c.recover()
+	})
+}
+
+func TestTheStatusShowsFullMemoryAndRemembersIt(t *testing.T) {
+	simulate(t, stretched, 3, func(c *cluster) {
+		c.createTenant("sole", "default", "all", day)
+		c.sleep(10 * time.Minute)
+		for _, n := range c.nodes {
+			n.memory.read.Store(new(func() int64 { return memoryBudget * 4 / 5 }))
+		}
+		c.sleep(5 * time.Minute)
+		out, err := c.try(c.nodes[0], "cluster", "status")
+		require.Error(t, err, "a cluster that refuses all writes is not healthy")
+		require.Contains(t, out, "n2 refuses all writes (503) because its memory is full; tenant sole used the most")
+
+		for _, n := range c.nodes {
+			n.memory.read.Store(nil)
+		}
+		c.sleep(5 * time.Minute)
+		require.Contains(t, c.must(c.nodes[0], "cluster", "status"), "n2 refused all writes (503) until")
+		c.sleep(10 * time.Minute)
+		require.NotContains(t, c.must(c.nodes[0], "cluster", "status"), "memory")
 	})
 }

@@ -34,6 +34,10 @@ func TestSabotageIsCaught(t *testing.T) {
 			"ingest/admit/memoryguard.go", "if m.heads != nil {", "if false {",
 			strings.Repeat("memory,", 7) + "memory", "FAILED: .* until the memory pressure has ended",
 		},
+		"no tenant is throttled": {
+			"tsdb/throttle/governor.go", "sum.active > 1,", "false,",
+			"explosion", "FAILED: n. (refused tenant .* because of noisy|has run out of memory)",
+		},
 		"reads of the bucket skip the proof": {
 			"api/gateway/read.go", "return p.noteUnserved(append(unserved, gone...), s.failure())", "return s.failure()",
 			strings.Repeat("gateway,", 11) + "gateway", "FAILED: a complete result from n. differs from the ledger: .* acknowledged samples",

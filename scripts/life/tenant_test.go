@@ -216,6 +216,7 @@ func (t *tenant) send(turn int) bool {
 		n := up[(turn+attempt)%len(up)]
 		status, text := t.post(n, body, attempt)
 		if status == 0 || status == http.StatusServiceUnavailable {
+			t.checkNotRefusedForMemory(n, text)
 			continue
 		}
 		tooOld := max(t.horizon(), time.Now().Add(-maxSampleAge).UnixMilli())

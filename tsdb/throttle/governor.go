@@ -86,8 +86,8 @@ type pressure struct {
 
 // totals summarizes the tenants.
 type totals struct {
-	bytes, largestExcess, largestBacklog int64
-	active, grown                        int64 // numbers of tenants
+	bytes, excess, largestExcess, largestBacklog int64
+	active, grown                                int64 // numbers of tenants
 }
 
 // New returns a Governor with the saved usual sizes.
@@ -176,7 +176,7 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 			delete(g.tenants, name)
 		}
 	}
-	if sum.largestExcess >= g.parts(burstParts) || sum.largestBacklog >= g.smallBacklog() || sum.grown > manyTenants {
+	if sum.largestExcess >= g.parts(burstParts) || sum.largestBacklog >= g.smallBacklog() || sum.isCrowd() {
 		g.causedAt = now
 	}
 	d := g.publish(now, sum)
@@ -199,13 +199,14 @@ func (g *Governor) measure(now time.Time) (sum totals) {
 		}
 		if t.excess() >= g.negligible() {
 			sum.grown++
+			sum.excess += t.excess()
 		}
 	}
 	return sum
 }
 
-// manyTenants is the number of tenants whose full allowances fit between tightParts and criticalParts.
-const manyTenants = (criticalParts - tightParts) / burstParts
+// isCrowd reports whether many tenants have grown, and none stands out. Their full allowances would not fit.
+func (s totals) isCrowd() bool { return s.excess > 4*s.largestExcess }
 
 // pressureOf evaluates the measured memory use, and base, which is the estimated memory use without queries.
 func (g *Governor) pressureOf(now time.Time, used, base int64, sum totals) pressure {
@@ -222,7 +223,7 @@ func (g *Governor) pressureOf(now time.Time, used, base int64, sum totals) press
 	if p.critical {
 		p.backlog = max(g.smallBacklog(), sum.largestBacklog/4)
 	}
-	if p.critical && sum.grown > manyTenants { // they share half of the remaining memory
+	if used >= g.parts(criticalParts) && sum.isCrowd() { // the tenants share half of the remaining memory
 		p.burst = g.parts(isolatedParts-criticalParts) / 2 / sum.grown
 		p.tolerance = p.burst
 	}

@@ -52,7 +52,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "store-gateway.tls-key", Usage: "key file for --store-gateway.tls-cert"},
 		&cli.StringFlag{Name: "store-gateway.tls-server-name", Usage: "name in the Store Gateways' certificates", DefaultText: "the host of each address"},
 		&cli.DurationFlag{Name: "tsdb.block-duration", Value: 2 * time.Hour, Usage: "time range of a block; at least 10s, for tests"},
-		&cli.StringFlag{Name: "tsdb.retention.size", Usage: "size of this node's blocks and WALs, such as 500GiB, above which it deletes its oldest blocks; with a bucket, only uploaded blocks", DefaultText: "no limit"},
+		&cli.StringFlag{Name: "tsdb.retention.size", Usage: "size of this node's blocks and WALs, such as 500GiB, above which it deletes the oldest blocks of its largest tenants; with a bucket, only uploaded blocks", DefaultText: "no limit"},
 		&cli.StringFlag{Name: "tenant-header", Value: "THANOS-TENANT", Usage: "header that identifies the tenant when tenant_auth is header"},
 		&cli.DurationFlag{Name: "write-quorum-timeout", Value: 5 * time.Second, Usage: "how long a write waits for its quorum"},
 		&cli.DurationFlag{Name: "query.log-slower-than", Value: 10 * time.Second, Usage: "log queries that take longer than this; 0 disables the log"},

@@ -78,3 +78,20 @@ func TestOnlyTenantsNearALimitAreExported(t *testing.T) {
 	}
 	require.Equal(t, map[string]float64{"near active_series": 0.8, "over samples_per_second": 1.5}, got)
 }
+
+func TestSeriesArriveForFiveMinutesAfterAMove(t *testing.T) {
+	now := time.Now()
+	clock := func() time.Time { return now }
+	c := statetest.New(t, clock, nil)
+	c.Join("n2")
+	c.PutTenant("old")
+	n1, n2 := New(statetest.StoreID("n1"), c.State, clock), New(statetest.StoreID("n2"), c.State, clock)
+	require.False(t, n1.Arriving("old"))
+	now = now.Add(time.Hour)
+	c.MoveSlot(0, "n2")
+	now = now.Add(4 * time.Minute)
+	c.PutTenant("new")
+	require.Equal(t, []bool{false, true, false, false}, []bool{n1.Arriving("old"), n2.Arriving("old"), n2.Arriving("new"), n2.Arriving("unknown")})
+	now = now.Add(2 * time.Minute)
+	require.False(t, n2.Arriving("old"))
+}

@@ -140,3 +140,14 @@ func TestDropsThatARecoveryLostAreCommittedAgain(t *testing.T) {
 	b.start(true)
 	require.Empty(t, *b.cfg.Record.drops.Load())
 }
+
+func TestDropsAreReportedForTenMinutes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newDropBed(t, state.NewestVersion, true)
+		require.NoError(t, b.round(t.Context()))
+		time.Sleep(9 * time.Minute)
+		require.Equal(t, []string{"a"}, b.Recent(1).GetTenants())
+		time.Sleep(2 * time.Minute)
+		require.Nil(t, b.Recent(1))
+	})
+}

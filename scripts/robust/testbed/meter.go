@@ -242,6 +242,9 @@ func (m *Meter) Phase(ctx context.Context, name string, do func(context.Context)
 	p.Series, p.SeriesMost, p.Memory = m.seriesNow(), m.most, m.memory
 	m.mu.Unlock()
 	m.Phases = append(m.Phases, p)
+	if m.load == nil {
+		return nil
+	}
 	m.Assign(m.load.Answers())
 	now := m.Phases[len(m.Phases)-1]
 	m.run.Say("%s: %.0f samples/s, p50 %v, p99 %v, %d not 2xx", name, float64(now.Acked)/now.Took().Seconds(), now.Writes.Quantile(0.5).Round(100*time.Microsecond), now.P99(), len(now.Refused))
