@@ -72,6 +72,8 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 			q.Throttled = true
 			return 0, "", err
 		}
+	} else if err := i.admission.Memory.RefusesWrites(); err != nil {
+		return 0, "", err
 	}
 	lift := i.admission.LimitBodyTime(w)
 	b, err := i.decodeBatch(r, tenant, v, t, m, limit, q)

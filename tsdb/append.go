@@ -142,8 +142,6 @@ type pass struct {
 
 	replicated bool // whether another replica has stored the share
 	newSeries  int  // number of series created so far
-	quotaKnown bool // whether the tenant's series limit was loaded for this share
-	quota      Quota
 }
 
 // appendSeries appends the samples of the share's current series. found is the cached series
@@ -277,7 +275,7 @@ func (p *pass) appendSample(ref storage.SeriesRef, t int64, v sampleValue) (stor
 			p.engine.growth.refuse(viewLabels(p.raw), v)
 			return 0, errThrottled
 		}
-		p.engine.growth.buckets += buckets
+		p.engine.growth.count(buckets)
 		return p.app.Append(ref, labels.EmptyLabels(), 0, t, v.v, v.h, v.fh, p.opts)
 	}
 	if p.overQuota() {
@@ -290,16 +288,17 @@ func (p *pass) appendSample(ref storage.SeriesRef, t int64, v sampleValue) (stor
 	if err := p.checkGrowth(ls, t, v); err != nil {
 		return 0, err
 	}
-	p.engine.growth.buckets += buckets
+	p.engine.growth.count(buckets)
 	ref, err := p.app.Append(0, ls, 0, t, v.v, v.h, v.fh, p.opts)
 	if ref != 0 {
 		p.newSeries++
+		p.engine.growth.addBounds(v)
 	}
 	return ref, err
 }
 
 func (p *pass) deferSample(ref storage.SeriesRef, t int64, v sampleValue) deferredSample {
-	return deferredSample{labels: viewBytes(p.raw), hash: p.hash, ref: ref, i: p.i, t: t, sampleValue: v}
+	return deferredSample{labels: viewBytes(p.raw), hash: p.hash, ref: ref, i: p.i, t: t, sampleValue: v, isNew: ref == 0, replicated: p.replicated}
 }
 
 // classify maps a sample's append error to an outcome, and records why the TSDB refused it.
@@ -341,7 +340,7 @@ func (e *engine) commit(app storage.AppenderV2) error {
 	if e.ooo.open.Load() {
 		e.growth.addLate(e.late.update())
 	}
-	e.growth.buckets = 0
+	e.growth.histograms, e.growth.buckets = 0, 0
 	if err == nil && e.events.unlogged.Load() {
 		err = errUnlogged
 	}

@@ -84,15 +84,14 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 			continue
 		}
 		first.refused, first.newest, first.tooOld = false, false, false
-		if e.refusesGrowth(app, first) {
-			out[first.i] = Failed
+		out[first.i] = e.checkLimits(app, first)
+		if out[first.i] != Stored {
 			continue
 		}
 		first.appendZero(e, app, before)
 		before = first
-		e.growth.buckets += first.buckets()
+		e.growth.count(first.buckets())
 		err := first.appendAgain(app, opts)
-		out[first.i] = Stored
 		if err != nil {
 			out[first.i] = first.classify(err)
 			first.refused = out[first.i] == Failed && first.refusedBy(err)
@@ -102,6 +101,28 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 		return groups[now:], e.commit(app)
 	}
 	return append(wait, groups[now:]...), e.commit(app)
+}
+
+// checkLimits returns Stored if the series limit and the limit on the head's growth allow a deferred sample, and
+// otherwise its outcome.
+func (e *engine) checkLimits(app storage.AppenderV2, s *deferredSample) Outcome {
+	overQuota := s.isNew && e.overQuota(s.hash, s.replicated)
+	if !overQuota && e.mayGrow() {
+		return Stored
+	}
+	ls, ok := keepLabels(s.labels)
+	if !ok {
+		return BadLabels
+	}
+	ref, _ := app.(storage.GetRef).GetRef(ls, ls.Hash())
+	switch {
+	case ref == 0 && overQuota:
+		return SeriesLimit
+	case e.mayGrow(), ref != 0 && s.buckets() == 0:
+		return Stored
+	}
+	e.growth.refuse(ls, s.sampleValue)
+	return Failed
 }
 
 // appendAbsent appends, out of order, the samples that the TSDB refused and that turned out not to

@@ -191,6 +191,7 @@ func (e *engine) cutWindows(ctx context.Context, target int64, partial bool) (wi
 			return windows, err
 		}
 		e.cfg.Log.Debug("head window compacted", "tenant", e.key.Tenant, "mint", mint, "maxt", maxt)
+		e.growth.boundBytes.Store(0)
 		windows++
 	}
 	return windows, nil
@@ -235,7 +236,7 @@ func (e *engine) cutRange(ctx context.Context, mint, maxt int64) error {
 	} else {
 		err = e.runCut(f)
 	}
-	if err == nil && e.owner.Load() != nil { // except in a salvage, series without samples now lose their place
+	if err == nil && e.owner.Load() != nil && !e.growth.readmitting.Load() { // series without samples now lose their place
 		err = torn.ForgetSeries(e.dir)
 	}
 	if err != nil {

@@ -198,9 +198,6 @@ func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool 
 	if !p.fetched.mayBeNewest(p.engine, p.hash, t) {
 		return false
 	}
-	if ref == 0 && t <= p.fetched.unlisted && p.overQuota() { // the series may be new
-		return false
-	}
 	s := p.deferSample(ref, t, v)
 	if !p.fetched.isNewest(p.engine, &s) {
 		return false

@@ -19,9 +19,10 @@ const (
 	bareSeriesBytes = 800
 	labelBytes      = 30 // index entries of one label, apart from its text
 	// bucketBytes covers a histogram bucket in the series' last value, its chunk and the chunk's appender.
-	bucketBytes     = 40
-	lateSampleBytes = 40
-	lateBucketBytes = 8
+	bucketBytes      = 40
+	customBoundBytes = 16
+	lateSampleBytes  = 40
+	lateBucketBytes  = 8
 )
 
 // commitBuckets is the number of histogram buckets after which an append commits. The head counts buckets
@@ -40,8 +41,13 @@ func bytesOf(ls labels.Labels) int64 {
 type growth struct {
 	limits *throttle.Tenant
 	// exhausted is true once the current append has reached the limit, and refused once it has refused a sample.
-	exhausted, refused bool
-	buckets            int // number of uncommitted histogram buckets
+	exhausted, refused  bool
+	histograms, buckets int // numbers of uncommitted histograms and their buckets
+	quota               Quota
+	quotaKnown          bool        // whether the current append has loaded the quota
+	readmitting         atomic.Bool // see engine.keepingPlaces
+	// boundBytes is the memory for the custom bucket boundaries of the series that were created since the last compaction.
+	boundBytes atomic.Int64
 
 	lateBytes        atomic.Int64           // memory of the out-of-order head
 	refusedHistogram atomic.Pointer[string] // metric of the largest histogram that an append has last refused
@@ -51,13 +57,31 @@ type growth struct {
 func (g *growth) beginAppend() {
 	g.exhausted, g.refused = false, false
 	g.refusedBuckets = 0
+	g.quotaKnown = false
+}
+
+// count records the buckets of an appended sample.
+func (g *growth) count(buckets int) {
+	if buckets > 0 {
+		g.histograms++
+		g.buckets += buckets
+	}
+}
+
+// addBounds adds the first sample of a series to the estimate. The head counts only the buckets that are filled.
+func (g *growth) addBounds(v sampleValue) {
+	if v.h != nil {
+		g.boundBytes.Add(customBoundBytes * int64(len(v.h.CustomValues)))
+	} else if v.fh != nil {
+		g.boundBytes.Add(customBoundBytes * int64(len(v.fh.CustomValues)))
+	}
 }
 
 // addLate adds the out-of-order samples of a commit to the estimate.
 func (g *growth) addLate(floats, histograms int64) {
 	g.lateBytes.Add(lateSampleBytes * (floats + histograms))
 	if histograms > 0 {
-		g.lateBytes.Add(lateBucketBytes * int64(g.buckets))
+		g.lateBytes.Add(lateBucketBytes * int64(g.buckets) * histograms / max(int64(g.histograms), histograms))
 	}
 }
 
@@ -84,7 +108,7 @@ func (e *engine) mayGrow() bool {
 // has removed. A sample that may be in a block therefore gets ErrOutOfBounds, which has it read back.
 func (p *pass) checkGrowth(ls labels.Labels, t int64, v sampleValue) error {
 	e := p.engine
-	if e.growth.limits.IsConfined() && !p.quota.applies() { // samples that are read back bypass the quota
+	if e.growth.limits.IsConfined() {
 		if from, ok := e.db.Head().AppendableMinValidTime(); ok && t < from {
 			return storage.ErrOutOfBounds
 		}
@@ -96,24 +120,8 @@ func (p *pass) checkGrowth(ls labels.Labels, t int64, v sampleValue) error {
 	return errThrottled
 }
 
-// refusesGrowth reports whether a deferred sample is refused because the head may not grow.
-func (e *engine) refusesGrowth(app storage.AppenderV2, s *deferredSample) bool {
-	if e.mayGrow() {
-		return false
-	}
-	ls, ok := keepLabels(s.labels)
-	if !ok {
-		return false // the append reports the invalid labels
-	}
-	if ref, _ := app.(storage.GetRef).GetRef(ls, ls.Hash()); ref != 0 && s.buckets() == 0 {
-		return false
-	}
-	e.growth.refuse(ls, s.sampleValue)
-	return true
-}
-
 func (e *engine) size() throttle.Size {
-	histograms := bucketBytes * max(int64(e.db.Head().NumNativeHistogramBuckets()), 0)
+	histograms := bucketBytes*max(int64(e.db.Head().NumNativeHistogramBuckets()), 0) + e.growth.boundBytes.Load()
 	return throttle.Size{
 		Series:         e.counter.headSeries.Load(),
 		Bytes:          e.counter.bytes.Load() + histograms,

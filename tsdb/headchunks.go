@@ -17,7 +17,7 @@ import (
 // and logged is true if the WBL has samples.
 //
 // The TSDB (v0.316.0) identifies a chunk by file number and offset. It can confuse two chunks in
-// two ways:
+// three ways:
 //
 //   - A marker in the WBL names the chunk that holds the preceding samples. A crash loses chunks
 //     that were not yet flushed. The next process writes other chunks at the same offsets, and the
@@ -27,9 +27,11 @@ import (
 //     removes all files, because none was created since the TSDB was opened, file numbers restart
 //     at 1, and the TSDB drops the out-of-order samples in the new files as if they were in a
 //     block. If the WBL has samples, the compaction first creates a file for them.
+//   - The files keep out-of-order chunks of series that a checkpoint has removed from the WAL. The next
+//     process may reuse their references, and the process after that adds the chunks to the new series.
 func dropOldChunks(dir string, closed, logged bool) error {
 	path := filepath.Join(dir, chunksName)
-	if closed && logged || !logged && !hasLateChunks(path) {
+	if (closed || !logged) && !hasLateChunks(path) {
 		return nil
 	}
 	if err := durable.RemoveDir(path); err != nil {

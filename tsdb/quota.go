@@ -106,13 +106,21 @@ func (u Usage) Quotas() (all []QuotaUse) {
 }
 
 // overQuota reports whether creating the current series would exceed the quota.
-func (p *pass) overQuota() bool {
-	e := p.engine
-	if !p.quotaKnown {
-		p.quota, p.quotaKnown = e.cfg.Quota(e.key), true
+func (p *pass) overQuota() bool { return p.engine.overQuota(p.hash, p.replicated) }
+
+// overQuota reports whether creating a series would exceed the quota. The caller holds the writing lock.
+func (e *engine) overQuota(hash uint64, replicated bool) bool {
+	g := &e.growth
+	if !g.quotaKnown {
+		g.quota, g.quotaKnown = e.cfg.Quota(e.key), true
 	}
-	q := p.quota
-	return q.applies() && q.Slots.has(e.counter.keyOf(p.hash)) && float64(e.counter.countIn(q.Slots)) >= q.limit(p.replicated)
+	q := g.quota
+	over := q.applies() && q.Slots.has(e.counter.keyOf(hash)) && float64(e.counter.countIn(q.Slots)) >= q.limit(replicated)
+	if over && g.readmitting.Load() { // the series may be about to get its place back, so the refusal must be retryable
+		g.exhausted = true
+		return false
+	}
+	return over
 }
 
 // recount makes a series that was excluded from the tenant's series limit (see DB.Uncount) count
@@ -251,8 +259,9 @@ func (u Usage) Admit(ctx context.Context, key Key, series [][]byte) error {
 	return e.admit(ctx, series)
 }
 
-// limitedSeries returns the labels of all head series if the tenant has a series limit.
-func (e *engine) limitedSeries(ctx context.Context) (series [][]byte, err error) {
+// limitedSeries returns the labels of the oldest head series that together use about maxBytes, if the tenant
+// has a series limit.
+func (e *engine) limitedSeries(ctx context.Context, maxBytes int64) (series [][]byte, err error) {
 	if e.cfg.Quota(e.key).Series <= 0 {
 		return nil, nil
 	}
@@ -267,10 +276,11 @@ func (e *engine) limitedSeries(ctx context.Context) (series [][]byte, err error)
 		return nil, err
 	}
 	var builder labels.ScratchBuilder
-	for all.Next() {
+	for maxBytes > 0 && all.Next() {
 		if err := ix.Series(all.At(), &builder, nil); err != nil {
 			return nil, err
 		}
+		maxBytes -= bytesOf(builder.Labels())
 		series = append(series, builder.Labels().Bytes(nil))
 	}
 	return series, all.Err()
@@ -287,6 +297,36 @@ func (e *engine) readmit(ctx context.Context) error {
 		e.cfg.Log.Warn("failed to read salvaged series, the series limit treats them as new", "tenant", e.key.Tenant, "err", err)
 	}
 	return e.admit(ctx, series)
+}
+
+// keepingPlaces runs an early compaction, and then gives a confined tenant's usual series their place in the series
+// limit again. They look inactive, because their samples wait behind those that are refused. The list is chosen
+// once, and lasts until a scheduled compaction. The caller holds the cutting mutex.
+func (e *engine) keepingPlaces(ctx context.Context, cut func() error) error {
+	if !e.growth.limits.IsConfined() || e.cfg.Quota(e.key).Series <= 0 {
+		return cut()
+	}
+	series, err := torn.LoadSeries(e.dir)
+	if len(series) == 0 {
+		series, err = e.limitedSeries(ctx, e.growth.limits.UsualBytes())
+		if err == nil {
+			err = torn.SaveSeries(e.dir, series)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("list the active series: %w", err)
+	}
+	e.growth.readmitting.Store(true)
+	defer e.growth.readmitting.Store(false)
+	cutErr := cut()
+	if err := e.lockWriting(ctx); err != nil {
+		return err
+	}
+	defer func() { <-e.writing }()
+	if e.torn || e.loss.err() != nil { // the next opening reads the list
+		return cutErr
+	}
+	return errors.Join(cutErr, e.admit(ctx, series))
 }
 
 // admit creates head series without samples, regardless of the series limit. They count towards the

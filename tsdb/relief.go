@@ -110,19 +110,7 @@ func (r Relief) compact(ctx context.Context, t *tenant, pause time.Duration, inO
 		if time.Now().Before(e.cutRetry) || inOrder && !e.holdsUntil(e.earlyCutEnd()) && e.growth.lateBytes.Load() == 0 {
 			return
 		}
-		e.urgent.Store(true)
-		defer e.urgent.Store(false)
-		var err error
-		if inOrder {
-			var windows int
-			windows, err = e.cutEarly(ctx)
-			r.d.met.cuts.Add(float64(windows))
-		} else {
-			err = e.cutOutOfOrder(ctx)
-		}
-		if err == nil && e.logsManyRemovedSeries() {
-			err = e.checkpointAll(ctx)
-		}
+		err := e.keepingPlaces(ctx, func() error { return r.cut(ctx, e, inOrder) })
 		*last, done = time.Now(), err == nil
 		if done {
 			r.d.met.reliefs.Inc()
@@ -133,6 +121,22 @@ func (r Relief) compact(ctx context.Context, t *tenant, pause time.Duration, inO
 		}
 	})
 	return done
+}
+
+func (r Relief) cut(ctx context.Context, e *engine, inOrder bool) (err error) {
+	e.urgent.Store(true)
+	defer e.urgent.Store(false)
+	if inOrder {
+		var windows int
+		windows, err = e.cutEarly(ctx)
+		r.d.met.cuts.Add(float64(windows))
+	} else {
+		err = e.cutOutOfOrder(ctx)
+	}
+	if err == nil && e.logsManyRemovedSeries() {
+		return e.checkpointAll(ctx)
+	}
+	return err
 }
 
 // earlyCutEnd returns the time up to which a head may be compacted early. A later end would make all
@@ -168,12 +172,17 @@ func (e *engine) logsManyRemovedSeries() bool {
 func (e *engine) checkpointAll(ctx context.Context) error {
 	const maxRounds = 12
 	defer e.recallFetched()
-	// A checkpoint keeps a removed series until it passes the oldest sample that the head had at the removal.
-	if _, err := e.cutWindows(ctx, min(e.db.Head().MaxTime(), e.earlyCutEnd()), true); err != nil {
+	// A checkpoint keeps a removed series until it passes the oldest sample that the head had at the removal, which
+	// may be in the future.
+	end := e.db.Head().MaxTime()
+	if e.cfg.Quota(e.key).Series > 0 {
+		end = e.earlyCutEnd()
+	}
+	if _, err := e.cutWindows(ctx, min(e.db.Head().MaxTime(), end), true); err != nil {
 		return err
 	}
 	from := e.db.Head().MinTime()
-	if from > e.earlyCutEnd()+maxRounds {
+	if from > max(end, e.earlyCutEnd())+maxRounds {
 		return nil
 	}
 	newest := -1

@@ -52,6 +52,8 @@ type deferredSample struct {
 	differs    bool // whether a different value is already stored for this timestamp
 	startIsNew bool // whether the series has no stored sample between its start timestamp and this sample
 	refused    bool // whether the latest attempt to append the sample failed because of its timestamp
+	// isNew is true if the series was not in the head, and replicated if another replica has stored the sample.
+	isNew, replicated bool
 }
 
 // sortDeferred sorts samples by series, then by timestamp, then by their position in the share.

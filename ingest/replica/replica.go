@@ -174,6 +174,7 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 		res.StaleRevision = scan.revision
 		res.Opening, born, err = rep.storeParts(ctx, s, h, *out)
 	}
+	res.Born = uint32(born)
 	if err != nil {
 		rep.fail(s, res, err)
 		return
@@ -181,7 +182,7 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 	if sent != nil {
 		rep.senders.note(s, *sent, *out)
 	}
-	res.Outcomes, res.Born = notStored(*out), uint32(born)
+	res.Outcomes = notStored(*out)
 	if len(res.Outcomes) > 0 {
 		rep.noteRefused(s, *out)
 	}

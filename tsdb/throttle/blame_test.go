@@ -10,33 +10,33 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// sixtyFourth is that part of a modelNode's budget.
+// sixtyFourth is that part of a steppedNode's budget.
 const sixtyFourth = 64 << 20
 
-// A modelNode uses the memory of its heads, and four parts for itself.
-type modelNode struct {
+// A steppedNode uses the memory of its heads, and four parts for itself.
+type steppedNode struct {
 	*Governor
-	heads      []*modelHead
+	heads      []*steppedHead
 	arriving   string
 	ticks      uint64
 	refusesAll bool // whether the memory use has ever reached the write limit
 }
 
-// A modelHead grows to its wanted size as fast as it may, by at most one part per second.
-type modelHead struct {
+// A steppedHead grows to its wanted size as fast as it may, by at most one part per second.
+type steppedHead struct {
 	*Tenant
 	bytes, late, wanted   int64
 	refusals, compactions int
 	duringCompaction      func()
 }
 
-func (h *modelHead) Size() Size {
+func (h *steppedHead) Size() Size {
 	return Size{Series: h.bytes >> 10, Bytes: h.bytes, LateBytes: h.late}
 }
 
-func (*modelHead) Growth(context.Context, Cause) (metric, label string) { return "", "" }
+func (*steppedHead) Growth(context.Context, Cause) (metric, label string) { return "", "" }
 
-func (h *modelHead) Compact(context.Context) bool {
+func (h *steppedHead) Compact(context.Context) bool {
 	if h.duringCompaction != nil {
 		h.duringCompaction()
 	}
@@ -45,7 +45,7 @@ func (h *modelHead) Compact(context.Context) bool {
 	return true
 }
 
-func (h *modelHead) write() {
+func (h *steppedHead) write() {
 	if h.governor.Refuses(h.name) != nil {
 		h.refusals++
 		return
@@ -59,9 +59,9 @@ func (h *modelHead) write() {
 	}
 }
 
-func withModelNode(t *testing.T, f func(*testing.T, *modelNode)) {
+func withSteppedNode(t *testing.T, f func(*testing.T, *steppedNode)) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &modelNode{}
+		n := &steppedNode{}
 		n.Governor = New(Config{
 			Node: "n1", Budget: allParts * sixtyFourth, File: filepath.Join(t.TempDir(), "usual.json"),
 			Reads:       func() int64 { return 0 },
@@ -72,14 +72,14 @@ func withModelNode(t *testing.T, f func(*testing.T, *modelNode)) {
 	})
 }
 
-func (n *modelNode) tenant(name string, parts int64) *modelHead {
-	h := &modelHead{wanted: parts * sixtyFourth}
+func (n *steppedNode) tenant(name string, parts int64) *steppedHead {
+	h := &steppedHead{wanted: parts * sixtyFourth}
 	h.Tenant = n.Open(name, h)
 	n.heads = append(n.heads, h)
 	return h
 }
 
-func (n *modelNode) used() int64 {
+func (n *steppedNode) used() int64 {
 	sum := int64(4 * sixtyFourth)
 	for _, h := range n.heads {
 		sum += h.bytes + h.late
@@ -87,7 +87,7 @@ func (n *modelNode) used() int64 {
 	return sum
 }
 
-func (n *modelNode) tick() {
+func (n *steppedNode) tick() {
 	time.Sleep(time.Second)
 	n.ticks++
 	if limit, _ := n.Update(n.used()); n.used() >= limit {
@@ -99,21 +99,21 @@ func (n *modelNode) tick() {
 	}
 }
 
-func (n *modelNode) run(d time.Duration) {
+func (n *steppedNode) run(d time.Duration) {
 	for range d / time.Second {
 		n.tick()
 		n.Maintain(context.Background())
 	}
 }
 
-func (n *modelNode) runUntilStopped(t *testing.T, h *modelHead) {
+func (n *steppedNode) runUntilStopped(t *testing.T, h *steppedHead) {
 	for began := time.Now(); n.Refuses(h.name) == nil; n.run(time.Second) {
 		require.Less(t, time.Since(began), time.Hour)
 	}
 }
 
 func TestSeriesThatArrivedWithSlotsAreNotBlamedLater(t *testing.T) {
-	withModelNode(t, func(t *testing.T, n *modelNode) {
+	withSteppedNode(t, func(t *testing.T, n *steppedNode) {
 		n.arriving = "steady"
 		steady, noisy := n.tenant("steady", 38), n.tenant("noisy", 1)
 		n.run(5 * time.Minute)
@@ -132,7 +132,7 @@ func TestSeriesThatArrivedWithSlotsAreNotBlamedLater(t *testing.T) {
 }
 
 func TestSlotsThatArriveDuringAnExplosionAreNotBlamed(t *testing.T) {
-	withModelNode(t, func(t *testing.T, n *modelNode) {
+	withSteppedNode(t, func(t *testing.T, n *steppedNode) {
 		steady := n.tenant("steady", 12)
 		n.run(time.Minute)
 		n.runUntilStopped(t, n.tenant("noisy", 1000))
@@ -144,7 +144,7 @@ func TestSlotsThatArriveDuringAnExplosionAreNotBlamed(t *testing.T) {
 }
 
 func TestAConfinedTenantsBacklogIsStoppedDuringItsCompaction(t *testing.T) {
-	withModelNode(t, func(t *testing.T, n *modelNode) {
+	withSteppedNode(t, func(t *testing.T, n *steppedNode) {
 		n.tenant("steady", 12)
 		n.run(time.Minute)
 		noisy := n.tenant("noisy", 1000)
@@ -167,9 +167,9 @@ func TestAConfinedTenantsBacklogIsStoppedDuringItsCompaction(t *testing.T) {
 
 // Each explosion becomes usual while memory is plentiful, and the usual sizes exceed the budget together.
 func TestARepeatedExplosionDoesNotStopAllTenants(t *testing.T) {
-	withModelNode(t, func(t *testing.T, n *modelNode) {
+	withSteppedNode(t, func(t *testing.T, n *steppedNode) {
 		n.tenant("steady", 2)
-		noisy := []*modelHead{n.tenant("dev", 0), n.tenant("staging", 0), n.tenant("production", 0)}
+		noisy := []*steppedHead{n.tenant("dev", 0), n.tenant("staging", 0), n.tenant("production", 0)}
 		for _, h := range noisy {
 			h.wanted = 1000 * sixtyFourth
 			n.runUntilStopped(t, h)
@@ -187,7 +187,7 @@ func TestARepeatedExplosionDoesNotStopAllTenants(t *testing.T) {
 }
 
 func TestAnExplosionBesideATenantThatReturnsToItsUsualSizeDoesNotStopAllTenants(t *testing.T) {
-	withModelNode(t, func(t *testing.T, n *modelNode) {
+	withSteppedNode(t, func(t *testing.T, n *steppedNode) {
 		n.tenant("small", 1)
 		steady := n.tenant("steady", 16)
 		n.run(time.Minute)
@@ -203,7 +203,7 @@ func TestAnExplosionBesideATenantThatReturnsToItsUsualSizeDoesNotStopAllTenants(
 }
 
 func TestAFewLateSamplesAreNotBlamedForAnotherTenantsGrowth(t *testing.T) {
-	withModelNode(t, func(t *testing.T, n *modelNode) {
+	withSteppedNode(t, func(t *testing.T, n *steppedNode) {
 		steady := n.tenant("steady", 12)
 		steady.late = sixtyFourth / 5
 		n.run(time.Minute)

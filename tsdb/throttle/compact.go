@@ -77,12 +77,17 @@ func (g *Governor) isDue(t *Tenant, now time.Time) bool {
 
 // formerCause returns the tenant that has grown the most, if memory stays tight although no tenant is
 // stopped. Its growth has ended, and so may its series. Compacting its head refuses nothing.
+// Shortly before all writes would be refused, a large tenant qualifies even without growth.
 func (g *Governor) formerCause(now time.Time) *Tenant {
-	if !g.pressure.tight || now.Sub(g.tightSince) < compactAfter || g.isFreeing(now) || len(g.published.Load().stopped) > 0 {
+	p := g.pressure
+	lasts := p.tight && now.Sub(g.tightSince) >= compactAfter
+	if !lasts && !p.critical || g.isFreeing(now) || len(g.published.Load().stopped) > 0 {
 		return nil
 	}
+	lastResort := lasts && p.used >= g.parts(sharedParts-1)
 	return g.mostGrown(func(t *Tenant) bool {
-		return t.excess() >= g.parts(burstParts) && now.Sub(t.compactedAt) >= unthrottledPause
+		qualifies := t.excess() >= g.parts(burstParts) || lastResort && t.size.Bytes >= p.used/4
+		return qualifies && now.Sub(t.compactedAt) >= unthrottledPause
 	})
 }
 

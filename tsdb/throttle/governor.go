@@ -25,6 +25,8 @@ const (
 )
 
 const (
+	// ArrivalTime is how long after a slot's move its active series have all sent a sample.
+	ArrivalTime = 5 * time.Minute
 	// blamedFor is how long after a refusal a tenant counts as a cause of the memory use.
 	blamedFor = 15 * time.Second
 	// activeFor is how long a tenant counts as present after its head was emptied.
@@ -76,8 +78,10 @@ type Governor struct {
 type pressure struct {
 	shared          bool // whether more than one tenant has series
 	tight, critical bool
-	// Free memory below ceilingParts and tightParts.
-	belowCeiling, belowTight int64
+	blames          bool // whether a tenant is being refused for its growth
+	used            int64
+	// Free memory below ceilingParts, tightParts and criticalParts.
+	belowCeiling, belowTight, belowCritical int64
 
 	tolerance int64 // growth beyond the usual size that needs no allowance
 	burst     int64 // largest allowance
@@ -87,7 +91,7 @@ type pressure struct {
 // totals summarizes the tenants.
 type totals struct {
 	bytes, excess, largestExcess, largestBacklog int64
-	active, grown                                int64 // numbers of tenants
+	active, grown, blamed                        int64 // numbers of tenants
 }
 
 // New returns a Governor with the saved usual sizes.
@@ -109,6 +113,11 @@ func runtimeCollections() uint64 {
 }
 
 func (g *Governor) parts(n int64) int64 { return g.cfg.Budget / allParts * n }
+
+// refill returns the growth in bytes that an allowance permits in the given time.
+func (g *Governor) refill(d time.Duration) int64 {
+	return int64(float64(g.parts(refillParts)) * d.Minutes())
+}
 
 // negligible returns a size that never matters.
 func (g *Governor) negligible() int64 { return max(g.cfg.Budget/1024, 1) }
@@ -137,7 +146,7 @@ func (g *Governor) Open(name string, head Head) *Tenant {
 	if sole := g.published.Load().sole; sole != "" && sole != name {
 		p.shared = true
 	}
-	t.setLimits(p)
+	t.setLimits(time.Now(), p)
 	return t
 }
 
@@ -168,10 +177,10 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 	for name, t := range g.tenants {
 		t.age(now, base < g.parts(calmParts), elapsed)
 		if !p.tight {
-			t.allowance = min(t.allowance+int64(float64(g.parts(refillParts))*elapsed.Minutes()), p.burst)
+			t.allowance = min(t.allowance+g.refill(elapsed), p.burst)
 		}
 		t.decideStop(now, p)
-		t.setLimits(p)
+		t.setLimits(now, p)
 		if t.head == nil && t.peak < g.negligible() && now.Sub(t.activeAt) > activeFor {
 			delete(g.tenants, name)
 		}
@@ -197,6 +206,9 @@ func (g *Governor) measure(now time.Time) (sum totals) {
 		if now.Sub(t.activeAt) < activeFor {
 			sum.active++
 		}
+		if t.isBlamed(now) {
+			sum.blamed++
+		}
 		if t.excess() >= g.negligible() {
 			sum.grown++
 			sum.excess += t.excess()
@@ -211,16 +223,19 @@ func (s totals) isCrowd() bool { return s.excess > 4*s.largestExcess }
 // pressureOf evaluates the measured memory use, and base, which is the estimated memory use without queries.
 func (g *Governor) pressureOf(now time.Time, used, base int64, sum totals) pressure {
 	p := pressure{
-		shared:       sum.active > 1,
-		tight:        used >= g.parts(tightParts) || g.pressure.tight && used >= g.parts(tightParts-1),
-		critical:     used >= g.parts(criticalParts) && !g.isFreeing(now),
-		belowCeiling: max(g.parts(ceilingParts)-base, 0),
-		belowTight:   max(g.parts(tightParts)-base, 0),
-		tolerance:    max(g.parts(burstParts), (g.parts(isolatedParts)-base)/8),
-		burst:        g.parts(burstParts),
-		backlog:      max(g.parts(burstParts), sum.largestBacklog/4),
+		shared:        sum.active > 1,
+		tight:         used >= g.parts(tightParts) || g.pressure.tight && used >= g.parts(tightParts-1),
+		critical:      used >= g.parts(criticalParts) && !g.isFreeing(now),
+		belowCeiling:  max(g.parts(ceilingParts)-base, 0),
+		belowTight:    max(g.parts(tightParts)-base, 0),
+		belowCritical: max(g.parts(criticalParts)-base, 0),
+		blames:        sum.blamed > 0,
+		used:          used,
+		tolerance:     max(g.parts(burstParts), (g.parts(isolatedParts)-base)/8),
+		burst:         g.parts(burstParts),
+		backlog:       max(g.parts(burstParts), sum.largestBacklog/4),
 	}
-	if p.critical {
+	if p.critical && !p.blames {
 		p.backlog = max(g.smallBacklog(), sum.largestBacklog/4)
 	}
 	if used >= g.parts(criticalParts) && sum.isCrowd() { // the tenants share half of the remaining memory

@@ -45,11 +45,12 @@ type Tenant struct {
 	usual, peak    int64 // results of history.sizes
 	free           int64 // size up to which growth is not charged to the allowance
 	allowance      int64 // in bytes; negative after an append has exceeded it
+	surge          int64 // recent growth in bytes beyond the rate of an allowance
 	stoppedFor     Cause // empty unless all writes are refused
 	compacting     bool
 	report         Report
 
-	activeAt, refusedAt, stoppedAt, describedAt, compactedAt, confinedUntil time.Time
+	activeAt, arrivedAt, refusedAt, stoppedAt, describedAt, compactedAt, confinedUntil time.Time
 }
 
 // MayGrow reports whether a head of the given size in bytes may grow.
@@ -75,6 +76,13 @@ func (t *Tenant) Refuse() error {
 // IsConfined reports whether the head is compacted whenever it reaches its limit.
 func (t *Tenant) IsConfined() bool { return t != nil && t.confined.Load() }
 
+// UsualBytes returns the tenant's usual size.
+func (t *Tenant) UsualBytes() int64 {
+	t.governor.mu.Lock()
+	defer t.governor.mu.Unlock()
+	return t.usual
+}
+
 // Close stops the measurement of a head. It may be called more than once.
 func (t *Tenant) Close(head Head) {
 	if t == nil {
@@ -99,22 +107,31 @@ func (t *Tenant) measure(now time.Time) (grown int64) {
 	}
 	t.allowance -= max(t.size.Bytes-t.free, 0)
 	if t.arrived.Swap(false) {
+		t.arrivedAt = now
 		t.allowance = t.governor.parts(burstParts)
 	}
 	if t.refused.Swap(false) {
-		t.refusedAt = now
+		t.refusedAt, t.arrivedAt = now, time.Time{}
 	}
 	if t.size.Series > 0 {
 		t.activeAt = now
 	}
 	t.confined.Store(now.Before(t.confinedUntil))
-	return max(t.size.Bytes-before, 0)
+	grown = max(t.size.Bytes-before, 0)
+	t.surge += grown
+	return grown
 }
 
-// age adds the current size to the history, which is frozen while the tenant is throttled.
+// age adds the current size to the history, which is frozen while the tenant is throttled. A size becomes usual at
+// once if memory is plentiful or a slot move has ended, but not in the middle of fast growth.
 func (t *Tenant) age(now time.Time, calm bool, elapsed time.Duration) {
-	if !t.IsConfined() && t.stoppedFor == "" && now.Sub(t.refusedAt) >= blamedFor {
-		t.history.record(t.size.Bytes, calm, elapsed)
+	burst := t.governor.parts(burstParts)
+	t.surge = min(max(t.surge-t.governor.refill(elapsed), 0), burst*3/2)
+	if !t.arrivedAt.IsZero() && now.Sub(t.arrivedAt) >= ArrivalTime {
+		t.arrivedAt, calm = time.Time{}, true
+	}
+	if !t.IsConfined() && !t.isBlamed(now) {
+		t.history.record(t.size.Bytes, calm && t.surge < burst, elapsed)
 	}
 	t.usual, t.peak = t.history.sizes()
 	if t.excess() <= 0 {
@@ -131,7 +148,7 @@ func (t *Tenant) growthCause() Cause {
 }
 
 // setLimits decides how far the head may grow until the next update.
-func (t *Tenant) setLimits(p pressure) {
+func (t *Tenant) setLimits(now time.Time, p pressure) {
 	if !p.shared {
 		t.free = math.MaxInt64
 		t.limit.Store(math.MaxInt64)
@@ -147,19 +164,23 @@ func (t *Tenant) setLimits(p pressure) {
 	}
 	t.free = max(t.free, min(t.peak, size+p.belowTight)) // series that return after a compaction
 	t.limit.Store(t.free + max(t.allowance, 0))
-	t.arrivalLimit.Store(size + p.belowTight)
+	if p.blames && now.Sub(t.report.At) >= throttledFor && !t.isBlamed(now) { // another tenant has used the room
+		t.arrivalLimit.Store(size + p.belowCritical)
+	} else {
+		t.arrivalLimit.Store(size + p.belowTight)
+	}
 }
 
 // decideStop decides whether all of the tenant's writes are refused.
 func (t *Tenant) decideStop(now time.Time, p pressure) {
-	if t.compacting {
+	if t.compacting && t.stoppedFor != "" {
 		return
 	}
 	wasStopped := t.isStoppedForGrowth()
 	switch {
 	case !p.shared || !p.tight:
 		t.stoppedFor = ""
-	case t.excess() >= p.burst && (wasStopped || now.Sub(t.refusedAt) < blamedFor):
+	case t.excess() >= p.burst && t.isBlamed(now):
 		t.stoppedFor = t.growthCause()
 	case t.size.LateBytes >= p.backlog:
 		t.stoppedFor = Backlog
@@ -172,3 +193,8 @@ func (t *Tenant) decideStop(now time.Time, p pressure) {
 }
 
 func (t *Tenant) isStoppedForGrowth() bool { return t.stoppedFor != "" && t.stoppedFor != Backlog }
+
+// isBlamed reports whether the tenant is being refused for its growth.
+func (t *Tenant) isBlamed(now time.Time) bool {
+	return t.isStoppedForGrowth() || now.Sub(t.refusedAt) < blamedFor
+}

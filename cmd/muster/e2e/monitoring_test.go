@@ -34,6 +34,7 @@ var queriesWithoutData = map[string]string{
 	"MusterTenantNearLimit":                            "tenants below 80 % are not exported",
 	"Tenants near a limit (empty below 80%)":           "the same",
 	"instance:muster_ingest_memory_used:ratio":         "the nodes of this test have no memory budget",
+	"MusterTenantThrottled":                            "the same",
 	"Memory budget used (writes are refused from 75%)": "the same",
 
 	"MusterWritesRefused":                               "these statuses are counted from the first one on",

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/throttle"
 )
 
 // minTenure is how long a store must have held a slot before the slot's series count toward a
@@ -64,9 +65,6 @@ func (q *Quotas) Of(key tsdb.Key) tsdb.Quota {
 	return tsdb.Quota{Series: limit, Slots: q.countedSlots(st, t, self), Resharded: resharded}
 }
 
-// arrivalTime is how long after a slot's move its active series have all sent a sample.
-const arrivalTime = 5 * time.Minute
-
 // Arriving reports whether this store has gained slots of an existing tenant so recently that their series may
 // still be arriving.
 func (q *Quotas) Arriving(tenant string) bool {
@@ -76,7 +74,7 @@ func (q *Quotas) Arriving(tenant string) bool {
 		return false
 	}
 	self := ring.Store(st.StoreByID(q.store[:]).GetNumber())
-	since := now.Add(-arrivalTime).UnixMilli()
+	since := now.Add(-throttle.ArrivalTime).UnixMilli()
 	arrived, moved := state.ArrivalOnRing(t)
 	if moved && arrived > since || st.GainedSeries(t, self, since) {
 		return true

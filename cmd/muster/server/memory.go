@@ -14,6 +14,7 @@ const shortageReportedFor = 10 * time.Minute
 // newThrottle builds the component that throttles the tenants that fill the memory.
 func (n *Node) newThrottle() {
 	if n.cfg.MemoryBudget <= 0 {
+		n.Reg.MustRegister(n.throttle) // a nil Governor describes its metric, and reports no tenant
 		return
 	}
 	n.throttle = throttle.New(throttle.Config{
