@@ -19,7 +19,7 @@ const (
 	bareSeriesBytes = 800
 	labelBytes      = 30 // index entries of one label, apart from its text
 	// bucketBytes covers a histogram bucket in the series' last value, its chunk and the chunk's appender.
-	bucketBytes      = 40
+	bucketBytes      = 32
 	customBoundBytes = 16
 	lateSampleBytes  = 40
 	lateBucketBytes  = 8

@@ -17,8 +17,10 @@ const (
 	sharedParts   = 50 // all writes are refused if no tenant is the cause; the margin lets one stand out
 	criticalParts = 52 // from here, smaller causes count too, and compactions do not wait
 	isolatedParts = 56 // all writes are refused although some tenants are the cause
-	// allParts replaces isolatedParts during a compaction, which needs memory before it frees any.
-	allParts = 64
+	allParts      = 64
+	// compactingParts replaces isolatedParts during a compaction, which needs up to a third of the head's memory before it
+	// frees any. Refusing the other tenants would not lower that. With the default budget, the machine has 80 parts.
+	compactingParts = 74
 
 	burstParts  = 1 // the largest allowance, and the smallest growth that counts
 	refillParts = 2 // per minute, so that a tenant gets from ceilingParts to tightParts in eight minutes
@@ -255,7 +257,7 @@ func (g *Governor) writeLimit(now time.Time) int64 {
 	case !g.pressure.shared:
 		return g.parts(tightParts)
 	case g.isFreeing(now):
-		return g.parts(allParts)
+		return g.parts(compactingParts)
 	case now.Sub(g.causedAt) < collectedWithin:
 		return g.parts(isolatedParts)
 	default:

@@ -102,7 +102,7 @@ func (b *balancer) send(ctx context.Context, req request, attempts *observations
 			attempts.add(began, nil)
 			break
 		}
-		err := fmt.Errorf("tenant %s got %d from %s: %.400s", req.tenant, status, n.Name, text)
+		err := fmt.Errorf("tenant %s got %d from %s: %.200q", req.tenant, status, n.Name, text)
 		attempts.add(began, err)
 		if status != http.StatusServiceUnavailable || fleet.Rest(ctx, 2*time.Second) != nil {
 			return err

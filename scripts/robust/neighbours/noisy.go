@@ -135,7 +135,8 @@ func (r *run) sendHugeQueries(ctx context.Context) error {
 	for _, expr := range []string{
 		`count by (id) ({__name__=~".+"})`,
 		`sum by (instance) (rate(backlog[1h]))`,
-		`sum by (instance) (rate(backlog{part=~"."}[1h]))`,
+		`sum by (instance) (rate(backlog{part="0"}[1h]))`,
+		`sum by (instance) (rate(backlog{part=~"[12]"}[1h]))`,
 		`count by (url) (long_labels)`,
 		`histogram_quantile(0.9, large_histograms)`,
 	} {
