@@ -7,7 +7,7 @@
 //	from 1/2   a growing tenant has an allowance for further growth, which refills slowly.
 //	           New series beyond it are refused. Ordinary churn never uses it up.
 //	from 3/4   allowances no longer refill. A tenant that has used up its allowance, or has a backlog,
-//	           is stopped: all of its writes are refused. The other tenants continue until 7/8.
+//	           is stopped: all of its writes are refused. The other tenants continue.
 //
 // After a minute, the head of a tenant that was stopped for its growth is compacted. The tenant is then
 // confined for a while: it gets no allowance, and its head is compacted whenever it is refused. That

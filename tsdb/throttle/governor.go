@@ -16,10 +16,10 @@ const (
 	tightParts    = 48 // from here, tenants are stopped, or all writes are refused if there is only one tenant
 	sharedParts   = 50 // all writes are refused if no tenant is the cause; the margin lets one stand out
 	criticalParts = 52 // from here, smaller causes count too, and compactions do not wait
-	isolatedParts = 56 // all writes are refused although some tenants are the cause
+	isolatedParts = 56 // all writes are refused unless a tenant is stopped, and all growth needs an allowance
 	allParts      = 64
-	// compactingParts replaces isolatedParts during a compaction, which needs up to a third of the head's memory before it
-	// frees any. Refusing the other tenants would not lower that. With the default budget, the machine has 80 parts.
+	// compactingParts applies while a tenant is stopped. Its compaction needs up to a third of the head's memory before
+	// it frees any, and refusing the other tenants would not lower that. With the default budget, the machine has 80 parts.
 	compactingParts = 74
 
 	burstParts  = 1 // the largest allowance, and the smallest growth that counts
@@ -73,7 +73,7 @@ type Governor struct {
 	uncollected  int64 // growth since the last garbage collection, which the measured memory use omits
 	compacting   bool
 
-	updatedAt, tightSince, causedAt, compactedAt time.Time
+	updatedAt, tightSince, causedAt, stoppedAt, compactedAt time.Time
 }
 
 // pressure is the node's situation at an update. Sizes are in bytes.
@@ -191,6 +191,9 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 		g.causedAt = now
 	}
 	d := g.publish(now, sum)
+	if len(d.stopped) > 0 {
+		g.stoppedAt = now
+	}
 	collect = len(d.stopped) > 0 || p.shared && !p.tight && used+g.uncollected >= g.parts(tightParts)
 	return g.writeLimit(now), collect && !g.compacting
 }
@@ -256,7 +259,7 @@ func (g *Governor) writeLimit(now time.Time) int64 {
 	switch {
 	case !g.pressure.shared:
 		return g.parts(tightParts)
-	case g.isFreeing(now):
+	case g.isFreeing(now) || now.Sub(g.stoppedAt) < collectedWithin:
 		return g.parts(compactingParts)
 	case now.Sub(g.causedAt) < collectedWithin:
 		return g.parts(isolatedParts)

@@ -282,3 +282,16 @@ func TestReplayedSizesAreUsualOnlyWithoutSavedSizes(t *testing.T) {
 		require.EqualValues(t, 60*percent, n.tenants["large"].usual)
 	})
 }
+
+func TestThePeakOfACompactionAllowsChurnButNoLargeGrowth(t *testing.T) {
+	withNode(t, func(t *testing.T, n *modelNode) {
+		returning := n.load("returning", 20*percent)
+		n.load("steady", 5*percent)
+		returning.bytes = percent
+		returning.grow(100*percent, 20*percent)
+		n.add("late", 0, 0).late = 95 * percent
+		n.run(30 * time.Second)
+		n.requireUndisturbed("steady")
+		require.Less(t, returning.bytes, int64(3*percent))
+	})
+}

@@ -157,6 +157,9 @@ func (t *Tenant) setLimits(now time.Time, p pressure) {
 	size := t.size.Bytes
 	t.allowance = min(t.allowance, p.burst)
 	t.free = max(t.usual+p.tolerance, size+p.belowCeiling)
+	if p.used >= t.governor.parts(isolatedParts) {
+		t.free = size
+	}
 	if t.IsConfined() {
 		t.limit.Store(t.free)
 		t.arrivalLimit.Store(0)
