@@ -333,6 +333,7 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 		err = <-cut
 	}
 	e.growth.lateBytes.Add(-compactedBytes)
+	e.growth.boundBytes.Store(0)
 	e.ooo.compacted.Store(err == nil)
 	if err != nil {
 		return fmt.Errorf("compact out-of-order head: %w", err)

@@ -288,7 +288,7 @@ func (v *inventory) unlistHead() error {
 // If the disk has no room for the blocks, salvage returns the old engine, which then serves queries but
 // refuses samples. A later write reopens it.
 func (t *tenant) salvage(e *engine) (*engine, error) {
-	active, err := e.limitedSeries(t.d.ctx, math.MaxInt64)
+	active, err := e.limitedSeries(t.d.ctx, math.MaxInt64, math.MinInt64)
 	if err == nil {
 		err = torn.SaveSeries(t.dir, active)
 	}

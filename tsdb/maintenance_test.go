@@ -56,7 +56,7 @@ var maintenance = map[string]func(*busyBed){
 		b.db.ifOpen(acme, func(e *engine) {
 			e.cutting.Lock()
 			defer e.cutting.Unlock()
-			require.NoError(b.t, e.checkpointAll(b.t.Context()))
+			require.NoError(b.t, e.checkpointAll(b.t.Context(), e.checkpointEnd(true)))
 		})
 	},
 	"moved and returning slots": func(b *busyBed) {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/torn"
@@ -259,13 +261,13 @@ func (u Usage) Admit(ctx context.Context, key Key, series [][]byte) error {
 	return e.admit(ctx, series)
 }
 
-// limitedSeries returns the labels of the oldest head series that together use about maxBytes, if the tenant
-// has a series limit.
-func (e *engine) limitedSeries(ctx context.Context, maxBytes int64) (series [][]byte, err error) {
+// limitedSeries returns the labels of the n oldest head series with an in-order sample since the given time, if the
+// tenant has a series limit. The time math.MinInt64 selects all series.
+func (e *engine) limitedSeries(ctx context.Context, n, since int64) (series [][]byte, err error) {
 	if e.cfg.Quota(e.key).Series <= 0 {
 		return nil, nil
 	}
-	ix, err := e.db.Head().Index()
+	ix, err := promtsdb.NewRangeHead(e.db.Head(), since, math.MaxInt64).Index()
 	if err != nil {
 		return nil, err
 	}
@@ -276,12 +278,14 @@ func (e *engine) limitedSeries(ctx context.Context, maxBytes int64) (series [][]
 		return nil, err
 	}
 	var builder labels.ScratchBuilder
-	for maxBytes > 0 && all.Next() {
-		if err := ix.Series(all.At(), &builder, nil); err != nil {
+	var metas []chunks.Meta
+	for int64(len(series)) < n && all.Next() {
+		if err := ix.Series(all.At(), &builder, &metas); err != nil {
 			return nil, err
 		}
-		maxBytes -= bytesOf(builder.Labels())
-		series = append(series, builder.Labels().Bytes(nil))
+		if len(metas) > 0 || since == math.MinInt64 {
+			series = append(series, builder.Labels().Bytes(nil))
+		}
 	}
 	return series, all.Err()
 }
@@ -308,7 +312,9 @@ func (e *engine) keepingPlaces(ctx context.Context, cut func() error) error {
 	}
 	series, err := torn.LoadSeries(e.dir)
 	if len(series) == 0 {
-		series, err = e.limitedSeries(ctx, e.growth.limits.UsualBytes())
+		const longestWait = 20 * time.Minute // from the first refusal to the stop, plus activeFor
+		since := max(e.db.Head().MaxTime(), 0) - longestWait.Milliseconds()
+		series, err = e.limitedSeries(ctx, e.growth.limits.UsualSeries(), since)
 		if err == nil {
 			err = torn.SaveSeries(e.dir, series)
 		}

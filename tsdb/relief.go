@@ -134,7 +134,7 @@ func (r Relief) cut(ctx context.Context, e *engine, inOrder bool) (err error) {
 		err = e.cutOutOfOrder(ctx)
 	}
 	if err == nil && e.logsManyRemovedSeries() {
-		return e.checkpointAll(ctx)
+		return e.checkpointAll(ctx, e.checkpointEnd(inOrder))
 	}
 	return err
 }
@@ -166,23 +166,31 @@ func (e *engine) logsManyRemovedSeries() bool {
 	return e.cfg.MemoryBudget > 0 && e.counter.removedBytes.Load() > max(e.cfg.MemoryBudget/16, e.counter.bytes.Load())
 }
 
-// checkpointAll replaces all current WAL segments with a checkpoint, which omits removed series. The TSDB
-// (v0.316.0) covers two thirds of the segments per compaction, so it compacts one millisecond at a time. The
-// caller holds the cutting mutex.
-func (e *engine) checkpointAll(ctx context.Context) error {
+// checkpointEnd returns the time up to which checkpointAll compacts. A checkpoint keeps a removed series until it
+// passes the oldest sample that the head had at the removal, which may come from a clock that is a little ahead.
+func (e *engine) checkpointEnd(compactedInOrder bool) int64 {
+	end, newest := e.earlyCutEnd(), max(e.db.Head().MaxTime(), 0)
+	switch limited := e.cfg.Quota(e.key).Series > 0; {
+	case limited && !compactedInOrder: // the series of a sender that is behind are still active
+		return min(end, newest-activeFor.Milliseconds())
+	case !limited && newest <= end+time.Minute.Milliseconds():
+		return max(end, newest)
+	default:
+		return end
+	}
+}
+
+// checkpointAll compacts the head up to the given time, and replaces all current WAL segments with a checkpoint,
+// which omits removed series. The TSDB (v0.316.0) covers two thirds of the segments per compaction, so it
+// continues one millisecond at a time. The caller holds the cutting mutex.
+func (e *engine) checkpointAll(ctx context.Context, end int64) error {
 	const maxRounds = 12
 	defer e.recallFetched()
-	// A checkpoint keeps a removed series until it passes the oldest sample that the head had at the removal, which
-	// may be in the future.
-	end := e.db.Head().MaxTime()
-	if e.cfg.Quota(e.key).Series > 0 {
-		end = e.earlyCutEnd()
-	}
 	if _, err := e.cutWindows(ctx, min(e.db.Head().MaxTime(), end), true); err != nil {
 		return err
 	}
 	from := e.db.Head().MinTime()
-	if from > max(end, e.earlyCutEnd())+maxRounds {
+	if from > end+maxRounds {
 		return nil
 	}
 	newest := -1

@@ -69,7 +69,9 @@ func (g *Governor) isDue(t *Tenant, now time.Time) bool {
 	case now.Sub(t.compactedAt) < compactAfter:
 		return false
 	case t.IsConfined():
-		return t.isStoppedForGrowth() || t.refusedAt.After(t.compactedAt) && t.excess() > 0
+		// A tenant with a series limit keeps its last minutes in the head, so one compaction may not be enough.
+		remains := g.pressure.tight && t.size.Series > 2*t.usualSeries
+		return remains || t.isStoppedForGrowth() || t.refusedAt.After(t.compactedAt) && t.excess() > 0
 	default:
 		return t.isStoppedForGrowth() && (g.pressure.critical || now.Sub(t.stoppedAt) >= compactAfter)
 	}

@@ -144,6 +144,9 @@ func (g *Governor) Open(name string, head Head) *Tenant {
 		t = g.add(name, 0)
 	}
 	t.head, t.size = head, size
+	if size.Series > 0 {
+		t.usualSeries = min(size.Series, t.usual/max(size.Bytes/size.Series, 1))
+	}
 	p := g.pressure
 	if sole := g.published.Load().sole; sole != "" && sole != name {
 		p.shared = true

@@ -40,6 +40,7 @@ type Tenant struct {
 	// Governor.mu guards the remaining fields.
 	head           Head // nil while the tenant is closed
 	size           Size
+	usualSeries    int64
 	usualHistogram int64 // Size.HistogramBytes when the tenant last had no more than its usual size
 	history        history
 	usual, peak    int64 // results of history.sizes
@@ -76,11 +77,11 @@ func (t *Tenant) Refuse() error {
 // IsConfined reports whether the head is compacted whenever it reaches its limit.
 func (t *Tenant) IsConfined() bool { return t != nil && t.confined.Load() }
 
-// UsualBytes returns the tenant's usual size.
-func (t *Tenant) UsualBytes() int64 {
+// UsualSeries returns how many series the tenant had before it began to grow.
+func (t *Tenant) UsualSeries() int64 {
 	t.governor.mu.Lock()
 	defer t.governor.mu.Unlock()
-	return t.usual
+	return t.usualSeries
 }
 
 // Close stops the measurement of a head. It may be called more than once.
@@ -134,6 +135,9 @@ func (t *Tenant) age(now time.Time, calm bool, elapsed time.Duration) {
 		t.history.record(t.size.Bytes, calm && t.surge < burst, elapsed)
 	}
 	t.usual, t.peak = t.history.sizes()
+	if t.excess() < burst && !t.IsConfined() {
+		t.usualSeries = t.size.Series
+	}
 	if t.excess() <= 0 {
 		t.usualHistogram = t.size.HistogramBytes
 	}
