@@ -55,6 +55,7 @@
 //   - retention: a retention is halved for a while. Runs "tenant set --retention".
 //   - space: one or all disks are full, sometimes with a crash or a bucket outage.
 //   - memory: a node measures 70 to 90 % of its budget.
+//   - explosion: a tenant creates series until it is stopped. No other tenant may be refused for memory.
 //   - gateway: the gateway lags, lacks blocks, restarts with --min-time or --max-time, drops its blocks
 //     during a read, and is down; nodes or the bucket may fail meanwhile.
 //   - import: blocks of any age are imported, sometimes twice. Runs "bucket import --tenant".

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/powercut"
 )
 
-// syncInterval is how long a sample may stay unsynced, unless its tenant has durability: fsync.
+// syncInterval is how long a sample may stay unsynced, unless its tenant has durability: fsync. Stretched timing
+// prolongs it, like the interval of every periodic job.
 const syncInterval = 10 * time.Second
 
 // fsync replaces the fsync of the node's WAL and WBL files.
@@ -94,7 +95,7 @@ func (t *tenant) losePower(cut time.Time, nodes int) {
 	}
 	t.cutUntil = t.lastCut
 	for i, s := range t.ledger {
-		if s.acked >= cut.Add(-syncInterval).UnixMilli() && s.acked <= cut.UnixMilli() && (nodes > 1 || s.copies < 3) {
+		if s.acked >= cut.Add(-t.cluster.timing.Interval(syncInterval)).UnixMilli() && s.acked <= cut.UnixMilli() && (nodes > 1 || s.copies < 3) {
 			t.ledger[i].atRisk = true
 		}
 	}
