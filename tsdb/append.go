@@ -269,6 +269,14 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 // returns ErrInvalidSample if the TSDB has removed the series or the labels are invalid,
 // errSeriesLimit if the tenant has reached its series limit, and the errors of checkGrowth.
 func (p *pass) appendSample(ref storage.SeriesRef, t int64, v sampleValue) (storage.SeriesRef, error) {
+	if ref != 0 && v.h == nil && v.fh == nil {
+		return p.app.Append(ref, labels.EmptyLabels(), 0, t, v.v, nil, nil, p.opts)
+	}
+	return p.appendGrowing(ref, t, v)
+}
+
+// appendGrowing is the part of appendSample for new series and histograms, which can enlarge the head.
+func (p *pass) appendGrowing(ref storage.SeriesRef, t int64, v sampleValue) (storage.SeriesRef, error) {
 	buckets := v.buckets()
 	if ref != 0 {
 		if buckets > 0 && !p.engine.mayGrow() {

@@ -33,6 +33,8 @@ const (
 	blamedFor = 15 * time.Second
 	// activeFor is how long a tenant counts as present after its head was emptied.
 	activeFor = 10 * time.Minute
+	// pausePerHundred spaces out the updates of hundreds of tenants while memory is plentiful.
+	pausePerHundred = 250 * time.Millisecond
 	// collectedWithin is the time after which freed memory no longer appears as used.
 	collectedWithin = 30 * time.Second
 )
@@ -170,6 +172,9 @@ func (g *Governor) Update(used int64) (writeLimit int64, collect bool) {
 	defer g.mu.Unlock()
 	now := time.Now()
 	elapsed := now.Sub(g.updatedAt)
+	if elapsed < min(time.Duration(len(g.tenants)/100)*pausePerHundred, time.Second) && max(used, g.pressure.used)+g.uncollected < g.parts(calmParts) {
+		return g.writeLimit(now), false
+	}
 	g.updatedAt = now
 
 	sum := g.measure(now)
