@@ -11,11 +11,13 @@ RELEASE := $(shell cat cmd/muster/VERSION)
 # A development version also has the commit's time and hash, so that its packages sort in order.
 VERSION ?= $(RELEASE)$(if $(filter %-dev,$(RELEASE)),$(shell TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=.%cd.g%h 2>/dev/null))
 LDFLAGS := -s -w -X main.version=$(VERSION)
+# In CI, the skipped tests are listed too.
+TEST := $(if $(CI),$(GO) run ./scripts/testreport,$(GO) test)
 LINT := $(GO) tool -modfile=scripts/tools/lint/go.mod golangci-lint
 
 .PHONY: help
 help: ## show this list
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build the binary into build/muster; TAGS=gcs adds Google Cloud Storage, as in the packages and images
@@ -52,7 +54,7 @@ test-short: ## run the unit tests
 
 .PHONY: test
 test: ## also run cluster tests on a virtual clock and a smoke test of the binary; needs only Go
-	$(GO) test -vet=off -timeout 30m ./...
+	$(TEST) -vet=off -timeout 30m ./...
 
 # These packages start no goroutines, or only drive other processes. The race detector still covers the former
 # in the cluster tests.
@@ -60,7 +62,7 @@ WITHOUT_RACE := ./scripts/upgrade/... ./scripts/robust/... ./scripts/packages ./
 	./ring/... ./cluster/state ./cluster/health ./cluster/coverage
 # The longest package starts first. `make life-race` covers scripts/life.
 WITH_RACE = ./cmd/muster/e2e $(filter-out %/e2e %/scripts/life $(shell $(GO) list -tags integration $(WITHOUT_RACE)),$(shell $(GO) list -tags integration ./...))
-INTEGRATION = PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(GO) test -vet=off -tags integration -timeout 60m
+INTEGRATION = PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(TEST) -vet=off -tags integration -timeout 60m
 
 .PHONY: test-all
 test-all: build ## also use the race detector, and test real senders, the console, packages, containers and old releases; installs its dependencies
@@ -72,6 +74,12 @@ test-all: build ## also use the race detector, and test real senders, the consol
 	@echo "the other packages, with the race detector:"
 	@CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(INTEGRATION) -race $(WITH_RACE)
 	$(GO) test -vet=off -tags gcs -run Provider ./ship/bucket
+
+.PHONY: test-thanos
+test-thanos: build ## run the end-to-end tests and the gateway's contract with a real Thanos, which must be on the PATH
+	@command -v thanos >/dev/null || { echo "thanos is not on the PATH: install a release from https://github.com/thanos-io/thanos/releases" >&2; exit 1; }
+	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium minio
+	$(INTEGRATION) ./cmd/muster/e2e ./scripts/testkit/apitest
 
 .PHONY: life
 life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [robust, life, life-race, mutations, fuzz, compliance, upgrade]
+        target: [robust, life, life-race, mutations, fuzz, compliance, upgrade, poison, test-thanos]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -25,6 +25,10 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
+      - if: matrix.target == 'test-thanos'
+        run: |
+          curl -fsSL https://github.com/thanos-io/thanos/releases/download/v0.42.4/thanos-0.42.4.linux-amd64.tar.gz | tar -xz -C "$RUNNER_TEMP"
+          echo "$RUNNER_TEMP/thanos-0.42.4.linux-amd64" >>"$GITHUB_PATH"
       # Each night tries new seeds.
       - run: make ${{ matrix.target }} SEED=$((GITHUB_RUN_NUMBER * 10))
       - if: failure() && matrix.target == 'fuzz'

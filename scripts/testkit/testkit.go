@@ -87,14 +87,14 @@ func Program(t testing.TB, name string) string {
 	return path
 }
 
-// Cases returns how many random cases a test should run: the second argument in `make test-all`,
-// the first in `make test`, and a tenth of the first in `make test-short`.
+// Cases returns how many random cases a test should run: the second argument in CI and in `make test-all`,
+// the first in `make test` and under the race detector, and a tenth of the first in `make test-short`.
 func Cases(quick, full int) int {
 	switch {
-	case Integration:
-		return full
 	case testing.Short():
 		return max(quick/10, 1)
+	case !Race && (Integration || os.Getenv("CI") != ""):
+		return full
 	default:
 		return quick
 	}

@@ -1,0 +1,24 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestTheReportHasSkipsAndFailuresButNoOutputOfPassedTests(t *testing.T) {
+	var out strings.Builder
+	require.NoError(t, report(strings.NewReader(`
+		{"Action":"output","Package":"a","Test":"Passes","Output":"noise\n"} {"Action":"pass","Package":"a","Test":"Passes"}
+		{"Action":"output","Package":"b","Test":"Skips","Output":"  needs thanos\n"}
+		{"Action":"output","Package":"b","Test":"Skips","Output":"--- SKIP: Skips\n"} {"Action":"skip","Package":"b","Test":"Skips"}
+		{"Action":"pass","Package":"b","Elapsed":2}
+		{"Action":"output","Package":"a","Test":"Fails","Output":"wrong\n"} {"Action":"fail","Package":"a","Test":"Fails"}
+		{"Action":"output","Package":"a","Test":"Hangs","Output":"panic\n"} {"Action":"fail","Package":"a"}`), &out))
+	require.Equal(t, "skip\tb\tSkips\tneeds thanos\nok  \tb\t2.0s\nwrong\npanic\n", out.String())
+}
+
+func TestAFailureOfGoTestIsReturned(t *testing.T) {
+	require.Error(t, run([]string{"-count=invalid"}))
+}
