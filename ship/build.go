@@ -234,7 +234,13 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	if s.cfg.Members != nil && slices.ContainsFunc(inputs, func(in input) bool { return in.Shipped }) {
 		o.Repeat.Quorum = s.cfg.Members.Quorum(j.Window)
 	}
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(s.scratchDir(), 0o700), o.Progress(o.SegmentBytes)); err != nil && !p.dryRun {
+	if err := os.RemoveAll(dir); err != nil && !p.dryRun {
+		return built{}, err
+	}
+	if err := os.MkdirAll(s.scratchDir(), 0o700); err != nil && !p.dryRun {
+		return built{}, err
+	}
+	if err := o.Progress(o.SegmentBytes); err != nil && !p.dryRun {
 		return built{}, err
 	}
 	sets := make([]merge.Input, len(inputs))

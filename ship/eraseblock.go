@@ -181,11 +181,17 @@ func (t *tenantEraser) rewrite(ctx context.Context, b *download) error {
 			return nil
 		}
 		// With meta.json, the Compactor may retire the original.
-		return errors.Join(verifyFiles(ctx, t.Bucket, m), t.Confirm(ctx, t.of))
+		if err := verifyFiles(ctx, t.Bucket, m); err != nil {
+			return err
+		}
+		return t.Confirm(ctx, t.of)
 	})
 	if err != nil {
 		return err
 	}
 	t.out.Rewritten++
-	return errors.Join(verify(ctx, t.Bucket, m), t.inventory.Uploads.Note(ctx, src, ids, nil))
+	if err := verify(ctx, t.Bucket, m); err != nil {
+		return err
+	}
+	return t.inventory.Uploads.Note(ctx, src, ids, nil)
 }

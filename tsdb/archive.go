@@ -272,7 +272,10 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 		err = t.archive.fetched.addBlock(dir, spanOf(meta), d.cfg.oldestInHead(), d.cfg.maxFetched())
 	}
 	if err == nil && kept {
-		err = errors.Join(t.archive.add(dir, spanOf(meta)), durable.Sync(t.archive.dir), t.files.addBlock(spanOf(meta)))
+		err = t.archive.add(dir, spanOf(meta))
+	}
+	if err == nil && kept {
+		err = t.listArchived(spanOf(meta))
 	}
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
 		return fmt.Errorf("add a block to %s: %w", key, err)
@@ -323,4 +326,12 @@ func archivedID(name string) (ulid.ULID, error) {
 		return b.id, nil
 	}
 	return ulid.ULID{}, ulid.ErrDataSize
+}
+
+// listArchived adds a new block of the archive to the manifest, once the block would survive a power cut.
+func (t *tenant) listArchived(b blockSpan) error {
+	if err := t.d.cfg.syncArchive(t.archive.dir); err != nil {
+		return err
+	}
+	return t.files.addBlock(b)
 }

@@ -119,6 +119,8 @@ type Config struct {
 	headRead func()
 	// savingManifest is a test hook that is called before and after a manifest is written.
 	savingManifest func()
+	// syncArchive is durable.Sync, except in tests.
+	syncArchive func(dir string) error
 	// erasing is a test hook that is called between the steps of an erasure.
 	erasing func()
 }
@@ -184,6 +186,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Blocks == nil {
 		c.Blocks = NewBlockCache(c.Limits)
+	}
+	if c.syncArchive == nil {
+		c.syncArchive = durable.Sync
 	}
 	if c.maxReadWait == 0 {
 		c.maxReadWait = maxReadWait

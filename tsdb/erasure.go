@@ -269,12 +269,18 @@ func (j *Erasure) clearEmptyHead() error {
 func (t *tenant) clearHeadFiles() error {
 	t.erasure.clearHead.Store(false)
 	for _, name := range []string{chunksName, wblName} {
-		if err := errors.Join(durable.RemoveDir(filepath.Join(t.dir, name)), durable.Sync(t.dir)); err != nil {
+		if err := durable.RemoveDir(filepath.Join(t.dir, name)); err != nil {
+			return err
+		}
+		if err := durable.Sync(t.dir); err != nil {
 			return err
 		}
 		t.d.cfg.erasureStep()
 	}
-	if err := errors.Join(torn.ForgetSeries(t.dir), t.removeLogs()); err != nil {
+	if err := torn.ForgetSeries(t.dir); err != nil {
+		return err
+	}
+	if err := t.removeLogs(); err != nil {
 		return err
 	}
 	blocks, err := spansIn(t.dir)

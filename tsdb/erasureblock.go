@@ -130,7 +130,7 @@ func (j *Erasure) eraseBlock(ctx context.Context, id ulid.ULID, folder blockFold
 				return err
 			}
 		}
-		if err := errors.Join(durable.Sync(t.archive.dir), t.files.addBlock(next)); err != nil {
+		if err := t.listArchived(next); err != nil {
 			return err
 		}
 	}

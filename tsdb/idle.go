@@ -145,7 +145,10 @@ func (t *tenant) removeLogs() error {
 		}
 	}
 	// New logs could match the sizes in an old idle marker.
-	if err := errors.Join(os.RemoveAll(filepath.Join(t.dir, idleNoteName)), durable.Sync(t.dir)); err != nil {
+	if err := os.RemoveAll(filepath.Join(t.dir, idleNoteName)); err != nil {
+		return fmt.Errorf("remove head files: %w", err)
+	}
+	if err := durable.Sync(t.dir); err != nil {
 		return fmt.Errorf("remove head files: %w", err)
 	}
 	return nil

@@ -96,7 +96,10 @@ func (v *inventory) save() error {
 			return fmt.Errorf("save manifest: %w", err)
 		}
 	}
-	err := errors.Join(makeMissingDir(filepath.Dir(v.path)), durable.WriteJSON(v.path, v.Manifest))
+	err := makeMissingDir(filepath.Dir(v.path))
+	if err == nil {
+		err = durable.WriteJSON(v.path, v.Manifest)
+	}
 	v.dirty = err != nil
 	return err
 }
@@ -337,7 +340,10 @@ func (v *inventory) addBlock(span blockSpan) error {
 	defer v.mu.Unlock()
 	if _, listed := v.find(span.id); !listed {
 		b, err := manifest.ReadBlock(v.t.archive.path(span), span.id)
-		if err := errors.Join(err, v.load()); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := v.load(); err != nil {
 			return err
 		}
 		b.Archived = true

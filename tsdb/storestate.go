@@ -119,7 +119,13 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 
 // discardManifests removes the manifests after an older release has changed the tenants' files.
 func (s *storeState) discardManifests() error {
-	if err := errors.Join(os.RemoveAll(s.manifests), durable.MakeDir(s.manifests), durable.Sync(s.manifests)); err != nil {
+	if err := os.RemoveAll(s.manifests); err != nil {
+		return fmt.Errorf("discard outdated manifests: %w", err)
+	}
+	if err := durable.MakeDir(s.manifests); err != nil {
+		return fmt.Errorf("discard outdated manifests: %w", err)
+	}
+	if err := durable.Sync(s.manifests); err != nil {
 		return fmt.Errorf("discard outdated manifests: %w", err)
 	}
 	if len(s.gaps)+len(s.damaged) == 0 {
@@ -349,7 +355,10 @@ func setList[T any](s *storeState, all map[string][]T, k Key, list []T) {
 
 func (s *storeState) saveRun(r runRecord) error {
 	r.Manifests = true
-	if err := errors.Join(makeMissingDir(s.dir), durable.WriteJSON(filepath.Join(s.dir, runName), r)); err != nil {
+	if err := makeMissingDir(s.dir); err != nil {
+		return err
+	}
+	if err := durable.WriteJSON(filepath.Join(s.dir, runName), r); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -391,7 +400,10 @@ func (s *storeState) saveGaps() (err error) {
 	// Write gaps.json twice. The copy in the manifest directory survives the deletion of the
 	// directory that holds the tenants.
 	for _, dir := range []string{s.dir, s.manifests} {
-		if err := errors.Join(makeMissingDir(dir), durable.WriteJSON(filepath.Join(dir, gapsName), all)); err != nil {
+		if err := makeMissingDir(dir); err != nil {
+			return err
+		}
+		if err := durable.WriteJSON(filepath.Join(dir, gapsName), all); err != nil {
 			return err
 		}
 	}

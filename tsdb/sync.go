@@ -196,7 +196,10 @@ func syncLogs(dir string, synced map[string]int, fsync func(string) error) error
 			return fmt.Errorf("fsync WAL: %w", err)
 		}
 		if last != from {
-			if err := errors.Join(durable.Sync(path), durable.Sync(dir)); err != nil {
+			if err := durable.Sync(path); err != nil {
+				return fmt.Errorf("fsync WAL: %w", err)
+			}
+			if err := durable.Sync(dir); err != nil {
 				return fmt.Errorf("fsync WAL: %w", err)
 			}
 		}

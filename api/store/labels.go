@@ -164,7 +164,10 @@ func (s *Server) LabelValues(ctx context.Context, req *storepb.LabelValuesReques
 		}
 		for _, part := range as.Split(inner, req.Label) {
 			found, _, err := q.LabelValues(ctx, part.Label, &storage.LabelHints{}, part.Matchers...)
-			if err := errors.Join(err, account.Charge(budget.StringsCost(found))); err != nil {
+			if err != nil {
+				return err
+			}
+			if err := account.Charge(budget.StringsCost(found)); err != nil {
 				return err
 			}
 			values.add(found...)

@@ -24,7 +24,10 @@ func SaveArchive(path string, write func(io.Writer) error) (a *state.Archive, er
 		return nil, fmt.Errorf("save the snapshot in %s: %w", filepath.Dir(path), err)
 	}
 	err = durable.ReplaceBy(f, path, func(w io.Writer) error {
-		if err := errors.Join(write(w), f.Sync()); err != nil {
+		if err := write(w); err != nil {
+			return err
+		}
+		if err := f.Sync(); err != nil {
 			return err
 		}
 		a, err = OpenArchive(f.Name())

@@ -207,7 +207,10 @@ func (f *Formation) createCluster(ctx context.Context, ca *pki.CA, cmd *clusterp
 
 // SaveCA saves the certificate and the key of a new CA.
 func (f *Formation) SaveCA(ca *pki.CA) error {
-	return errors.Join(f.Certs.Dir.SaveBundle(ca.Bundle()), f.Certs.Dir.SaveCAKey(ca.Key()))
+	if err := f.Certs.Dir.SaveBundle(ca.Bundle()); err != nil {
+		return err
+	}
+	return f.Certs.Dir.SaveCAKey(ca.Key())
 }
 
 // CommitInit commits the command that creates a cluster.

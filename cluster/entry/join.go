@@ -233,11 +233,10 @@ func (f *Formation) SaveMembership(answer *clusterpb.JoinResponse, token pki.Tok
 	if err := raftdir.WriteFloor(f.Raft.Dir(), max(f.Raft.State().Revision(), answer.GetMember().GetVersion())); err != nil {
 		return nil, err
 	}
-	err = errors.Join(
-		f.Raft.SaveServerNumber(answer.GetMember().GetServer()),
-		f.Members.Joined(answer.GetMembers()),
-	)
-	if err != nil {
+	if err := f.Raft.SaveServerNumber(answer.GetMember().GetServer()); err != nil {
+		return nil, err
+	}
+	if err := f.Members.Joined(answer.GetMembers()); err != nil {
 		return nil, err
 	}
 	if err := f.Certs.Dir.SaveBundle(bundle); err != nil {
@@ -320,7 +319,10 @@ func (f *Formation) moveControlState() (string, error) {
 	if err := f.Certs.Dir.CopyTo(f.Raft.Path("pki")); err != nil {
 		return "", err
 	}
-	if err := errors.Join(f.Certs.Dir.ForgetCluster(), f.Members.Forget()); err != nil {
+	if err := f.Certs.Dir.ForgetCluster(); err != nil {
+		return "", fmt.Errorf("leave the cluster: %w", err)
+	}
+	if err := f.Members.Forget(); err != nil {
 		return "", fmt.Errorf("leave the cluster: %w", err)
 	}
 	backup := consensus.BakPath(f.DataDir, time.Now())

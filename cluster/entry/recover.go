@@ -133,7 +133,10 @@ func (f *Formation) caForRecovery() (ca *pki.CA, trusted []byte, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("parse the CA certificates: %w", err)
 	}
-	if err := errors.Join(f.Certs.Dir.SaveBundle(both), f.Certs.Dir.SaveCAKey(ca.Key())); err != nil {
+	if err := f.Certs.Dir.SaveBundle(both); err != nil {
+		return nil, nil, err
+	}
+	if err := f.Certs.Dir.SaveCAKey(ca.Key()); err != nil {
 		return nil, nil, err
 	}
 	f.Log.Warn("CA key was lost with the other voters; created a new CA", "ca", ca.Fingerprint().Short())

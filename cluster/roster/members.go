@@ -2,7 +2,6 @@ package roster
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -81,7 +80,10 @@ func (m *Members) Hint(address string) { m.hints.Store(&[]string{address}) }
 // Joined records the members listed in a join response, and clears any record that this node was
 // removed from a cluster.
 func (m *Members) Joined(members []*clusterpb.Member) error {
-	return errors.Join(m.status.Forget(), m.addresses.Follow(members))
+	if err := m.status.Forget(); err != nil {
+		return err
+	}
+	return m.addresses.Follow(members)
 }
 
 // Forget deletes the members' addresses after this node has left their cluster.

@@ -41,7 +41,10 @@ func run(ctx context.Context, version, out string, binaries []string) error {
 		return fmt.Errorf("SOURCE_DATE_EPOCH: %w", err)
 	}
 	r := release{version: version, date: time.Unix(seconds, 0), out: out}
-	if err := errors.Join(os.RemoveAll(out), os.MkdirAll(out, 0o755)); err != nil { //nolint:gosec // release packages may be world-readable
+	if err := os.RemoveAll(out); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(out, 0o755); err != nil { //nolint:gosec // release packages may be world-readable
 		return err
 	}
 	for _, b := range binaries {

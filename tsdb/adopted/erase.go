@@ -90,7 +90,13 @@ func (o blockOwner) replace(old blockdir.Block, tmp string) error {
 func install(tmp string) (blockdir.Block, error) {
 	id := blockdir.IDOf(tmp)
 	dir := filepath.Join(filepath.Dir(tmp), id.String())
-	if err := errors.Join(durable.RemoveDir(dir), os.Rename(tmp, dir), durable.Sync(filepath.Dir(dir))); err != nil {
+	if err := durable.RemoveDir(dir); err != nil {
+		return blockdir.Block{}, err
+	}
+	if err := os.Rename(tmp, dir); err != nil {
+		return blockdir.Block{}, err
+	}
+	if err := durable.Sync(filepath.Dir(dir)); err != nil {
 		return blockdir.Block{}, err
 	}
 	return blockdir.Read(dir, id)
