@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -364,12 +365,19 @@ func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Par
 	if err != nil {
 		return err
 	}
-	n, err := upload(ctx, s.cfg.Bucket, b.Dir, want, func(string) error {
+	proceed := func(*Meta) error {
 		if s.progress.Add(1); !j.filter.includes(s.filterFor(src, j)) {
 			return errNewDeletion
 		}
 		return nil
-	})
+	}
+	open := func(f File) (io.ReadCloser, error) {
+		if err := proceed(nil); err != nil {
+			return nil, err
+		}
+		return filesIn(b.Dir)(f)
+	}
+	n, err := upload(ctx, s.cfg.Bucket, open, want, proceed)
 	if err != nil {
 		return err
 	}

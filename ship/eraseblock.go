@@ -18,7 +18,6 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
-	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
@@ -124,15 +123,7 @@ func (d *download) copyKept(ctx context.Context) (merge.Result, error) {
 	if err := d.fetchAll(ctx); err != nil {
 		return merge.Result{}, err
 	}
-	block, err := blockdir.Open(d.dir)
-	if err != nil {
-		return merge.Result{}, err
-	}
-	defer block.Close()
-	in := merge.Input{Series: block.AllSeries(ctx), Samples: d.meta.Stats.NumSamples}
-	out, err := merge.Write(ctx, filepath.Join(d.dir, "kept"), d.ID, []merge.Input{in}, merge.Options{
-		Merge: dedup.MergeChunks, SegmentBytes: min(block.Size()+minSegmentBytes, maxSegmentBytes), Progress: func(int64) error { return nil }, Deleted: d.filter.times,
-	})
+	out, _, err := copyBlock(ctx, blockCopy{from: d.dir, to: filepath.Join(d.dir, "kept"), id: d.ID, samples: d.meta.Stats.NumSamples, filter: d.filter})
 	if errors.As(err, new(*merge.InputError)) {
 		err = fmt.Errorf("%w: %w", errUnreadable, err)
 	}
@@ -176,10 +167,7 @@ func (t *tenantEraser) rewrite(ctx context.Context, b *download) error {
 		return err
 	}
 	t.Notef("uploading %s: %d of %d samples remain\n", m.ULID, m.Stats.NumSamples, b.meta.Stats.NumSamples)
-	_, err = upload(ctx, t.Bucket, kept.Dir, m, func(name string) error {
-		if name != metaName {
-			return nil
-		}
+	_, err = upload(ctx, t.Bucket, filesIn(kept.Dir), m, func(*Meta) error {
 		// With meta.json, the Compactor may retire the original.
 		if err := verifyFiles(ctx, t.Bucket, m); err != nil {
 			return err

@@ -64,7 +64,7 @@ func (b eraseBed) put(block blockdir.Block, changes ...func(*Meta)) ulid.ULID {
 	for _, change := range changes {
 		change(&m)
 	}
-	_, err = upload(b.t.Context(), b.bucket.Bucket, block.Dir, m, func(string) error { return nil })
+	_, err = upload(b.t.Context(), b.bucket.Bucket, filesIn(block.Dir), m, func(*Meta) error { return nil })
 	require.NoError(b.t, err)
 	return m.ULID
 }

@@ -25,7 +25,6 @@ import (
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
-	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -144,21 +143,12 @@ func (b ImportBlock) sendPart(out merge.Part, key string, send func(io.Reader) e
 
 // rewrite copies the block to dir with its new labels and without deleted samples, and verifies the copy.
 func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, error) {
-	block, err := blockdir.Open(b.Dir)
-	if err != nil {
-		return nil, err
-	}
-	defer block.Close()
-	in := merge.Input{Series: b.relabel(ctx, block.AllSeries(ctx))}
-	if b.Stats.NumTombstones == 0 {
-		in.Samples = b.Stats.NumSamples
-	}
 	names := exported.NamesOf(b.target.Source().Labels)
-	o := merge.Options{
-		Merge: dedup.MergeChunks, SegmentBytes: min(block.Size()+minSegmentBytes, maxSegmentBytes), Progress: func(int64) error { return nil },
-		Deleted: deletionFilter{records: b.Deleted, names: names, form: b.relabelledForm()}.times,
+	c := blockCopy{from: b.Dir, to: dir, id: b.ULID, relabel: b.relabel, filter: deletionFilter{records: b.Deleted, names: names, form: b.relabelledForm()}}
+	if b.Stats.NumTombstones == 0 {
+		c.samples = b.Stats.NumSamples
 	}
-	out, err := merge.Write(ctx, dir, b.ULID, []merge.Input{in}, o)
+	out, o, err := copyBlock(ctx, c)
 	if err != nil || out.Stats.NumSamples == 0 {
 		return nil, err
 	}

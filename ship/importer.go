@@ -1,7 +1,6 @@
 package ship
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -123,21 +122,39 @@ func (im *Importer) Receive(ctx context.Context, tenant string, stream io.Reader
 		return id, err
 	}
 	ids, src := []ulid.ULID{m.ULID}, h.Target.Source()
-	confirm := func() error { return im.confirm(ctx, h.Target) }
-	for _, step := range []func() error{
-		confirm, // write no record for an unknown tenant
-		func() error { return im.uploads.Note(ctx, src, nil, ids) },
-		confirm, // from here on, a purge finds the record
-		func() error { return im.uploadFiles(ctx, m, io.MultiReader(header.Buffered(), stream)) },
-		confirm, // a slow upload can outlast the purge
-		func() error { return im.commit(ctx, m) },
-		func() error { return im.uploads.Note(ctx, src, ids, nil) },
-	} {
-		if err := step(); err != nil {
-			return id, err
-		}
+	if err := im.confirm(ctx, h.Target); err != nil { // write no record for an unknown tenant
+		return id, err
+	}
+	if err := im.uploads.Note(ctx, src, nil, ids); err != nil {
+		return id, err
+	}
+	if err := im.confirm(ctx, h.Target); err != nil { // from here on, a purge finds the record
+		return id, err
+	}
+	_, err = upload(ctx, im.uploads.Bucket, filesOfStream(io.MultiReader(header.Buffered(), stream)), m, func(m *Meta) error {
+		return im.beforeMeta(ctx, h.Target, m)
+	})
+	if err != nil {
+		return id, err
+	}
+	if err := verify(ctx, im.uploads.Bucket, m); err != nil {
+		return id, err
+	}
+	if err := im.uploads.Note(ctx, src, ids, nil); err != nil {
+		return id, err
 	}
 	return m.ULID, nil
+}
+
+func (im *Importer) beforeMeta(ctx context.Context, target ImportTarget, m *Meta) error {
+	if err := verifyFiles(ctx, im.uploads.Bucket, *m); err != nil { // also detects a truncated stream
+		return err
+	}
+	if err := im.confirm(ctx, target); err != nil { // a slow upload can outlast the purge
+		return err
+	}
+	m.Thanos.UploadTime = im.now().UTC() // the gateways' time to load the block starts now
+	return nil
 }
 
 // metaFor returns the block's meta.json. Only its times, statistics and file sizes come from the client.
@@ -176,24 +193,12 @@ type streamedFile struct {
 // ObjectSize implements objstore.ObjectSizer.
 func (f *streamedFile) ObjectSize() (int64, error) { return f.size, nil }
 
-func (im *Importer) uploadFiles(ctx context.Context, m Meta, stream io.Reader) error {
-	for _, f := range m.Thanos.Files[:len(m.Thanos.Files)-1] {
-		file := &streamedFile{io.LimitedReader{R: stream, N: f.SizeBytes}, f.SizeBytes}
-		if err := im.uploads.Bucket.Upload(ctx, path.Join(m.ULID.String(), f.RelPath), file); err != nil {
-			return fmt.Errorf("upload %s: %w", f.RelPath, err)
-		}
-	}
-	return verifyFiles(ctx, im.uploads.Bucket, m) // also detects a truncated stream
-}
+// Close leaves the stream open for the next file.
+func (*streamedFile) Close() error { return nil }
 
-func (im *Importer) commit(ctx context.Context, m Meta) error {
-	m.Thanos.UploadTime = im.now().UTC() // the gateways' time to load the block starts now
-	text, err := m.encode()
-	if err != nil {
-		return err
+// filesOfStream returns the source for files that follow each other in a stream.
+func filesOfStream(stream io.Reader) fileSource {
+	return func(f File) (io.ReadCloser, error) {
+		return &streamedFile{io.LimitedReader{R: stream, N: f.SizeBytes}, f.SizeBytes}, nil
 	}
-	if err := im.uploads.Bucket.Upload(ctx, path.Join(m.ULID.String(), metaName), bytes.NewReader(text)); err != nil {
-		return fmt.Errorf("upload %s: %w", metaName, err)
-	}
-	return verify(ctx, im.uploads.Bucket, m)
 }

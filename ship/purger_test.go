@@ -190,7 +190,7 @@ func TestUploadsOfAnOlderReleaseAreRecorded(t *testing.T) {
 	must(t, err)
 	m, err := metaOf(local, old, external("a"), time.Now())
 	must(t, err)
-	_, err = upload(t.Context(), b.bucket, local.Dir, m, func(string) error { return nil })
+	_, err = upload(t.Context(), b.bucket, filesIn(local.Dir), m, func(*Meta) error { return nil })
 	must(t, err)
 	must(t, b.ledger.Record(Entry{Tenant: "a", Incarnation: 7, Block: old, Uploaded: time.Now(), Verified: time.Now()}))
 	b.sync(t)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"path"
 	"path/filepath"
@@ -14,28 +15,36 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 )
 
-// upload uploads a block, with meta.json last, and returns the number of bytes uploaded. It calls
-// proceed before each file, stops if that fails, and is safe to repeat after an interruption.
-func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta, proceed func(name string) error) (int64, error) {
+// A fileSource opens the files of a block, in the order in which its meta.json lists them.
+type fileSource func(File) (io.ReadCloser, error)
+
+// filesIn returns the source for a block's directory.
+func filesIn(dir string) fileSource {
+	return func(f File) (io.ReadCloser, error) { return os.Open(filepath.Join(dir, filepath.FromSlash(f.RelPath))) }
+}
+
+// upload uploads a block, and returns the number of bytes uploaded. It uploads meta.json last, and only if
+// beforeMeta succeeds, which may set the upload time. It is safe to repeat after an interruption.
+func upload(ctx context.Context, bucket objstore.Bucket, open fileSource, m Meta, beforeMeta func(*Meta) error) (int64, error) {
 	id := m.ULID.String()
-	meta, err := m.encode()
-	if err != nil {
-		return 0, err
-	}
 	var total int64
 	// The files are sorted: chunks come before the index. A crash among them leaves a partial
 	// block, which readers ignore.
 	for _, f := range m.Thanos.Files {
-		if err := proceed(f.RelPath); err != nil {
-			return 0, err
-		}
 		if f.RelPath == metaName {
 			continue
 		}
-		if err := uploadFile(ctx, bucket, filepath.Join(dir, filepath.FromSlash(f.RelPath)), path.Join(id, f.RelPath)); err != nil {
+		if err := uploadFile(ctx, bucket, open, f, path.Join(id, f.RelPath)); err != nil {
 			return 0, fmt.Errorf("upload %s: %w", f.RelPath, err)
 		}
 		total += f.SizeBytes
+	}
+	if err := beforeMeta(&m); err != nil {
+		return 0, err
+	}
+	meta, err := m.encode()
+	if err != nil {
+		return 0, err
 	}
 	if err := bucket.Upload(ctx, path.Join(id, metaName), bytes.NewReader(meta)); err != nil {
 		return 0, bucketError{fmt.Errorf("upload %s: %w", metaName, err)}
@@ -43,13 +52,13 @@ func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta, pro
 	return total + int64(len(meta)), nil
 }
 
-func uploadFile(ctx context.Context, bucket objstore.Bucket, src, dst string) error {
-	f, err := os.Open(src)
+func uploadFile(ctx context.Context, bucket objstore.Bucket, open fileSource, f File, name string) error {
+	content, err := open(f)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	if err := bucket.Upload(ctx, dst, f); err != nil {
+	defer content.Close()
+	if err := bucket.Upload(ctx, name, content); err != nil {
 		return bucketError{err}
 	}
 	return nil

@@ -150,7 +150,7 @@ func checkLargeFile(t *testing.T, objects objstore.Bucket) {
 	rand.Read(want)
 	require.NoError(t, objects.Upload(t.Context(), "a/index", &streamedFile{io.LimitedReader{R: bytes.NewReader(want), N: size}, size}))
 	require.NoError(t, bucket.Download(t.Context(), objects, "a/index", path))
-	require.NoError(t, uploadFile(t.Context(), objects, path, "b/index"))
+	require.NoError(t, uploadFile(t.Context(), objects, filesIn(filepath.Dir(path)), File{RelPath: filepath.Base(path)}, "b/index"))
 	require.NoError(t, bucket.Download(t.Context(), objects, "b/index", path))
 	got, err := os.ReadFile(path)
 	require.NoError(t, err)

@@ -117,7 +117,7 @@ func (c *BlockCache) add(dir string, files int64) (*openBlock, error) {
 	b := &openBlock{dir: dir, files: files, readers: 1}
 	b.open = sync.OnceValues(func() (*promtsdb.Block, error) {
 		c.limits.Add(files)
-		return promtsdb.OpenBlock(nil, dir, nil, keepRaw)
+		return blockdir.OpenFiles(dir, keepRaw)
 	})
 	c.blocks[dir] = b
 	return b, nil

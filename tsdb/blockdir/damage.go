@@ -38,7 +38,7 @@ func Probe(dir string, id ulid.ULID) (Block, error) {
 	}
 	if err == nil {
 		var open *promtsdb.Block
-		if open, err = promtsdb.OpenBlock(nil, dir, nil, nil); err == nil {
+		if open, err = OpenFiles(dir, nil); err == nil {
 			err = open.Close()
 		}
 	}

@@ -21,9 +21,14 @@ type Reader struct {
 	Querier storage.ChunkQuerier
 }
 
+// OpenFiles opens the finished block in dir without a querier. The decoder of postings may be nil.
+func OpenFiles(dir string, postings promtsdb.PostingsDecoderFactory) (*promtsdb.Block, error) {
+	return promtsdb.OpenBlock(nil, dir, nil, postings)
+}
+
 // Open opens the finished block in dir. The caller must close the Reader.
 func Open(dir string) (*Reader, error) {
-	block, err := promtsdb.OpenBlock(nil, dir, nil, nil)
+	block, err := OpenFiles(dir, nil)
 	if err != nil {
 		return nil, err
 	}

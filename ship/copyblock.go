@@ -1,0 +1,39 @@
+package ship
+
+import (
+	"context"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/muster-metrics/muster/ship/merge"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/dedup"
+)
+
+// A blockCopy describes the copy of one block without its deleted samples.
+type blockCopy struct {
+	from, to string // directories
+	id       ulid.ULID
+	samples  uint64 // number of samples that the original must have; 0 if unknown
+	// relabel changes the series before the filter applies. It may be nil.
+	relabel func(context.Context, storage.ChunkSeriesSet) storage.ChunkSeriesSet
+	filter  deletionFilter
+}
+
+// copyBlock writes and verifies a copy. It also returns the options for splitting the copy.
+func copyBlock(ctx context.Context, c blockCopy) (merge.Result, merge.Options, error) {
+	o := merge.Options{Merge: dedup.MergeChunks, Progress: func(int64) error { return nil }, Deleted: c.filter.times}
+	block, err := blockdir.Open(c.from)
+	if err != nil {
+		return merge.Result{}, o, err
+	}
+	defer block.Close()
+	o.SegmentBytes = min(block.Size()+minSegmentBytes, maxSegmentBytes)
+	in := merge.Input{Series: block.AllSeries(ctx), Samples: c.samples}
+	if c.relabel != nil {
+		in.Series = c.relabel(ctx, in.Series)
+	}
+	out, err := merge.Write(ctx, c.to, c.id, []merge.Input{in}, o)
+	return out, o, err
+}
