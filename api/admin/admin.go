@@ -83,6 +83,8 @@ type Config struct {
 	// Reports maps HTTP route patterns to the handlers of endpoints that aggregate measurements
 	// from all members.
 	Reports map[string]Report
+	// Bucket does the same for imports and erasures.
+	Bucket map[string]Handler
 	// Expiring counts a tenant's blocks that end before beforeMs, to preview a retention change.
 	// The tenant "" selects all tenants with the default retention. If Expiring is nil, nothing is
 	// counted.

@@ -304,7 +304,7 @@ func TestOpenAPIMatchesTheAnswers(t *testing.T) {
 		d.call(b, "POST", "/cluster/recover", "/cluster/recover", `{"as_sole_voter":true,"confirm":"prod"}`, 400)
 
 		for key := range d.operations() {
-			if !d.done[key] && !slices.Contains(reportRoutes, strings.Replace(key, " ", " /api/v1", 1)) { // endpoints that aggregate measurements from members are covered by TestReportsFitOpenAPI
+			if !d.done[key] && !slices.Contains(slices.Concat(reportRoutes, bucketRoutes), strings.Replace(key, " ", " /api/v1", 1)) { // endpoints that aggregate measurements from members are covered by TestReportsFitOpenAPI
 				t.Errorf("%s is not proven", key)
 			}
 		}

@@ -1,11 +1,17 @@
 package admin
 
-import "net/http"
+import (
+	"net/http"
 
-// Report is the handler of an endpoint that aggregates measurements from the members. It returns a
-// response body to send as JSON, or an error such as those built by BadInput (400) and Missing
-// (404).
-type Report func(r *http.Request) (any, error)
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// A Handler serves a route that another package implements. It returns a response body to send as JSON, or an
+// error such as those built by BadInput (400) and Missing (404).
+type Handler func(r *http.Request) (any, error)
+
+// A Report is a Handler that aggregates measurements from the members.
+type Report = Handler
 
 // reportRoutes are the HTTP routes whose handlers are supplied in Config.Reports. Unlike other
 // routes, they need measurements from the members in addition to the control state.
@@ -20,11 +26,24 @@ var reportRoutes = []string{
 	"POST /api/v1/tenants/{id}/relabel",
 	"GET /api/v1/blocks",
 	"GET /api/v1/differences",
+}
+
+// bucketRoutes are the routes whose handlers are supplied in Config.Bucket.
+var bucketRoutes = []string{
 	"GET /api/v1/imports/{id}",
 	"POST /api/v1/imports/{id}",
 	ImportBlockRoute,
 	"GET /api/v1/erasures",
 	"POST /api/v1/erasures/{id}",
+}
+
+// Decode reads a request's JSON body strictly.
+func Decode(r *http.Request, v any) error { return decode(r, v) }
+
+// CommandOf returns an empty command in the name of a request's sender.
+func CommandOf(r *http.Request) *clusterpb.Command {
+	c := callerOf(r)
+	return &clusterpb.Command{Actor: c.actor, Source: c.source}
 }
 
 // BadInput returns a 400 error for an invalid parameter or field.
@@ -39,21 +58,22 @@ func LimitOf(r *http.Request) (limit int, err error) {
 	return limit, err
 }
 
-// reportAPI serves the endpoints that aggregate measurements from the members, such as usage and
-// running queries.
+// reportAPI serves the endpoints that other packages implement.
 type reportAPI struct{ *api }
 
 func (a *reportAPI) routes() map[string]http.Handler {
 	routes := map[string]http.Handler{}
 	for _, pattern := range reportRoutes {
-		routes[pattern] = a.report(pattern)
+		routes[pattern] = a.serve(pattern, a.cfg.Reports[pattern])
+	}
+	for _, pattern := range bucketRoutes {
+		routes[pattern] = a.serve(pattern, a.cfg.Bucket[pattern])
 	}
 	return routes
 }
 
-func (a *reportAPI) report(pattern string) http.Handler {
+func (a *reportAPI) serve(pattern string, answer Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer := a.cfg.Reports[pattern]
 		if answer == nil {
 			a.fail(w, r, notFound("this node does not serve %s", pattern))
 			return

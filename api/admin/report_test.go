@@ -14,14 +14,14 @@ import (
 func CheckReports(t *testing.T, answers map[string]any) {
 	t.Helper()
 	d := newDocument(t)
-	for _, pattern := range reportRoutes {
+	for _, pattern := range slices.Concat(reportRoutes, bucketRoutes) {
 		body, err := json.Marshal(answers[pattern])
 		ok(t, err)
 		op := d.operations()[strings.Replace(pattern, " /api/v1", " ", 1)]
 		d.fits("answer of "+pattern, d.answer(op, "200"), body)
 	}
 	for pattern := range answers {
-		if !slices.Contains(reportRoutes, pattern) {
+		if !slices.Contains(slices.Concat(reportRoutes, bucketRoutes), pattern) {
 			t.Errorf("%s is no report", pattern)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/blocks"
+	"github.com/muster-metrics/muster/api/bucketadmin"
 	"github.com/muster-metrics/muster/api/console"
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/reports"
@@ -98,6 +99,7 @@ func (n *Node) operatorRoutes() http.Handler {
 		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Log: n.component("admin"),
 		Reports: n.newReports(), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
 		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
+		Bucket:           n.newBucketAdmin(),
 		TenantSeries:     n.usage.Series,
 		CountSeries:      n.prom.CountSeries,
 		GuessesNames:     n.guessesNames,
@@ -128,7 +130,6 @@ func (n *Node) newReports() map[string]admin.Report {
 	differences := reports.NewDifferences(reports.DifferencesConfig{
 		Store: n.DataDir.StoreID, State: current, Members: n.members, Compare: n.healer.Compare, Missed: n.missed,
 	})
-	imported := newImports(n)
 	return map[string]admin.Report{
 		"GET /api/v1/history":               reports.History(current, n.history),
 		"GET /api/v1/usage":                 n.usage.List,
@@ -140,12 +141,16 @@ func (n *Node) newReports() map[string]admin.Report {
 		"POST /api/v1/tenants/{id}/relabel": reports.NewRelabel(current, n.newRelabelTrial).Try,
 		"GET /api/v1/blocks":                reports.Blocks(current, blocks.New(n.members, n.localBlocks)),
 		"GET /api/v1/differences":           differences.List,
-		"GET /api/v1/imports/{id}":          imported.progress,
-		"POST /api/v1/imports/{id}":         imported.list,
-		admin.ImportBlockRoute:              imported.receive,
-		"GET /api/v1/erasures":              erasures{imported}.tenants,
-		"POST /api/v1/erasures/{id}":        erasures{imported}.finish,
 	}
+}
+
+// newBucketAdmin builds the handlers of imports and erasures.
+func (n *Node) newBucketAdmin() map[string]admin.Handler {
+	return bucketadmin.New(bucketadmin.Config{
+		Node: n.cfg.Name, Cluster: n.Cluster, Members: n.members, ReadTimeout: n.cfg.Timing.WithDefaults().Wait,
+		Bucket: n.bucket, Uploads: n.uploads, Catalogue: n.Catalogue, Gateway: n.gateway, Cleaner: n.Cleaner,
+		ConfirmUpload: n.confirmUpload, Now: n.now, Log: n.component("ship"),
+	})
 }
 
 // newRelabelTrial prepares a dry run of relabeling rules for a tenant that exists in the control

@@ -1,4 +1,4 @@
-package server
+package bucketadmin
 
 import (
 	"context"
@@ -16,28 +16,14 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/gateway"
 	"github.com/muster-metrics/muster/cluster/coverage"
-	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
-const (
-	// importCheckTimeout lets a member load a large catalogue and ask its gateways.
-	importCheckTimeout = 20 * time.Second
-	// maxRelists limits the listings of one request while the Compactor deletes blocks.
-	maxRelists = 5
-	// maxPurgeWait is how long an upload waits for the deletion marks of a former tenant of the same name.
-	maxPurgeWait = time.Minute
-)
-
-// imports serves the routes of `muster bucket import`. It keeps no state between requests.
-type imports struct {
-	*Node
-	importer *ship.Importer // nil without a bucket
-	check    fanout.Call[importCheck, admin.ImportProgress]
-}
+// maxPurgeWait is how long an upload waits for the deletion marks of a former tenant of the same name.
+const maxPurgeWait = time.Minute
 
 // importCheck asks a member whether it can query the imported blocks of a listing.
 type importCheck struct {
@@ -45,28 +31,16 @@ type importCheck struct {
 	ListedMs int64  `json:"listed_ms"`
 }
 
-func newImports(n *Node) *imports {
-	im := &imports{Node: n}
-	if n.uploads != nil {
-		im.importer = ship.NewImporter(*n.uploads, im.confirm, n.now)
-	}
-	im.check = fanout.Handle(n.members, "import", im.localProgress).Within(importCheckTimeout)
-	return im
-}
-
 // target looks up a tenant in a control state that the leader has confirmed.
-func (im *imports) target(ctx context.Context, id string) (none ship.ImportTarget, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, im.cfg.Timing.WithDefaults().Wait)
-	defer cancel()
-	_, err := im.Cluster.Barrier(ctx)
-	st := im.Cluster.State()
+func (h *handlers) target(ctx context.Context, id string) (none ship.ImportTarget, _ error) {
+	st, err := h.confirmedState(ctx)
 	switch {
 	case err != nil:
 		return none, err
 	case st.Tenant(id) == nil:
 		return none, admin.Missing("tenant %s does not exist", state.Quote(id))
-	case im.importer == nil:
-		return none, admin.Conflict(im.cfg.Name+" has no bucket to import into", "start the nodes with --objstore.config-file")
+	case h.importer == nil:
+		return none, admin.Conflict(h.Node+" has no bucket to import into", "start the nodes with --objstore.config-file")
 	}
 	return importTargetOf(st, st.Tenant(id)), nil
 }
@@ -79,13 +53,13 @@ func importTargetOf(st *state.State, t *clusterpb.Tenant) ship.ImportTarget {
 	}
 }
 
-func (im *imports) confirm(ctx context.Context, want ship.ImportTarget) error {
+func (h *handlers) confirm(ctx context.Context, want ship.ImportTarget) error {
 	for began := time.Now(); time.Since(began) < maxPurgeWait && ctx.Err() == nil; time.Sleep(time.Second) {
-		if p := im.Cluster.State().Purge(want.Tenant); p == nil || p.GetMarkedMs() != 0 {
+		if p := h.Cluster.State().Purge(want.Tenant); p == nil || p.GetMarkedMs() != 0 {
 			break
 		}
 	}
-	now, err := im.target(ctx, want.Tenant)
+	now, err := h.target(ctx, want.Tenant)
 	if err != nil {
 		return err
 	}
@@ -93,11 +67,11 @@ func (im *imports) confirm(ctx context.Context, want ship.ImportTarget) error {
 	if now != want {
 		return admin.Conflict("the tenant was replaced, a deletion of its series became final, or the cluster's labels or version changed during the import", "repeat the command")
 	}
-	return im.confirmUpload(ctx, want.Source())
+	return h.ConfirmUpload(ctx, want.Source())
 }
 
 // list publishes a new catalogue. Except in a dry run, members stop trusting older ones for the tenant.
-func (im *imports) list(r *http.Request) (any, error) {
+func (h *handlers) list(r *http.Request) (any, error) {
 	ctx, id := r.Context(), r.PathValue("id")
 	announced := id
 	dry, err := admin.IsDryRun(r)
@@ -107,54 +81,48 @@ func (im *imports) list(r *http.Request) (any, error) {
 		announced = ""
 	}
 	var out admin.ImportListing
-	if out.Target, err = im.target(ctx, id); err != nil {
+	if out.Target, err = h.target(ctx, id); err != nil {
 		return nil, err
 	}
-	st := im.Cluster.State()
+	st := h.Cluster.State()
 	out.Deletions = ship.DeletionsOf(st.Tenant(id))
-	out.ExpiredMs = st.BucketLimit(st.Tenant(id), im.now().UnixMilli())
-	for range maxRelists {
-		time.Sleep(time.Millisecond) // members tell listings apart by their time
-		if err = im.Cleaner.Relist(ctx, announced); err == nil {
-			latest := im.Catalogue.Latest()
-			out.ListedMs = latest.ListedMs
-			out.Present, err = im.importer.Present(ctx, latest, id)
-		}
-		if !errors.Is(err, ship.ErrRelist) {
-			break
-		}
-	}
+	out.ExpiredMs = st.BucketLimit(st.Tenant(id), h.Now().UnixMilli())
+	err = h.relist(ctx, announced, func(latest *catalogue.Catalogue) (err error) {
+		out.ListedMs = latest.ListedMs
+		out.Present, err = h.importer.Present(ctx, latest, id)
+		return err
+	})
 	return out, err
 }
 
-func (im *imports) receive(r *http.Request) (any, error) {
-	to, err := im.target(r.Context(), r.PathValue("id"))
+func (h *handlers) receive(r *http.Request) (any, error) {
+	to, err := h.target(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
-	id, err := im.importer.Receive(r.Context(), to.Tenant, r.Body)
+	id, err := h.importer.Receive(r.Context(), to.Tenant, r.Body)
 	if errors.Is(err, ship.ErrBadImport) {
 		return nil, admin.BadInput("body", "%v", err)
 	} else if err == nil {
-		im.component("ship").Info("imported a block", "tenant", to.Tenant, "block", id.String(), "actor", admin.CallerName(r))
+		h.Log.Info("imported a block", "tenant", to.Tenant, "block", id.String(), "actor", admin.CallerName(r))
 	}
 	return admin.ImportedBlock{ID: id.String()}, err
 }
 
 // progress asks all live members, and reports the first that is not ready.
-func (im *imports) progress(r *http.Request) (any, error) {
+func (h *handlers) progress(r *http.Request) (any, error) {
 	listed, err := strconv.ParseInt(r.URL.Query().Get("listed_ms"), 10, 64)
 	if err != nil {
 		return nil, admin.BadInput("listed_ms", "listed_ms: want the time of a listing")
 	}
-	to, err := im.target(r.Context(), r.PathValue("id"))
+	to, err := h.target(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
 	var out admin.ImportProgress
-	live, _ := im.members.Live()
+	live, _ := h.Members.Live()
 	for _, node := range live {
-		got, err := im.check.Do(r.Context(), node, importCheck{to.Tenant, listed})
+		got, err := h.check.Do(r.Context(), node, importCheck{to.Tenant, listed})
 		if status.Code(err) == codes.NotFound {
 			got.Warnings = []string{node + " runs an older release, whose queries may omit imported samples: upgrade it"}
 		} else if err != nil {
@@ -167,23 +135,23 @@ func (im *imports) progress(r *http.Request) (any, error) {
 	return out, nil
 }
 
-func (im *imports) localProgress(ctx context.Context, q importCheck) (out admin.ImportProgress, _ error) {
-	if im.gateway == nil || im.Catalogue == nil {
-		out.Warnings = []string{im.cfg.Name + " needs --store-gateway.address and the bucket to query imported samples"}
+func (h *handlers) localProgress(ctx context.Context, q importCheck) (out admin.ImportProgress, _ error) {
+	if h.Gateway == nil || h.Catalogue == nil {
+		out.Warnings = []string{h.Node + " needs --store-gateway.address and the bucket to query imported samples"}
 		return out, nil
 	}
-	isBehind := func() bool { c := im.Catalogue.Latest(); return c == nil || c.ListedMs < q.ListedMs }
+	isBehind := func() bool { c := h.Catalogue.Latest(); return c == nil || c.ListedMs < q.ListedMs }
 	if isBehind() {
-		if err := im.Catalogue.Load(ctx); err != nil {
+		if err := h.Catalogue.Load(ctx); err != nil {
 			return out, err
 		}
 	}
-	st := im.Cluster.State()
+	st := h.Cluster.State()
 	if isBehind() || st.Tenant(q.Tenant) == nil {
-		return admin.ImportProgress{Waiting: im.cfg.Name + " does not have the new catalogue yet"}, nil
+		return admin.ImportProgress{Waiting: h.Node + " does not have the new catalogue yet"}, nil
 	}
-	plan := im.gateway.Plan(st, st.Tenant(q.Tenant), coverage.Always, im.now().UnixMilli(), func() int64 { return math.MinInt64 })
-	unserved, err := im.gateway.Audit(ctx, plan)
+	plan := h.Gateway.Plan(st, st.Tenant(q.Tenant), coverage.Always, h.Now().UnixMilli(), func() int64 { return math.MinInt64 })
+	unserved, err := h.Gateway.Audit(ctx, plan)
 	// A block has no owner once it is compacted with another system's blocks.
 	unserved = slices.DeleteFunc(unserved, func(b gateway.Unserved) bool { return !b.Imported && (b.Owner != 0 || !b.Compacted) })
 	if len(unserved) > 0 {

@@ -1,8 +1,7 @@
-package server
+package bucketadmin
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -11,17 +10,12 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
-// erasures serves the routes of `muster bucket erase`.
-type erasures struct{ *imports }
-
-// confirmedState returns a control state that the leader has confirmed. The tenant must exist, unless it is "".
-func (e erasures) confirmedState(ctx context.Context, tenant string) (*state.State, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.cfg.Timing.WithDefaults().Wait)
-	defer cancel()
-	_, err := e.Cluster.Barrier(ctx)
-	st := e.Cluster.State()
+// erasableState returns a control state that the leader has confirmed. The tenant must exist, unless it is "".
+func (h *handlers) erasableState(ctx context.Context, tenant string) (*state.State, error) {
+	st, err := h.confirmedState(ctx)
 	switch {
 	case err != nil:
 		return nil, err
@@ -29,18 +23,18 @@ func (e erasures) confirmedState(ctx context.Context, tenant string) (*state.Sta
 		return nil, admin.Missing("tenant %s does not exist", state.Quote(tenant))
 	case !st.Supports(state.DeletedSeries):
 		return nil, admin.Conflict("deleting series needs cluster version 6", "upgrade all nodes")
-	case e.bucket == nil:
-		return nil, admin.Conflict(e.cfg.Name+" has no bucket to erase series from", "see `muster series deletions` for the erasure on the nodes")
-	case e.bucket.ID() == "":
-		return nil, admin.Conflict(e.cfg.Name+" has not recognized its bucket", "see `muster cluster status`")
+	case h.Bucket == nil:
+		return nil, admin.Conflict(h.Node+" has no bucket to erase series from", "see `muster series deletions` for the erasure on the nodes")
+	case h.Bucket.ID() == "":
+		return nil, admin.Conflict(h.Node+" has not recognized its bucket", "see `muster cluster status`")
 	}
 	return st, nil
 }
 
 // tenants returns the requested tenant, or else all tenants with a deletion that is not erased.
-func (e erasures) tenants(r *http.Request) (any, error) {
+func (h *handlers) tenants(r *http.Request) (any, error) {
 	id := r.URL.Query().Get("tenant")
-	st, err := e.confirmedState(r.Context(), id)
+	st, err := h.erasableState(r.Context(), id)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +42,7 @@ func (e erasures) tenants(r *http.Request) (any, error) {
 	isWanted := func(d *clusterpb.SeriesDeletion) bool { return id != "" || d.GetBucketErasedMs() == 0 }
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		if (id == "" || id == t.GetId()) && slices.ContainsFunc(t.GetDeletions().GetRecords(), isWanted) {
-			one := ship.Erasure{Target: importTargetOf(st, t), Bucket: e.bucket.ID(), Deletions: ship.DeletionsOf(t)}
+			one := ship.Erasure{Target: importTargetOf(st, t), Bucket: h.Bucket.ID(), Deletions: ship.DeletionsOf(t)}
 			if st.IsNameReused(t) {
 				one.NotBeforeMs = t.GetCreatedMs()
 			}
@@ -59,13 +53,13 @@ func (e erasures) tenants(r *http.Request) (any, error) {
 }
 
 // finish updates the catalogue, and then commits the erased deletions.
-func (e erasures) finish(r *http.Request) (any, error) {
+func (h *handlers) finish(r *http.Request) (any, error) {
 	ctx, id := r.Context(), r.PathValue("id")
-	report, commands, err := admin.ReadErasureReport(r)
-	if err != nil {
+	var report admin.ErasureReport
+	if err := admin.Decode(r, &report); err != nil {
 		return nil, err
 	}
-	st, err := e.confirmedState(ctx, id)
+	st, err := h.erasableState(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -74,13 +68,17 @@ func (e erasures) finish(r *http.Request) (any, error) {
 			return nil, admin.Conflict("a deletion became final after the search of the bucket began", "repeat the command")
 		}
 	}
-	if err := e.relist(ctx, id); err != nil {
+	if err := h.publish(ctx, id); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	for _, command := range commands {
-		if resp, err := e.Cluster.Propose(ctx, command); err != nil {
+	for _, erased := range report.Erased {
+		command := admin.CommandOf(r)
+		command.Change = &clusterpb.Command_ChangeDeletion{
+			ChangeDeletion: &clusterpb.ChangeDeletion{Tenant: id, Id: erased, Action: clusterpb.ChangeDeletion_BUCKET_ERASED},
+		}
+		if resp, err := h.Cluster.Propose(ctx, command); err != nil {
 			return nil, err
 		} else if resp.GetRefusal() != nil {
 			return nil, admin.Conflict(resp.GetRefusal().GetMessage(), "repeat the command")
@@ -89,22 +87,18 @@ func (e erasures) finish(r *http.Request) (any, error) {
 	return report, nil
 }
 
-// relist publishes a catalogue, and has the live members load it. Older catalogues stay valid, as after a
+// publish publishes a catalogue, and has the live members load it. Older catalogues stay valid, as after a
 // compaction.
-func (e erasures) relist(ctx context.Context, tenant string) error {
-	err := ship.ErrRelist
-	for i := 0; i < maxRelists && errors.Is(err, ship.ErrRelist); i++ {
-		time.Sleep(time.Millisecond) // members tell listings apart by their time
-		err = e.Cleaner.Relist(ctx, "")
-	}
+func (h *handlers) publish(ctx context.Context, tenant string) error {
+	err := h.relist(ctx, "", func(*catalogue.Catalogue) error { return nil })
 	if err != nil {
 		return err
 	}
-	latest, err := e.Catalogue.Current(tenant) // fails if a member uploads to another bucket
+	latest, err := h.Catalogue.Current(tenant) // fails if a member uploads to another bucket
 	if err != nil {
 		return admin.Conflict(err.Error(), "see `muster cluster status`, and repeat the command")
 	}
 	// Without a tenant, a member only loads the catalogue. A member that fails polls it within a minute.
-	e.check.DoSome(ctx, importCheck{ListedMs: latest.ListedMs}, func(string) bool { return true })
+	h.check.DoSome(ctx, importCheck{ListedMs: latest.ListedMs}, func(string) bool { return true })
 	return nil
 }

@@ -1,0 +1,100 @@
+// Package bucketadmin serves the admin routes of `muster bucket import` and `muster bucket erase`. It keeps no
+// state between requests.
+package bucketadmin
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/cluster/fanout"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/cleaner"
+)
+
+const (
+	// importCheckTimeout lets a member load a large catalogue and ask its gateways.
+	importCheckTimeout = 20 * time.Second
+	// maxRelists limits the listings of one request while the Compactor deletes blocks.
+	maxRelists = 5
+)
+
+// Cluster is the part of cluster.Node that the handlers use.
+type Cluster interface {
+	State() *state.State
+	Barrier(context.Context) (uint64, error)
+	Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)
+}
+
+// Config holds the dependencies of the handlers.
+type Config struct {
+	Node    string
+	Cluster Cluster
+	Members *fanout.Group
+	// ReadTimeout bounds the wait for the leader's confirmation of the control state.
+	ReadTimeout time.Duration
+	// Bucket, Uploads and Catalogue are nil without a bucket, and Gateway without a Store Gateway.
+	Bucket    *ship.MonitoredBucket
+	Uploads   *ship.Uploads
+	Catalogue *catalogue.Cache
+	Gateway   *gateway.Client
+	Cleaner   *cleaner.Cleaner
+	// ConfirmUpload checks with the leader that a tenant may upload.
+	ConfirmUpload func(context.Context, ship.Source) error
+	Now           func() time.Time
+	Log           *slog.Logger
+}
+
+type handlers struct {
+	Config
+	importer *ship.Importer // nil without a bucket
+	check    fanout.Call[importCheck, admin.ImportProgress]
+}
+
+// New returns the handlers by route, for admin.Config.Bucket.
+func New(cfg Config) map[string]admin.Handler {
+	h := &handlers{Config: cfg}
+	if cfg.Uploads != nil {
+		h.importer = ship.NewImporter(*cfg.Uploads, h.confirm, cfg.Now)
+	}
+	h.check = fanout.Handle(cfg.Members, "import", h.localProgress).Within(importCheckTimeout)
+	return map[string]admin.Handler{
+		"GET /api/v1/imports/{id}":   h.progress,
+		"POST /api/v1/imports/{id}":  h.list,
+		admin.ImportBlockRoute:       h.receive,
+		"GET /api/v1/erasures":       h.tenants,
+		"POST /api/v1/erasures/{id}": h.finish,
+	}
+}
+
+// confirmedState returns a control state that the leader has confirmed.
+func (h *handlers) confirmedState(ctx context.Context) (*state.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, h.ReadTimeout)
+	defer cancel()
+	if _, err := h.Cluster.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	return h.Cluster.State(), nil
+}
+
+// relist publishes a new catalogue and passes it to use. It starts again if either returns ship.ErrRelist.
+// Members stop trusting older catalogues for the announced tenant, which may be "".
+func (h *handlers) relist(ctx context.Context, announced string, use func(*catalogue.Catalogue) error) (err error) {
+	for range maxRelists {
+		time.Sleep(time.Millisecond) // members tell listings apart by their time
+		err = h.Cleaner.Relist(ctx, announced)
+		if err == nil {
+			err = use(h.Catalogue.Latest())
+		}
+		if !errors.Is(err, ship.ErrRelist) {
+			break
+		}
+	}
+	return err
+}
