@@ -54,7 +54,7 @@ func TestTheGapOfACorruptLogCoversEveryLostSample(t *testing.T) {
 			db = reopenDB(t, cfg)
 			require.NotContains(t, held(t, db, acme)[`{__name__="rare"}`], lost)
 			gaps := db.Status(acme).Gaps
-			require.True(t, slices.ContainsFunc(gaps, func(g Interval) bool { return g.Mint <= written }), "written at %d, gaps %v", written, gaps)
+			require.True(t, slices.ContainsFunc(gaps, func(g Gap) bool { return g.Mint <= written }), "written at %d, gaps %v", written, gaps)
 		})
 	}
 }

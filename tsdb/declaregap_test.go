@@ -13,19 +13,19 @@ func TestADeclaredGapHoldsForAllTenants(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
 	db := reopenDB(t, cfg)
-	own := Interval{Mint: 1, Maxt: 2, Noticed: start.UnixMilli()}
+	own := Gap{Mint: 1, Maxt: 2, Noticed: start.UnixMilli()}
 	require.NoError(t, db.state.declareGap(acme, own))
 	closeDB(t, db)
 
 	since := c.now()
 	c.advance(time.Hour)
-	gap := Interval{Mint: since.UnixMilli(), Maxt: c.now().UnixMilli(), Noticed: c.now().UnixMilli()}
+	gap := Gap{Mint: since.UnixMilli(), Maxt: c.now().UnixMilli(), Noticed: c.now().UnixMilli()}
 	require.NoError(t, New(cfg).Gaps().Declare(since, since)) // record the loss of samples before the DB is opened
 	db = reopenDB(t, cfg)
 	later := Key{Tenant: "later", Incarnation: 9}
 	db.SetTenants([]Settings{{Key: later}}, nil)
-	require.Equal(t, []Interval{own, gap}, db.Status(acme).Gaps)
-	require.Equal(t, []Interval{gap}, db.Status(later).Gaps)
+	require.Equal(t, []Gap{own, gap}, db.Status(acme).Gaps)
+	require.Equal(t, []Gap{gap}, db.Status(later).Gaps)
 }
 
 // A declared loss must extend to its given end time, even if the machine's clock is behind that
@@ -35,7 +35,7 @@ func TestADeclaredGapReachesTheLastUseOfTheNewerDirectory(t *testing.T) {
 	db := openDB(t, withClock(c, 2*time.Hour))
 	c.advance(-8 * time.Hour)
 	require.NoError(t, db.Gaps().Declare(start, start.Add(time.Hour)))
-	require.Equal(t, []Interval{{Mint: start.UnixMilli(), Maxt: start.Add(time.Hour).UnixMilli(), Noticed: c.now().UnixMilli()}}, db.Status(acme).Gaps)
+	require.Equal(t, []Gap{{Mint: start.UnixMilli(), Maxt: start.Add(time.Hour).UnixMilli(), Noticed: c.now().UnixMilli()}}, db.Status(acme).Gaps)
 }
 
 // After a month-long power failure, the missing samples are repaired one day at a time. The
@@ -49,14 +49,14 @@ func TestPartsOfAPowerCutThatWereFetchedAreOneGap(t *testing.T) {
 	cfg.BootID = "two"
 	c.advance(30 * 24 * time.Hour)
 	db = reopenDB(t, cfg)
-	whole := Interval{Mint: start.UnixMilli(), Maxt: c.now().UnixMilli(), PowerCut: true}
+	whole := Gap{Mint: start.UnixMilli(), Maxt: c.now().UnixMilli(), PowerCut: true}
 	expectGaps(t, db, whole)
 	const day = 24 * 60 * 60 * 1000
 	for end := whole.Maxt; end >= whole.Mint; end -= day + 1 { // repair the newest day first, as the real repair loop does
-		part := Interval{Mint: max(end-day, whole.Mint), Maxt: end}
+		part := Gap{Mint: max(end-day, whole.Mint), Maxt: end}
 		left := part
 		left.Fetched = true
-		require.NoError(t, db.Gaps().Fill(part, map[Key][]Interval{acme: {left}}, db.Gaps().Added()))
+		require.NoError(t, db.Gaps().Fill(part, map[Key][]Gap{acme: {left}}, db.Gaps().Added()))
 	}
 	whole.Fetched = true
 	expectGaps(t, db, whole)
@@ -68,7 +68,7 @@ func TestALaterLossIsNoticedLaterAndIsNotRefetched(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
 	db := reopenDB(t, cfg)
-	require.NoError(t, db.state.declareGap(acme, Interval{Mint: 1, Maxt: 2}))
+	require.NoError(t, db.state.declareGap(acme, Gap{Mint: 1, Maxt: 2}))
 	first := db.Gaps().All()[0]
 	require.NoError(t, db.Gaps().MarkRefetched(first, db.Gaps().Added()))
 	closeDB(t, db)
@@ -76,13 +76,13 @@ func TestALaterLossIsNoticedLaterAndIsNotRefetched(t *testing.T) {
 	c.advance(-time.Hour)
 	db = reopenDB(t, cfg)
 	added := db.Gaps().Added()
-	require.NoError(t, db.state.declareGap(acme, Interval{Mint: 1, Maxt: 2}))
-	second := Interval{Mint: 1, Maxt: 2, Noticed: first.Noticed + 1}
+	require.NoError(t, db.state.declareGap(acme, Gap{Mint: 1, Maxt: 2}))
+	second := Gap{Mint: 1, Maxt: 2, Noticed: first.Noticed + 1}
 	require.ErrorIs(t, db.Gaps().MarkRefetched(second, added), ErrGapAdded)
 	first.Refetched = true
-	require.ElementsMatch(t, []Interval{first, second}, db.Gaps().Of(acme))
+	require.ElementsMatch(t, []Gap{first, second}, db.Gaps().Of(acme))
 
 	require.NoError(t, db.Gaps().MarkRefetched(second, db.Gaps().Added()))
 	second.Refetched = true
-	require.Equal(t, []Interval{second}, db.Gaps().Of(acme))
+	require.Equal(t, []Gap{second}, db.Gaps().Of(acme))
 }

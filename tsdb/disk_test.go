@@ -159,7 +159,7 @@ func TestReadingGapsDoesNotWaitForTheDisk(t *testing.T) {
 	slow := filepath.Join(db.cfg.Dir, gapsName+".tmp")
 	require.NoError(t, syscall.Mkfifo(slow, 0o600)) // opening a FIFO for writing blocks until it has a reader
 	done := make(chan error)
-	go func() { done <- db.state.declareGap(acme, Interval{Mint: 1, Maxt: 2}) }()
+	go func() { done <- db.state.declareGap(acme, Gap{Mint: 1, Maxt: 2}) }()
 	testkit.Until(t, "the gap is known before it is on the disk", func() bool { return len(db.Status(acme).Gaps) == 1 })
 	reader, err := os.Open(slow)
 	require.NoError(t, err)

@@ -18,8 +18,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/wlog"
 	"github.com/prometheus/prometheus/util/compression"
 
-	"github.com/muster-metrics/muster/tsdb/catalog"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/metricmeta"
 	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
@@ -54,7 +54,7 @@ type engine struct {
 	refs        refTable
 	stripes     int // size of the series index
 	exemplars   exemplarRing
-	catalog     *catalog.Catalog
+	catalog     *metricmeta.Catalog
 	torn        bool // set after a failed WAL write; further appends are refused
 	newSeries   int  // number of series that the last share created
 	zeroSamples int  // number of start-timestamp zero samples that the last share added
@@ -147,7 +147,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 		}
 	}
 	e.exemplars = readRing(dir, s, cfg.Log)
-	if e.catalog, err = catalog.Open(dir, cfg.Now, cfg.Log.With("tenant", s.Tenant)); err != nil {
+	if e.catalog, err = metricmeta.Open(dir, cfg.Now, cfg.Log.With("tenant", s.Tenant)); err != nil {
 		return nil, err
 	}
 	if err := e.openDB(size > 0); err != nil {

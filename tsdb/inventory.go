@@ -299,9 +299,9 @@ func (v *inventory) loseBlocks(missing []manifest.Block) error {
 	case 1:
 		return v.t.quarantine(v.dirOf(missing[0]), missing[0].ID, errBlockDirMissing)
 	}
-	var gaps []Interval
+	var gaps []Gap
 	for _, b := range missing {
-		gaps = AddGap(gaps, DamagedBlock{Block: b.ID, Interval: Interval{Mint: max(b.Mint, 0), Maxt: b.Maxt - 1}}.written())
+		gaps = AddGap(gaps, DamagedBlock{Block: b.ID, Gap: Gap{Mint: max(b.Mint, 0), Maxt: b.Maxt - 1}}.written())
 	}
 	if err := v.t.d.state.declareGap(v.t.key, gaps...); err != nil {
 		return err

@@ -110,7 +110,7 @@ func (d *dataDir) requireLossesInGaps(t testing.TB, db *DB) (lost int) {
 			continue
 		}
 		lost++
-		if !slices.ContainsFunc(gaps, func(g Interval) bool { return !g.PowerCut && g.Mint <= at && at <= g.Maxt }) {
+		if !slices.ContainsFunc(gaps, func(g Gap) bool { return !g.PowerCut && g.Mint <= at && at <= g.Maxt }) {
 			t.Fatalf("%v, written at %d, is missing outside the gaps %v", s, at, gaps)
 		}
 	}

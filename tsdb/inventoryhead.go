@@ -93,7 +93,7 @@ func (v *inventory) replaceMissing(missing []string) error {
 // declareLostLogs records that all writes since the last head compaction may be lost. A single lost
 // WAL segment affects all of them, because later segments and the WBL refer to its series records.
 func (v *inventory) declareLostLogs() error {
-	gap := Interval{Mint: v.Head.WBLSince, Maxt: v.t.d.cfg.Now().UnixMilli()}
+	gap := Gap{Mint: v.Head.WBLSince, Maxt: v.t.d.cfg.Now().UnixMilli()}
 	if v.Lost.WAL {
 		gap.Mint = min(gap.Mint, v.Head.WALSince)
 	}

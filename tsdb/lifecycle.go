@@ -219,7 +219,7 @@ func (t *tenant) openRepaired(s Settings, closed bool) (*engine, error) {
 		if !e.events.repaired.Swap(repairs > 0) && !interrupted {
 			return e, nil
 		}
-		gap := Interval{Mint: e.repairedFrom(d.state.lastSync()), Maxt: d.cfg.Now().UnixMilli()}
+		gap := Gap{Mint: e.repairedFrom(d.state.lastSync()), Maxt: d.cfg.Now().UnixMilli()}
 		// After torn.Trim, a power cut explains only a hole. Other damage may have hit fsynced samples.
 		unsynced := !interrupted && e.events.damage == torn.Hole && torn.Incomplete.IsSet(t.dir)
 		gap.PowerCut = (!s.Fsync || unsynced) && d.state.powerCutSince(s.Key, gap.Mint)

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/muster-metrics/muster/tsdb/catalog"
+	"github.com/muster-metrics/muster/tsdb/metricmeta"
 )
 
 // Metadata describes a metric family.
-type Metadata = catalog.Metadata
+type Metadata = metricmeta.Metadata
 
 // AppendMetadata stores metric metadata in memory and on disk. If the tenant has too many entries,
 // the least recently received entries are removed.
@@ -38,7 +38,7 @@ func (d *DB) Metadata(ctx context.Context, key Key) ([]Metadata, error) {
 	if t, err := d.find(key); err == nil && t.isIdle() {
 		// Read the metadata file without opening the TSDB, because one query may cover ten thousand
 		// idle tenants.
-		c, err := catalog.Open(t.dir, d.cfg.Now, d.cfg.Log)
+		c, err := metricmeta.Open(t.dir, d.cfg.Now, d.cfg.Log)
 		if err != nil {
 			return nil, fmt.Errorf("query: %w", err)
 		}

@@ -126,7 +126,7 @@ func TestAKillDuringTheRecoveryHidesNoLoss(t *testing.T) {
 	cfg := d.config()
 	cfg.savingManifest = func() { images = append(images, d.clone(t)) }
 	db := reopenDB(t, cfg)
-	gapsOf := func(db *DB) []Interval {
+	gapsOf := func(db *DB) []Gap {
 		gaps := db.Status(acme).Gaps
 		for i := range gaps {
 			gaps[i].Noticed = 0 // ignore the detection time, because a repeated recovery detects the loss again

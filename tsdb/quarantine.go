@@ -25,9 +25,9 @@ import (
 // gap. The gap closes when an intact block is restored or the samples are fetched from other
 // replicas.
 type DamagedBlock struct {
-	Interval `json:"-"`
-	Block    ulid.ULID `json:"block"`
-	Cause    string    `json:"cause"`
+	Gap   `json:"-"`
+	Block ulid.ULID `json:"block"`
+	Cause string    `json:"cause"`
 	// Folder is the block's quarantine directory, relative to the tenant's directory.
 	Folder string `json:"folder"`
 	// Deleted is true if the operator has deleted the quarantine directory.
@@ -44,8 +44,8 @@ type DamagedBlock struct {
 
 // written returns the period during which the damaged block's unrepaired samples were
 // ingested. It extends to the block's creation time, because old samples may have arrived late.
-func (b DamagedBlock) written() Interval {
-	g := b.Interval
+func (b DamagedBlock) written() Gap {
+	g := b.Gap
 	if g.Maxt = max(b.Maxt, int64(b.Block.Time())); b.FetchedFrom > 0 {
 		g.Maxt = b.FetchedFrom - 1
 	}
@@ -54,9 +54,9 @@ func (b DamagedBlock) written() Interval {
 
 // filled returns the damaged block's record updated for a repair. The repair fetched the
 // samples of the given interval, except for the listed time ranges that are still incomplete.
-func (b DamagedBlock) filled(in Interval, left []Interval) DamagedBlock {
+func (b DamagedBlock) filled(in Gap, left []Gap) DamagedBlock {
 	missing := b.written()
-	open := slices.ContainsFunc(left, func(l Interval) bool { _, ok := missing.part(l); return ok && !l.Fetched })
+	open := slices.ContainsFunc(left, func(l Gap) bool { _, ok := missing.part(l); return ok && !l.Fetched })
 	switch {
 	case b.Replaced || open || in.Maxt < missing.Maxt || in.Mint > missing.Maxt:
 	case in.Mint <= missing.Mint:

@@ -138,7 +138,7 @@ func TestADamagedBlockIsSetAsideAlone(t *testing.T) {
 func requireGapAt(t testing.TB, db *DB, at int64) {
 	t.Helper()
 	gaps := db.Status(acme).Gaps
-	require.True(t, slices.ContainsFunc(gaps, func(g Interval) bool { return g.Mint <= at && at <= g.Maxt }), "no gap at %d: %v", at, gaps)
+	require.True(t, slices.ContainsFunc(gaps, func(g Gap) bool { return g.Mint <= at && at <= g.Maxt }), "no gap at %d: %v", at, gaps)
 }
 
 // The last block of an idle tenant is read without opening its TSDB.

@@ -34,7 +34,7 @@ func TestACrashDuringASalvageRepeatsIt(t *testing.T) {
 			require.GreaterOrEqual(t, len(images), 6)
 			for _, cfg.Dir = range images {
 				db := reopenDB(t, cfg)
-				require.Equal(t, boot == "one", slices.ContainsFunc(db.Status(acme).Gaps, func(g Interval) bool { return !g.PowerCut }))
+				require.Equal(t, boot == "one", slices.ContainsFunc(db.Status(acme).Gaps, func(g Gap) bool { return !g.PowerCut }))
 				closeDB(t, db)
 				t.Run("", func(t *testing.T) { expectNoForeignSamples(t, cfg) })
 			}

@@ -16,7 +16,7 @@ type Status struct {
 	// Replayed is true if all samples in the tenant's directory can be queried.
 	Replayed bool
 	// Gaps are the time ranges in which acknowledged samples may have been lost.
-	Gaps []Interval
+	Gaps []Gap
 	// Opening is a random ID of the current instance of the tenant's TSDB, or 0 while the tenant is
 	// not open.
 	Opening uint64
@@ -25,7 +25,7 @@ type Status struct {
 	MinTime int64
 }
 
-// WithGapsOf returns s with the gaps (time ranges with missing samples) of an earlier Status added. A
+// WithGapsOf returns s with the gaps of an earlier Status added. A
 // query that started between the earlier Status and s may be missing samples in these ranges, even if
 // they have since been repaired.
 func (s Status) WithGapsOf(earlier Status) Status {

@@ -49,12 +49,12 @@ type storeState struct {
 	loaded  bool       // whether gaps.json was loaded; guarded by the saving mutex
 	unsaved bool       // whether the last write of gaps.json failed; guarded by the saving mutex
 	added   uint64     // number of sample losses recorded since startup; guarded by the saving mutex
-	noticed int64      // detection time of the latest sample loss (Interval.Noticed); guarded by the saving mutex
+	noticed int64      // detection time of the latest sample loss (Gap.Noticed); guarded by the saving mutex
 	// mu guards the fields below. Writers hold both the saving mutex and mu; readers need only mu,
 	// so they never wait for the disk.
 	mu      sync.Mutex
 	run     runRecord
-	gaps    map[string][]Interval
+	gaps    map[string][]Gap
 	damaged map[string][]DamagedBlock
 }
 
@@ -63,7 +63,7 @@ type storeState struct {
 var allTenants = Key{Tenant: "*"}
 
 func newStoreState(cfg Config) *storeState {
-	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, now: cfg.Now, fsync: cfg.fsync, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
+	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, now: cfg.Now, fsync: cfg.fsync, gaps: map[string][]Gap{}, damaged: map[string][]DamagedBlock{}}
 }
 
 // open reads the state that the previous process left. If that process did not shut down cleanly
@@ -92,7 +92,7 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 	case last.BootID != s.bootID:
 		// After a power failure, the clock may lag until NTP corrects it.
 		at := now.UnixMilli()
-		gap := Interval{Mint: max(min(last.Synced, at), 0), Maxt: max(last.Synced, at), PowerCut: true}
+		gap := Gap{Mint: max(min(last.Synced, at), 0), Maxt: max(last.Synced, at), PowerCut: true}
 		for _, k := range keys {
 			s.add(k, gap)
 			if dir := filepath.Join(s.dir, k.String()); !idleNoteIsValid(dir) { // an idle TSDB was closed cleanly
@@ -150,7 +150,7 @@ func (s *storeState) lastSync() int64 {
 
 // declareGap records time ranges in which a tenant is missing samples, and saves them to disk. It
 // may be called before open.
-func (s *storeState) declareGap(k Key, gaps ...Interval) error {
+func (s *storeState) declareGap(k Key, gaps ...Gap) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	if err := s.loadGaps(); err != nil {
@@ -167,14 +167,14 @@ func (s *storeState) declareGap(k Key, gaps ...Interval) error {
 }
 
 // notice returns a strictly increasing detection time for a new loss of samples (see
-// Interval.Noticed). The caller holds the saving mutex.
+// Gap.Noticed). The caller holds the saving mutex.
 func (s *storeState) notice() int64 {
 	s.noticed = max(s.noticed+1, s.now().UnixMilli())
 	return s.noticed
 }
 
 // markRefetched implements Gaps.MarkRefetched.
-func (s *storeState) markRefetched(gap Interval, added uint64) error {
+func (s *storeState) markRefetched(gap Gap, added uint64) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	if s.added != added {
@@ -200,13 +200,13 @@ func (s *storeState) markRefetched(gap Interval, added uint64) error {
 }
 
 // fillGap implements Gaps.Fill.
-func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uint64) error {
+func (s *storeState) fillGap(filled Gap, left map[Key][]Gap, added uint64) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	if s.added != added {
 		return ErrGapAdded
 	}
-	rest, gaps, damaged := map[string][]Interval{}, map[string][]Interval{}, map[string][]DamagedBlock{}
+	rest, gaps, damaged := map[string][]Gap{}, map[string][]Gap{}, map[string][]DamagedBlock{}
 	for k, parts := range left {
 		rest[k.String()] = parts
 		gaps[k.String()] = nil // visit this tenant below, even if its only gaps are the ones recorded for all tenants
@@ -253,10 +253,10 @@ func (s *storeState) gapsAdded() uint64 {
 }
 
 // allGaps returns the time ranges in which any tenant is missing samples, without duplicates.
-func (s *storeState) allGaps() []Interval {
+func (s *storeState) allGaps() []Gap {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	seen := map[Interval]struct{}{}
+	seen := map[Gap]struct{}{}
 	for _, gaps := range s.gaps {
 		for _, g := range gaps {
 			seen[g] = struct{}{}
@@ -286,12 +286,12 @@ func (s *storeState) forget(k Key) error {
 
 // gapsOf returns the time ranges in which a tenant is missing samples, including the ranges of its
 // damaged blocks.
-func (s *storeState) gapsOf(k Key) []Interval {
+func (s *storeState) gapsOf(k Key) []Gap {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	gaps := slices.Clone(s.gaps[k.String()])
 	for _, b := range s.damaged[k.String()] {
-		if part, ok := b.Interval.part(b.written()); ok && !b.Replaced {
+		if part, ok := b.Gap.part(b.written()); ok && !b.Replaced {
 			gaps = AddGap(gaps, part)
 		}
 	}
@@ -305,7 +305,7 @@ func (s *storeState) gapsOf(k Key) []Interval {
 // ends at or after the given time. After a WAL repair, the caller passes the start of the WAL's lost
 // range to find out whether a power failure caused the corruption.
 func (s *storeState) powerCutSince(k Key, time int64) bool {
-	return slices.ContainsFunc(s.gapsOf(k), func(g Interval) bool { return g.PowerCut && g.Maxt >= time })
+	return slices.ContainsFunc(s.gapsOf(k), func(g Gap) bool { return g.PowerCut && g.Maxt >= time })
 }
 
 func (s *storeState) damagedOf(k Key) []DamagedBlock {
@@ -337,7 +337,7 @@ func (s *storeState) changeDamaged(k Key, change func([]DamagedBlock) []DamagedB
 	return s.saveGaps()
 }
 
-func (s *storeState) add(k Key, gap Interval) {
+func (s *storeState) add(k Key, gap Gap) {
 	s.added++
 	setList(s, s.gaps, k, AddGap(s.gaps[k.String()], gap))
 }
@@ -370,7 +370,7 @@ func (s *storeState) saveRun(r runRecord) error {
 // savedGap is an entry of gaps.json: a time range with missing samples. Older releases ignore the
 // Block field and treat a damaged block's time range like any other entry.
 type savedGap struct {
-	Interval
+	Gap
 	Block *DamagedBlock `json:"damaged_block,omitempty"`
 }
 
@@ -389,12 +389,12 @@ func (s *storeState) saveGaps() (err error) {
 	all := map[string][]savedGap{}
 	for k, gaps := range s.gaps {
 		for _, g := range gaps {
-			all[k] = append(all[k], savedGap{Interval: g})
+			all[k] = append(all[k], savedGap{Gap: g})
 		}
 	}
 	for k, blocks := range s.damaged {
 		for _, b := range blocks {
-			all[k] = append(all[k], savedGap{b.Interval, &b})
+			all[k] = append(all[k], savedGap{b.Gap, &b})
 		}
 	}
 	// Write gaps.json twice. The copy in the manifest directory survives the deletion of the
@@ -427,10 +427,10 @@ func (s *storeState) loadGaps() error {
 	for k, saved := range all {
 		for _, g := range saved {
 			if s.noticed = max(s.noticed, g.Noticed); g.Block == nil {
-				s.gaps[k] = append(s.gaps[k], g.Interval)
+				s.gaps[k] = append(s.gaps[k], g.Gap)
 				continue
 			}
-			g.Block.Interval = g.Interval
+			g.Block.Gap = g.Gap
 			s.damaged[k] = append(s.damaged[k], *g.Block)
 		}
 	}

@@ -49,7 +49,7 @@ func TestACrashOfTheMachineDeclaresAGap(t *testing.T) {
 	cfg.BootID = "two"
 	c.advance(time.Hour)
 	db = reopenDB(t, cfg)
-	first := Interval{Mint: synced, Maxt: c.now().UnixMilli(), PowerCut: true}
+	first := Gap{Mint: synced, Maxt: c.now().UnixMilli(), PowerCut: true}
 	expectGaps(t, db, first)
 	c.advance(time.Hour)
 	closeDB(t, db)
@@ -65,14 +65,14 @@ func TestACrashOfTheMachineDeclaresAGap(t *testing.T) {
 	cfg.BootID = "four"
 	c.advance(time.Hour)
 	db = reopenDB(t, cfg)
-	expectGaps(t, db, first, Interval{Mint: synced, Maxt: c.now().UnixMilli(), PowerCut: true})
+	expectGaps(t, db, first, Gap{Mint: synced, Maxt: c.now().UnixMilli(), PowerCut: true})
 	require.NoError(t, db.Gaps().Fill(first, nil, db.Gaps().Added()))
 	closeDB(t, db)
 	db = reopenDB(t, cfg)
-	expectGaps(t, db, Interval{Mint: synced, Maxt: synced + time.Hour.Milliseconds(), PowerCut: true})
+	expectGaps(t, db, Gap{Mint: synced, Maxt: synced + time.Hour.Milliseconds(), PowerCut: true})
 }
 
-func expectGaps(t testing.TB, db *DB, want ...Interval) {
+func expectGaps(t testing.TB, db *DB, want ...Gap) {
 	t.Helper()
 	got := db.Status(acme).Gaps
 	if len(got) != len(want) {
@@ -116,9 +116,9 @@ func TestRepairedLogDeclaresGap(t *testing.T) {
 }
 
 func TestNearGapsAreMerged(t *testing.T) {
-	var gaps []Interval
+	var gaps []Gap
 	for i := range int64(3 * maxGaps) {
-		gaps = AddGap(gaps, Interval{Mint: i * i * 10, Maxt: i*i*10 + 5})
+		gaps = AddGap(gaps, Gap{Mint: i * i * 10, Maxt: i*i*10 + 5})
 	}
 	if len(gaps) != maxGaps {
 		t.Fatalf("%d gaps", len(gaps))
@@ -132,15 +132,15 @@ func TestNearGapsAreMerged(t *testing.T) {
 			t.Fatalf("gap %d was forgotten", i)
 		}
 	}
-	cut := SubtractGap([]Interval{{Mint: 0, Maxt: 10}, {Mint: 20, Maxt: 30, PowerCut: true}, {Mint: 40, Maxt: 50, PowerCut: true}}, Interval{Mint: 5, Maxt: 44})
-	require.Equal(t, []Interval{{Mint: 0, Maxt: 4}, {Mint: 45, Maxt: 50, PowerCut: true}}, cut)
+	cut := SubtractGap([]Gap{{Mint: 0, Maxt: 10}, {Mint: 20, Maxt: 30, PowerCut: true}, {Mint: 40, Maxt: 50, PowerCut: true}}, Gap{Mint: 5, Maxt: 44})
+	require.Equal(t, []Gap{{Mint: 0, Maxt: 4}, {Mint: 45, Maxt: 50, PowerCut: true}}, cut)
 }
 
 func TestAPowerCutDoesNotExcuseOtherLosses(t *testing.T) {
-	damaged := Interval{Mint: 5, Maxt: 15}
-	gaps := AddGap([]Interval{{Mint: 0, Maxt: 10, PowerCut: true}}, damaged)
-	gaps = AddGap(gaps, Interval{Mint: 8, Maxt: 20, PowerCut: true})
-	require.Equal(t, []Interval{{Mint: 0, Maxt: 20, PowerCut: true}, damaged}, gaps)
+	damaged := Gap{Mint: 5, Maxt: 15}
+	gaps := AddGap([]Gap{{Mint: 0, Maxt: 10, PowerCut: true}}, damaged)
+	gaps = AddGap(gaps, Gap{Mint: 8, Maxt: 20, PowerCut: true})
+	require.Equal(t, []Gap{{Mint: 0, Maxt: 20, PowerCut: true}, damaged}, gaps)
 }
 
 func TestAPowerCutThatPutTheClockBackDeclaresAGap(t *testing.T) {
@@ -152,7 +152,7 @@ func TestAPowerCutThatPutTheClockBackDeclaresAGap(t *testing.T) {
 	cfg.BootID = "two"
 	c.advance(-8 * time.Hour)
 	db = reopenDB(t, cfg)
-	expectGaps(t, db, Interval{Mint: c.now().UnixMilli(), Maxt: start.UnixMilli(), PowerCut: true})
+	expectGaps(t, db, Gap{Mint: c.now().UnixMilli(), Maxt: start.UnixMilli(), PowerCut: true})
 }
 
 // Releases older than the power_cut field drop that field when they rewrite gaps.json.
@@ -160,7 +160,7 @@ func TestGapsOfOtherReleasesAreLossesOfAnyKind(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
 	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, gapsName), []byte(`{"`+acme.String()+`":[{"mint":5,"maxt":9}]}`), 0o600))
 	db := reopenDB(t, cfg)
-	expectGaps(t, db, Interval{Mint: 5, Maxt: 9})
+	expectGaps(t, db, Gap{Mint: 5, Maxt: 9})
 }
 
 // The tail of the WAL was written, but only part of it reached the disk.
@@ -190,7 +190,7 @@ func TestALogThatAPowerCutHasTornIsNotDamaged(t *testing.T) {
 	c.advance(time.Minute)
 	db = reopenDB(t, cfg)
 	require.True(t, engineOf(t, db).events.repaired.Load())
-	expectGaps(t, db, Interval{Mint: start.UnixMilli(), Maxt: c.now().UnixMilli(), PowerCut: true})
+	expectGaps(t, db, Gap{Mint: start.UnixMilli(), Maxt: c.now().UnixMilli(), PowerCut: true})
 }
 
 func TestStateThatCannotBeReadIsNotOverwritten(t *testing.T) {

@@ -166,7 +166,7 @@ func (s *logSyncer) sync(t *tenant) error {
 // declareUnsynced records that the logs may have lost their unsynced records, as in a power cut.
 func (t *tenant) declareUnsynced() error {
 	synced, now := t.d.state.lastSync(), t.d.cfg.Now().UnixMilli()
-	gap := Interval{Mint: min(synced, now), Maxt: max(synced, now), PowerCut: true}
+	gap := Gap{Mint: min(synced, now), Maxt: max(synced, now), PowerCut: true}
 	return errors.Join(t.d.state.declareGap(t.key, gap), torn.Incomplete.Set(t.dir))
 }
 

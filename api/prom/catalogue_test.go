@@ -141,7 +141,7 @@ func TestAYoungBlockThatNoGatewayServes(t *testing.T) {
 		m.query("a", countAll).requireComplete(t) // the members keep their uploads for an hour
 		for _, other := range h.members[1:] {
 			other.status = func(s tsdb.Status) tsdb.Status {
-				s.Gaps = []tsdb.Interval{{Mint: ms(17 * oneDay), Maxt: ms(16 * oneDay)}}
+				s.Gaps = []tsdb.Gap{{Mint: ms(17 * oneDay), Maxt: ms(16 * oneDay)}}
 				return s
 			}
 		}

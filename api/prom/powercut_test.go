@@ -18,10 +18,10 @@ import (
 // lostPower makes a member report that it lost samples in a power failure. The two arguments give
 // the time range as durations before the tests' query time.
 func (m *member) lostPower(from, to time.Duration) {
-	m.lacks(tsdb.Interval{Mint: ms(from), Maxt: ms(to), PowerCut: true})
+	m.lacks(tsdb.Gap{Mint: ms(from), Maxt: ms(to), PowerCut: true})
 }
 
-func (m *member) lacks(gap tsdb.Interval) {
+func (m *member) lacks(gap tsdb.Gap) {
 	before := m.status
 	m.status = func(s tsdb.Status) tsdb.Status {
 		if before != nil {
@@ -83,7 +83,7 @@ func TestAnyNodeMayBeAwayOnceReplicasHaveFetchedWhatAPowerCutLeft(t *testing.T) 
 			b := newTestCluster(t, nodes, 3)
 			load(b, b.AddTenant("a"))
 			for _, m := range b.members {
-				m.lacks(tsdb.Interval{Mint: ms(2 * time.Minute), Maxt: ms(time.Minute), PowerCut: true, Fetched: true})
+				m.lacks(tsdb.Gap{Mint: ms(2 * time.Minute), Maxt: ms(time.Minute), PowerCut: true, Fetched: true})
 			}
 			b.members[1].Stop()
 			b.members[0].query("a", "sum(m)").warned(t)

@@ -147,7 +147,7 @@ func TestAHungMemberIsSilentAfterItsTime(t *testing.T) {
 
 func gap(mint, maxt int64) func(tsdb.Status) tsdb.Status {
 	return func(s tsdb.Status) tsdb.Status {
-		s.Gaps = append(s.Gaps, tsdb.Interval{Mint: min(mint, maxt), Maxt: max(mint, maxt)})
+		s.Gaps = append(s.Gaps, tsdb.Gap{Mint: min(mint, maxt), Maxt: max(mint, maxt)})
 		return s
 	}
 }

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -28,8 +28,8 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 		if all, own := t.Gaps(s.Store); len(all)+len(own) > 0 {
 			// The current time is not needed to filter out expired ranges of lost samples, because
 			// retention already removes them from the store's manifest.
-			kept.Gaps = ReportGaps(st, time.UnixMilli(0), func(k tsdb.Key) []tsdb.Interval { return slices.Concat(all, own[k]) })
-			open := func(g tsdb.Interval) bool { return g.Mint > 0 && !g.Fetched }
+			kept.Gaps = ReportGaps(st, time.UnixMilli(0), func(k tsdb.Key) []tsdb.Gap { return slices.Concat(all, own[k]) })
+			open := func(g tsdb.Gap) bool { return g.Mint > 0 && !g.Fetched }
 			kept.Lossy = slices.ContainsFunc(all, open)
 			for k, gaps := range own {
 				kept.Lossy = kept.Lossy || st.Tenant(k.Tenant).GetIncarnation() == k.Incarnation && slices.ContainsFunc(gaps, open)
@@ -42,12 +42,10 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 
 // ReportGaps summarizes, for a heartbeat, the time ranges in which a store's tenants may have lost
 // samples. It omits ranges for which no node can supply any more of the missing samples.
-func ReportGaps(st *state.State, now time.Time, gapsOf func(tsdb.Key) []tsdb.Interval) []*clusterpb.Gap {
+func ReportGaps(st *state.State, now time.Time, gapsOf func(tsdb.Key) []tsdb.Gap) []*clusterpb.Gap {
 	return coverage.Report(st, now.UnixMilli(), func(t *clusterpb.Tenant) (out []coverage.Gap) {
 		for _, g := range gapsOf(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}) {
-			out = append(out, coverage.GapOf(&peerpb.Interval{
-				MinTime: g.Mint, MaxTime: g.Maxt, PowerCut: g.PowerCut, Fetched: g.Fetched, Refetched: g.Refetched, NoticedMs: g.Noticed,
-			}, ring.FixedReach(0)))
+			out = append(out, coverage.GapOf(read.GapMessage(g), ring.FixedReach(0)))
 		}
 		return out
 	})

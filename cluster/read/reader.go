@@ -228,13 +228,16 @@ func answerOf(store []byte, st tsdb.Status, custody uint64) *peerpb.StoreAnswer 
 	return out
 }
 
+// GapMessage converts a gap to the message that members exchange.
+func GapMessage(g tsdb.Gap) *peerpb.Interval {
+	return &peerpb.Interval{MinTime: g.Mint, MaxTime: g.Maxt, PowerCut: g.PowerCut, Fetched: g.Fetched, Refetched: g.Refetched, NoticedMs: g.Noticed}
+}
+
 // StoreAnswer converts a tenant's status in one store to the message that members exchange.
 func StoreAnswer(store []byte, st tsdb.Status) *peerpb.StoreAnswer {
 	out := &peerpb.StoreAnswer{Store: store, Replayed: st.Replayed}
 	for _, g := range st.Gaps {
-		out.Gaps = append(out.Gaps, &peerpb.Interval{
-			MinTime: g.Mint, MaxTime: g.Maxt, PowerCut: g.PowerCut, Fetched: g.Fetched, Refetched: g.Refetched, NoticedMs: g.Noticed,
-		})
+		out.Gaps = append(out.Gaps, GapMessage(g))
 	}
 	return out
 }

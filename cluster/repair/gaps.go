@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// gapPartWidth is how much of a gap (a time range with lost samples) is compared per repair
+	// gapPartWidth is how much of a gap is compared per repair
 	// round, newest part first, so that a gap of several months does not delay the repair of
 	// recently missed writes.
 	gapPartWidth = 24 * time.Hour
@@ -63,13 +63,13 @@ func (c gapAttempt) backOff(now time.Time, every time.Duration) gapAttempt {
 func (h *Healer) fillGaps(ctx context.Context) error {
 	added := h.cfg.Data.Gaps().Added()
 	st, now, gaps := h.cfg.State(), time.Now(), h.cfg.Data.Gaps().All()
-	maps.DeleteFunc(h.gapAttempts, func(g tsdb.Interval, _ gapAttempt) bool { return !slices.Contains(gaps, g) })
-	if gaps = slices.DeleteFunc(gaps, func(g tsdb.Interval) bool { return g.Fetched }); len(gaps) == 0 {
+	maps.DeleteFunc(h.gapAttempts, func(g tsdb.Gap, _ gapAttempt) bool { return !slices.Contains(gaps, g) })
+	if gaps = slices.DeleteFunc(gaps, func(g tsdb.Gap) bool { return g.Fetched }); len(gaps) == 0 {
 		return nil
 	}
 	peers, backfills := h.peers(st), fmt.Sprint(h.assigned(st), st.Cluster().GetAcceptedLosses())
 	for _, g := range gaps {
-		attempt, filled := h.gapAttempts[g], tsdb.Interval{Maxt: g.Maxt}
+		attempt, filled := h.gapAttempts[g], tsdb.Gap{Maxt: g.Maxt}
 		if slices.ContainsFunc(peers, func(p peer) bool { return !slices.Contains(attempt.peers, p) }) || invalidatesBackfill(g) && backfills != attempt.backfills {
 			attempt = gapAttempt{}
 		}
@@ -101,12 +101,12 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 // invalidatesBackfill reports whether a loss of samples in g means that this store's backfilled
 // data no longer counts as a complete copy. A loss in a power failure does not, because a backfill
 // syncs the disk before it saves a watermark.
-func invalidatesBackfill(g tsdb.Interval) bool { return !g.PowerCut && !g.Refetched }
+func invalidatesBackfill(g tsdb.Gap) bool { return !g.PowerCut && !g.Refetched }
 
 // markRefetched lets this store's backfilled data count as a complete copy again, even though the time
 // range g stays recorded as lost. It does so only if all of g was fetched again in the epochs that the
 // store is assigned to backfill.
-func (h *Healer) markRefetched(st *state.State, g tsdb.Interval, attempt gapAttempt) error {
+func (h *Healer) markRefetched(st *state.State, g tsdb.Gap, attempt gapAttempt) error {
 	if !invalidatesBackfill(g) || attempt.refetchIncomplete || !st.Supports(state.Backfill) {
 		return nil
 	}
@@ -120,7 +120,7 @@ func (h *Healer) markRefetched(st *state.State, g tsdb.Interval, attempt gapAtte
 
 // fillNextPart fetches one part of a time range with lost samples, stops reporting as lost the
 // ranges that are proven complete, and records the result in attempt.
-func (h *Healer) fillNextPart(ctx context.Context, st *state.State, part tsdb.Interval, added uint64, attempt *gapAttempt) error {
+func (h *Healer) fillNextPart(ctx context.Context, st *state.State, part tsdb.Gap, added uint64, attempt *gapAttempt) error {
 	attempt.parts, attempt.comparedFrom = attempt.parts+1, part.Mint
 	remaining, err := h.fillPart(ctx, st, part, attempt)
 	if err == nil {
@@ -153,7 +153,7 @@ func oldestGap(st *state.State, now time.Time) int64 {
 // fillPart fetches from the other replicas the samples that were written during the lost interval.
 // It returns the ranges that each tenant may still be missing, and records in attempt whether a
 // source failed.
-func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interval, attempt *gapAttempt) (remaining map[tsdb.Key][]tsdb.Interval, err error) {
+func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Gap, attempt *gapAttempt) (remaining map[tsdb.Key][]tsdb.Gap, err error) {
 	// Losses are recorded by write time. The lost samples may have older timestamps, or timestamps
 	// ahead of the clock.
 	sampleRange := st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt})
@@ -177,14 +177,14 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	if attempt.failed = attempt.failed || targetFailed || awaitsTargets; err != nil {
 		return nil, err
 	}
-	remaining = map[tsdb.Key][]tsdb.Interval{}
+	remaining = map[tsdb.Key][]tsdb.Gap{}
 	anyClosed := false
 	for on, keys := range h.tenantsByPlacement(st, diff.NewMinutes(minutes), written) {
 		powerCutGap := coverage.Gap{Period: ring.Period{Begin: lost.Mint, End: lost.Maxt}, Level: coverage.Cut}
 		commonMissing := h.missingOf(st, on, tsdb.Key{}, powerCutGap, compared, nil) // ranges still missing for tenants that have no other recorded loss on any replica
 		for _, k := range keys {
 			own, missing := powerCutGap, commonMissing
-			if slices.ContainsFunc(h.cfg.Data.Gaps().Of(k), func(g tsdb.Interval) bool { return !g.PowerCut }) {
+			if slices.ContainsFunc(h.cfg.Data.Gaps().Of(k), func(g tsdb.Gap) bool { return !g.PowerCut }) {
 				own.Level = coverage.Damaged
 			}
 			if own != powerCutGap || len(faults[k]) > 0 || slices.ContainsFunc(compared, func(a comparedStores) bool { return a.anyGap(k) }) {
@@ -198,14 +198,14 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	}
 	for k, all := range faults {
 		if slices.ContainsFunc(all, func(f fault) bool { return f.revision != 0 && f.verdict >= coverage.Unavailable }) {
-			remaining[k], attempt.refetchIncomplete = []tsdb.Interval{lost}, true // keep the loss on record, or the store's backfilled data would wrongly count as complete again
+			remaining[k], attempt.refetchIncomplete = []tsdb.Gap{lost}, true // keep the loss on record, or the store's backfilled data would wrongly count as complete again
 		}
 	}
 	if len(remaining) > 0 && !anyClosed {
 		return nil, errTooFewReplicas
 	}
 	for _, k := range append(deletedTenants(st), deletedTenants(h.cfg.State())...) { // deleted tenants were not compared, so their loss stays on record
-		remaining[k] = []tsdb.Interval{lost}
+		remaining[k] = []tsdb.Gap{lost}
 	}
 	return remaining, nil
 }
@@ -213,7 +213,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 // refetchTargeted fetches this store's lost samples again in those of its epochs that any store,
 // including this one, is assigned to backfill. It returns, by tenant, the time ranges that remain
 // incomplete, and whether a request to another store failed.
-func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Interval, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
+func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Gap, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
 	self, times, byTenant := h.self(st), st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt}), map[tsdb.Key][]fault{}
 	if h.everySpan(st, coverage.Always, func(s *ring.Span) bool { return len(s.Targets) == 0 }) && len(h.assigned(st)) == 0 {
 		return nil, false, nil
@@ -229,7 +229,7 @@ func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb
 		})
 		failed = failed || cause != nil
 		for _, f := range faults {
-			if !slices.ContainsFunc(h.cfg.Data.Gaps().Of(f.key), func(g tsdb.Interval) bool {
+			if !slices.ContainsFunc(h.cfg.Data.Gaps().Of(f.key), func(g tsdb.Gap) bool {
 				return invalidatesBackfill(g) && g.Mint <= lost.Maxt && lost.Mint <= g.Maxt
 			}) {
 				f.revision = 0
@@ -247,11 +247,11 @@ func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb
 
 // tenantsWithGap returns the tenants for which this store may have lost samples in the given
 // interval.
-func (h *Healer) tenantsWithGap(st *state.State, in tsdb.Interval) map[string]bool {
+func (h *Healer) tenantsWithGap(st *state.State, in tsdb.Gap) map[string]bool {
 	tenants := map[string]bool{}
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		gaps := h.cfg.Data.Gaps().Of(keyOf(t))
-		tenants[t.GetId()] = slices.ContainsFunc(gaps, func(g tsdb.Interval) bool { return g.Mint <= in.Maxt && in.Mint <= g.Maxt })
+		tenants[t.GetId()] = slices.ContainsFunc(gaps, func(g tsdb.Gap) bool { return g.Mint <= in.Maxt && in.Mint <= g.Maxt })
 	})
 	return tenants
 }
@@ -304,7 +304,7 @@ func copiesOf(s ring.Store, k tsdb.Key, compared []comparedStores) (copies []cov
 // some slots, after the comparison with the other replicas. The faults argument lists the tenant's
 // ranges that refetchTargeted could not fetch completely from backfilled epochs. It is needed because
 // a backfilled copy can prove a range complete when the original replicas cannot.
-func (h *Healer) missingOf(st *state.State, on placement, k tsdb.Key, own coverage.Gap, compared []comparedStores, faults []fault) (missing []tsdb.Interval) {
+func (h *Healer) missingOf(st *state.State, on placement, k tsdb.Key, own coverage.Gap, compared []comparedStores, faults []fault) (missing []tsdb.Gap) {
 	self := h.self(st)
 	known := map[ring.Store][]coverage.Copy{self: {{Node: self, Gaps: []coverage.Gap{own}}}}
 	view := coverage.View{State: st, Copies: func(s ring.Store) []coverage.Copy {
@@ -313,7 +313,7 @@ func (h *Healer) missingOf(st *state.State, on placement, k tsdb.Key, own covera
 		}
 		return known[s]
 	}}
-	var damaged []tsdb.Interval
+	var damaged []tsdb.Gap
 	for s := range on.table.Spans() {
 		targeted := targetedVerdict(s, faults)
 		if !s.Written.Touches(withClockSlack(own.Period)) || !slices.Contains(s.Sources(), self) || targeted == coverage.Complete {
@@ -323,9 +323,9 @@ func (h *Healer) missingOf(st *state.State, on placement, k tsdb.Key, own covera
 			switch {
 			case !withClockSlack(g.Period).Touches(s.Written):
 			case g.Level == coverage.Fetched || targeted == coverage.PowerCut:
-				missing = tsdb.AddGap(missing, tsdb.Interval{Mint: g.Begin, Maxt: g.End, Fetched: true})
+				missing = tsdb.AddGap(missing, tsdb.Gap{Mint: g.Begin, Maxt: g.End, Fetched: true})
 			default:
-				damaged = tsdb.AddGap(damaged, tsdb.Interval{Mint: g.Begin, Maxt: g.End})
+				damaged = tsdb.AddGap(damaged, tsdb.Gap{Mint: g.Begin, Maxt: g.End})
 			}
 		}
 	}

@@ -90,7 +90,7 @@ type Healer struct {
 	uncompared uncompared
 	// gapAttempts tracks the time ranges with lost samples that have been compared with other
 	// replicas but are not proven complete yet.
-	gapAttempts map[tsdb.Interval]gapAttempt
+	gapAttempts map[tsdb.Gap]gapAttempt
 	refusals    refusals
 	persisted   *savedState // nil until Config.File has been read
 }
@@ -104,7 +104,7 @@ func New(cfg Config) *Healer {
 	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
 	cfg.Every = cmp.Or(cfg.Every, min(cfg.Settle, 5*time.Second))
 	cfg.Window = max((cfg.Window + time.Minute - 1).Truncate(time.Minute), time.Minute) // round the window up to whole minutes
-	h := &Healer{fetcher: fetcher{cfg: cfg}, filledLists: map[string]uint64{}, gapAttempts: map[tsdb.Interval]gapAttempt{}, rechecks: map[ring.Store]recheck{}}
+	h := &Healer{fetcher: fetcher{cfg: cfg}, filledLists: map[string]uint64{}, gapAttempts: map[tsdb.Gap]gapAttempt{}, rechecks: map[ring.Store]recheck{}}
 	h.pollAgain = h.recordRefusal
 	h.refusals.byWindow = map[int64]refusal{}
 	h.metrics = newMetrics(cfg.Reg, &h.progress)

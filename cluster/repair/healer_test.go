@@ -133,7 +133,7 @@ func TestAGapEndsWhenEnoughOthersAreWhole(t *testing.T) {
 func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
-		b.gaps = []tsdb.Interval{{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true}}
+		b.gaps = []tsdb.Gap{{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true}}
 		nodes := b.nodes
 		b.nodes = nil
 		for _, p := range nodes {

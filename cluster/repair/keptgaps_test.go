@@ -22,7 +22,7 @@ import (
 
 // keep makes a node hold a copy of another node's store, as older releases did when a node was
 // removed.
-func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.Interval, blocks []blockdir.Block) {
+func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.Gap, blocks []blockdir.Block) {
 	b.t.Helper()
 	were := b.State().Store(of).GetCustodians()
 	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.SetCustodians{Store: uint32(of), Were: were, Custodians: append(slices.Clone(were), uint32(by.Store))})
@@ -34,7 +34,7 @@ func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.In
 }
 
 // replaceN3 removes n3 as an older release did: n4 joins, and one node keeps a copy of n3's store.
-func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Interval) {
+func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Gap) {
 	b.t.Helper()
 	b.join("n4")
 	n3 := b.nodes[2]
@@ -93,7 +93,7 @@ func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 				n1, n3 := b.nodes[0], b.nodes[2]
 				b.replaceN3(3)
 				if cause == "spare" {
-					b.keep(n1, n3.Store, nil, []tsdb.Interval{{Maxt: time.Now().Add(-time.Hour).UnixMilli()}}, nil)
+					b.keep(n1, n3.Store, nil, []tsdb.Gap{{Maxt: time.Now().Add(-time.Hour).UnixMilli()}}, nil)
 				} else { // n1 detects the damage only when it reads the block
 					b.keep(n1, n3.Store, nil, nil, b.blocks(n3))
 					require.NoError(t, os.Truncate(filepath.Join(n1.kept.Blocks(n3.ID, b.key)[0].Dir, "index"), 0))
@@ -147,7 +147,7 @@ func TestAnUnfinishedRebuildIsNotGivenUpIfItIsTheLastCopy(t *testing.T) {
 		require.NoError(t, err)
 		lost := b.loseDisk(1, time.Now())
 		n2 := b.nodes[1]
-		b.keep(n2, ring.Store(lost.GetNumber()), []tsdb.Interval{{Maxt: inClosedWindow().Add(-time.Hour).UnixMilli()}}, nil, blocks)
+		b.keep(n2, ring.Store(lost.GetNumber()), []tsdb.Gap{{Maxt: inClosedWindow().Add(-time.Hour).UnixMilli()}}, nil, blocks)
 		b.loseDisk(0, time.Now())
 		b.loseDisk(2, time.Now())
 		b.assign()
@@ -194,7 +194,7 @@ func TestWhatANodeLackedWhenItLeftIsFetchedOrCounts(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
 		b.writeMinute(from, "n3")
-		b.replaceN3(3, tsdb.Interval{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true})
+		b.replaceN3(3, tsdb.Gap{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true})
 		require.Zero(t, b.tolerance())
 		b.backfill()
 		require.False(t, b.keeps(b.nodes[2]))

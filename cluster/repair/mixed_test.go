@@ -78,7 +78,7 @@ func TestTheLossOfAnOnlyCopyIsNoPowerCut(t *testing.T) {
 						b.Apply(&clusterpb.PutRing{Name: "few", Tenants: []string{"dev"}, ReplicationFactor: copies, Slots: 16})
 						b.key = b.AddTenant("dev")
 						if b.nodes = nil; afterPowerCut {
-							b.gaps = []tsdb.Interval{{Mint: from.Add(-time.Hour).UnixMilli(), Maxt: time.Now().UnixMilli(), PowerCut: true}}
+							b.gaps = []tsdb.Gap{{Mint: from.Add(-time.Hour).UnixMilli(), Maxt: time.Now().UnixMilli(), PowerCut: true}}
 						}
 						for _, name := range []string{"n1", "n2", "n3"} {
 							b.start(name)
@@ -95,7 +95,7 @@ func TestTheLossOfAnOnlyCopyIsNoPowerCut(t *testing.T) {
 							}
 						}
 						gaps := n2.DB.Status(b.key).Gaps
-						require.True(t, slices.ContainsFunc(gaps, func(g tsdb.Interval) bool {
+						require.True(t, slices.ContainsFunc(gaps, func(g tsdb.Gap) bool {
 							return !g.PowerCut && !g.Fetched && g.Mint <= from.UnixMilli() && from.UnixMilli() <= g.Maxt
 						}), "%+v", gaps)
 					})
@@ -112,7 +112,7 @@ func TestAReplacedBlockKeepsTheWarningOfAPowerCut(t *testing.T) {
 		b, now := newTestCluster(t, 3), time.Now().Add(-10*time.Minute).Truncate(time.Minute)
 		b.nodes = nil
 		b.start("n1")
-		b.gaps = []tsdb.Interval{{Mint: now.UnixMilli(), Maxt: now.Add(time.Minute).UnixMilli(), PowerCut: true}}
+		b.gaps = []tsdb.Gap{{Mint: now.UnixMilli(), Maxt: now.Add(time.Minute).UnixMilli(), PowerCut: true}}
 		b.start("n2")
 		b.start("n3")
 		for i := range series {

@@ -15,7 +15,7 @@ import (
 // tenant may have lost samples.
 type openGaps struct {
 	mu         sync.Mutex
-	storeGaps  []tsdb.Interval // the store's lost time ranges from which the cached list was computed
+	storeGaps  []tsdb.Gap // the store's lost time ranges from which the cached list was computed
 	list       []*clusterpb.Gap
 	validUntil time.Time
 }

@@ -15,7 +15,7 @@ import (
 // losePower restarts all nodes after a simulated power failure, each with only some of the samples.
 func (b *testCluster) losePower(from time.Time) {
 	b.t.Helper()
-	b.gaps = []tsdb.Interval{{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true}}
+	b.gaps = []tsdb.Gap{{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true}}
 	nodes := b.nodes
 	b.nodes = nil
 	for _, p := range nodes {
@@ -121,7 +121,7 @@ func TestAnEarlierPowerCutOfAllKeepsNoLaterGapOpen(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b, now := newTestCluster(t, 3), time.Now().Add(-10*time.Minute).Truncate(time.Minute)
-		shared := b.losePowerBefore(now, tsdb.Interval{Mint: now.UnixMilli(), Maxt: now.Add(time.Minute).UnixMilli(), PowerCut: true})
+		shared := b.losePowerBefore(now, tsdb.Gap{Mint: now.UnixMilli(), Maxt: now.Add(time.Minute).UnixMilli(), PowerCut: true})
 		for i := range series {
 			b.write(i, now, 60, "n2")
 		}
@@ -131,7 +131,7 @@ func TestAnEarlierPowerCutOfAllKeepsNoLaterGapOpen(t *testing.T) {
 			clear(n2.healer.gapAttempts)
 		}
 		b.requireCopies(series, 60)
-		require.Equal(t, []tsdb.Interval{shared}, n2.DB.Status(b.key).Gaps)
+		require.Equal(t, []tsdb.Gap{shared}, n2.DB.Status(b.key).Gaps)
 	})
 }
 
@@ -154,13 +154,13 @@ func TestAnEarlierPowerCutOfAllHoldsUpNoMissedSamples(t *testing.T) {
 // losePowerBefore restarts all nodes as if they had lost power an hour before now, and had then
 // fetched the surviving samples from each other. The node n2 also reports the given time ranges as
 // lost.
-func (b *testCluster) losePowerBefore(now time.Time, n2 ...tsdb.Interval) (shared tsdb.Interval) {
+func (b *testCluster) losePowerBefore(now time.Time, n2 ...tsdb.Gap) (shared tsdb.Gap) {
 	before := now.Add(-time.Hour)
-	shared = tsdb.Interval{Mint: before.UnixMilli(), Maxt: before.Add(time.Minute).UnixMilli(), PowerCut: true, Fetched: true}
+	shared = tsdb.Gap{Mint: before.UnixMilli(), Maxt: before.Add(time.Minute).UnixMilli(), PowerCut: true, Fetched: true}
 	nodes := b.nodes
 	b.nodes = nil
 	for _, p := range nodes {
-		b.gaps = []tsdb.Interval{shared}
+		b.gaps = []tsdb.Gap{shared}
 		if p.Name == "n2" {
 			b.gaps = append(b.gaps, n2...)
 		}

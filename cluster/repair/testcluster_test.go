@@ -49,7 +49,7 @@ type testCluster struct {
 	// announced holds the control state revision that a lagging node confirms in its
 	// heartbeat. Nodes that are not listed confirm the latest revision.
 	announced map[string]uint64
-	gaps      []tsdb.Interval // time ranges that nodes started afterwards report as lost for the tenant
+	gaps      []tsdb.Gap // time ranges that nodes started afterwards report as lost for the tenant
 	// unshippedExpiry is when the oldest sample that is not uploaded yet passes its retention, as all
 	// nodes report it in their heartbeats (Report.UnshippedExpiryMs).
 	unshippedExpiry int64
@@ -88,7 +88,7 @@ func newTestClusterOf(t testing.TB, n int, slots uint32) *testCluster {
 // start runs a member with an empty store.
 func (b *testCluster) start(name string) {
 	t, dir := b.t, b.t.TempDir()
-	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "gaps.json"), map[string][]tsdb.Interval{b.key.String(): b.gaps}))
+	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "gaps.json"), map[string][]tsdb.Gap{b.key.String(): b.gaps}))
 	b.nodes = append(b.nodes, b.open(name, dir))
 }
 

@@ -47,12 +47,12 @@ type assignment struct {
 // targetGaps holds the periods that could not be fetched completely for one tenant.
 type targetGaps struct {
 	// Missing lists the periods that must be fetched again.
-	Missing []tsdb.Interval `json:"missing,omitempty"`
+	Missing []tsdb.Gap `json:"missing,omitempty"`
 	// Salvaged and PowerCut list the periods that are incomplete although all surviving samples
 	// were fetched: Salvaged after a data loss that an operator accepted, PowerCut after a power
 	// failure.
-	Salvaged []tsdb.Interval `json:"salvaged,omitempty"`
-	PowerCut []tsdb.Interval `json:"power_cut,omitempty"`
+	Salvaged []tsdb.Gap `json:"salvaged,omitempty"`
+	PowerCut []tsdb.Gap `json:"power_cut,omitempty"`
 }
 
 // finished is the watermark of a backfill assignment that has fetched its entire time range.
@@ -110,7 +110,7 @@ func (all assignments) of(revision uint64) assignment {
 
 // missing returns the periods of a window that still have to be fetched for a tenant.
 func (a assignment) missing(k tsdb.Key, window ring.Period) (periods []ring.Period) {
-	for _, g := range append([]tsdb.Interval{{Mint: finished, Maxt: a.From - 1}}, a.Gaps[k.String()].Missing...) {
+	for _, g := range append([]tsdb.Gap{{Mint: finished, Maxt: a.From - 1}}, a.Gaps[k.String()].Missing...) {
 		if p, ok := coverage.Intersect(window, ring.Period{Begin: g.Mint, End: g.Maxt}); ok {
 			periods = append(periods, p)
 		}
@@ -121,7 +121,7 @@ func (a assignment) missing(k tsdb.Key, window ring.Period) (periods []ring.Peri
 // incomplete reports whether any part of period p still has to be fetched for any tenant.
 func (a assignment) incomplete(p ring.Period) bool {
 	for _, gaps := range a.Gaps {
-		if slices.ContainsFunc(gaps.Missing, func(g tsdb.Interval) bool { return p.Touches(ring.Period{Begin: g.Mint, End: g.Maxt}) }) {
+		if slices.ContainsFunc(gaps.Missing, func(g tsdb.Gap) bool { return p.Touches(ring.Period{Begin: g.Mint, End: g.Maxt}) }) {
 			return true
 		}
 	}
@@ -133,7 +133,7 @@ func (all assignments) advance(revision uint64, window ring.Period) {
 	a := all.of(revision)
 	a.From, a.Advanced = min(a.From, window.Begin), time.Now().UnixMilli()
 	for k, gaps := range a.Gaps {
-		gaps.Missing = tsdb.SubtractGap(gaps.Missing, tsdb.Interval{Mint: window.Begin, Maxt: window.End})
+		gaps.Missing = tsdb.SubtractGap(gaps.Missing, tsdb.Gap{Mint: window.Begin, Maxt: window.End})
 		if a.Gaps[k] = gaps; len(gaps.Missing)+len(gaps.Salvaged)+len(gaps.PowerCut) == 0 {
 			delete(a.Gaps, k)
 		}
@@ -148,7 +148,7 @@ func (all assignments) addFault(f fault) {
 		a.Gaps = map[string]targetGaps{}
 	}
 	gaps := a.Gaps[f.key.String()]
-	var list *[]tsdb.Interval
+	var list *[]tsdb.Gap
 	switch f.verdict {
 	case coverage.PowerCut:
 		list = &gaps.PowerCut
@@ -157,13 +157,13 @@ func (all assignments) addFault(f fault) {
 	default:
 		list = &gaps.Missing
 	}
-	*list = tsdb.AddGap(*list, tsdb.Interval{Mint: f.period.Begin, Maxt: f.period.End})
+	*list = tsdb.AddGap(*list, tsdb.Gap{Mint: f.period.Begin, Maxt: f.period.End})
 	a.Gaps[f.key.String()], all[f.revision] = gaps, a
 }
 
 // each calls f for each incomplete time range, with the coverage.Level that describes why it is
 // incomplete.
-func (g targetGaps) each(f func(tsdb.Interval, coverage.Level)) {
+func (g targetGaps) each(f func(tsdb.Gap, coverage.Level)) {
 	for _, one := range g.Missing {
 		f(one, coverage.Damaged)
 	}
@@ -183,7 +183,7 @@ func (w *Watermarks) Answer(k tsdb.Key) (out []*peerpb.TenantWatermark) {
 		if a.From > finished {
 			one.Gaps = []*peerpb.Interval{{MinTime: finished, MaxTime: a.From - 1}}
 		}
-		a.Gaps[k.String()].each(func(g tsdb.Interval, level coverage.Level) {
+		a.Gaps[k.String()].each(func(g tsdb.Gap, level coverage.Level) {
 			one.Gaps = append(one.Gaps, &peerpb.Interval{MinTime: g.Mint, MaxTime: g.Maxt, Salvaged: level == coverage.Salvaged, Fetched: level == coverage.Fetched})
 		})
 		out = append(out, one)
@@ -206,7 +206,7 @@ func (all assignments) report(st *state.State, now int64) (out []*clusterpb.Wate
 		}
 		if len(a.Gaps) > 0 {
 			one.Gaps = coverage.ReportPart(st, now, parts, func(t *clusterpb.Tenant) (gaps []coverage.Gap) {
-				a.Gaps[keyOf(t).String()].each(func(g tsdb.Interval, level coverage.Level) {
+				a.Gaps[keyOf(t).String()].each(func(g tsdb.Gap, level coverage.Level) {
 					gaps = append(gaps, coverage.Gap{Period: ring.Period{Begin: g.Mint, End: g.Maxt}, Level: level})
 				})
 				return gaps

@@ -198,7 +198,7 @@ func TestAnUnfinishedTransferIsNotRead(t *testing.T) {
 // store's block list (seal.json).
 func TestAnUnfinishedRebuildIsReadWithItsGaps(t *testing.T) {
 	dir, blocks := t.TempDir(), writeBlocks(t)
-	missing := []tsdb.Interval{{Maxt: start.Add(time.Hour).UnixMilli()}}
+	missing := []tsdb.Gap{{Maxt: start.Add(time.Hour).UnixMilli()}}
 	writeStore(t, dir, nil, blocks[0])
 	writeStore(t, dir, &Seal{Custody: 5, Fetching: missing}, blocks[2])
 	a := openAt(t, dir, 0)

@@ -73,14 +73,14 @@ func (s *Stores) Status(id StoreID, key tsdb.Key) tsdb.Status {
 
 // Gaps returns the time ranges in which a completely transferred store is missing samples: the
 // ranges that apply to all tenants, and each tenant's own ranges.
-func (s *Stores) Gaps(id StoreID) (all []tsdb.Interval, own map[tsdb.Key][]tsdb.Interval) {
+func (s *Stores) Gaps(id StoreID) (all []tsdb.Gap, own map[tsdb.Key][]tsdb.Gap) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	of := s.stores[id]
 	if of == nil || of.seal == nil {
 		return nil, nil
 	}
-	own = map[tsdb.Key][]tsdb.Interval{}
+	own = map[tsdb.Key][]tsdb.Gap{}
 	for _, t := range of.seal.Tenants {
 		if gaps := of.gapsOf(t); len(gaps) > 0 {
 			own[t.key()] = gaps
@@ -91,11 +91,11 @@ func (s *Stores) Gaps(id StoreID) (all []tsdb.Interval, own map[tsdb.Key][]tsdb.
 
 // gapsOf returns the time ranges in which a tenant is missing samples: the ranges recorded in
 // seal.json, plus the ranges of its unreadable blocks.
-func (s *store) gapsOf(t SealedTenant) []tsdb.Interval {
+func (s *store) gapsOf(t SealedTenant) []tsdb.Gap {
 	gaps := slices.Clone(t.Gaps)
 	for _, b := range t.Blocks {
 		if !s.has(t.key(), b.ULID) {
-			gaps = tsdb.AddGap(gaps, tsdb.Interval{Mint: b.Mint, Maxt: b.Maxt})
+			gaps = tsdb.AddGap(gaps, tsdb.Gap{Mint: b.Mint, Maxt: b.Maxt})
 		}
 	}
 	return gaps

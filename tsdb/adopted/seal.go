@@ -28,7 +28,7 @@ type Seal struct {
 	Tenants []SealedTenant `json:"tenants"`
 	// Fetching holds the time ranges that an unfinished rebuild of the store has not fetched from
 	// other replicas. All tenants are missing samples in these ranges.
-	Fetching []tsdb.Interval `json:"fetching,omitempty"`
+	Fetching []tsdb.Gap `json:"fetching,omitempty"`
 }
 
 // SealedTenant lists the store's blocks and its time ranges with missing samples for one
@@ -38,7 +38,7 @@ type SealedTenant struct {
 	Incarnation uint64        `json:"incarnation"`
 	Blocks      []SealedBlock `json:"blocks"`
 	// Gaps are the time ranges in which the store may have lost acknowledged samples.
-	Gaps []tsdb.Interval `json:"gaps,omitempty"`
+	Gaps []tsdb.Gap `json:"gaps,omitempty"`
 }
 
 // SealedBlock identifies a block and its time range in Unix milliseconds. Maxt is exclusive.
@@ -51,7 +51,7 @@ type SealedBlock struct {
 // LacksBefore returns the time, in Unix milliseconds, before which at least one tenant's samples
 // are missing. It returns 0 if no tenant is missing its oldest samples.
 func (s *Seal) LacksBefore() (ms int64) {
-	add := func(gaps []tsdb.Interval) {
+	add := func(gaps []tsdb.Gap) {
 		for _, g := range gaps {
 			if g.Mint <= 0 {
 				ms = max(ms, g.Maxt)
@@ -80,12 +80,12 @@ func (s *Seal) names(key tsdb.Key, id ulid.ULID) bool {
 	return slices.ContainsFunc(s.of(key).Blocks, func(b SealedBlock) bool { return b.ULID == id })
 }
 
-// without returns a copy of the seal without the expired blocks and the expired gaps (time
-// ranges with missing samples). It omits tenants that are left with no blocks and no gaps.
+// without returns a copy of the seal without the expired blocks and the expired gaps.
+// It omits tenants that are left with no blocks and no gaps.
 func (s *Seal) without(expired func(tsdb.Key, SealedBlock) bool) (left *Seal, changed bool) {
 	left = &Seal{Custody: s.Custody, Fetching: s.Fetching}
 	for _, t := range s.Tenants {
-		gaps := slices.DeleteFunc(slices.Clone(t.Gaps), func(g tsdb.Interval) bool {
+		gaps := slices.DeleteFunc(slices.Clone(t.Gaps), func(g tsdb.Gap) bool {
 			return expired(t.key(), SealedBlock{Mint: g.Mint, Maxt: g.Maxt + gapReachMs})
 		})
 		changed = changed || len(gaps) < len(t.Gaps)

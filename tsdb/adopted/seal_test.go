@@ -10,9 +10,9 @@ import (
 // samples are missing.
 func TestASpareCopySaysWhatItLacks(t *testing.T) {
 	seal := &Seal{Tenants: []SealedTenant{
-		{Tenant: "a", Gaps: []tsdb.Interval{{Mint: 0, Maxt: 5_000}, {Mint: 7_000, Maxt: 8_000}}},
-		{Tenant: "b", Gaps: []tsdb.Interval{{Mint: 0, Maxt: 6_000}}},
-		{Tenant: "c", Gaps: []tsdb.Interval{{Mint: 1_000, Maxt: 9_000}}},
+		{Tenant: "a", Gaps: []tsdb.Gap{{Mint: 0, Maxt: 5_000}, {Mint: 7_000, Maxt: 8_000}}},
+		{Tenant: "b", Gaps: []tsdb.Gap{{Mint: 0, Maxt: 6_000}}},
+		{Tenant: "c", Gaps: []tsdb.Gap{{Mint: 1_000, Maxt: 9_000}}},
 	}}
 	if ms := seal.LacksBefore(); ms != 6_000 {
 		t.Errorf("it lacks what is before %d, want 6000", ms)

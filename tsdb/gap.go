@@ -9,11 +9,12 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// An Interval is an inclusive time range in Unix milliseconds.
-type Interval struct {
+// A Gap is a time range in which a store may be missing samples that it has acknowledged, with the state of its
+// repair. The times are inclusive, in Unix milliseconds.
+type Gap struct {
 	Mint int64 `json:"mint"`
 	Maxt int64 `json:"maxt"`
-	// PowerCut marks a gap (a time range with missing samples) caused by losing the unsynced tail
+	// PowerCut marks a gap caused by losing the unsynced tail
 	// of the WAL in a machine crash. Every replica may have lost the same samples, so a read that
 	// reaches all replicas succeeds with a warning. Do not set it for damaged blocks, a rolled-back
 	// data directory or any other loss: for such gaps, reads are refused while too few other
@@ -33,34 +34,34 @@ type Interval struct {
 	Noticed int64 `json:"noticed,omitempty"`
 }
 
-// sameKind reports whether two gaps (time ranges with missing samples) have the same flags and may
+// sameKind reports whether two gaps have the same flags and may
 // therefore be merged.
-func (g Interval) sameKind(o Interval) bool {
+func (g Gap) sameKind(o Gap) bool {
 	return g.PowerCut == o.PowerCut && g.Fetched == o.Fetched && g.Refetched == o.Refetched
 }
 
 // part returns the intersection of g with another interval, keeping the flags of g. It
 // returns false if they do not overlap.
-func (g Interval) part(o Interval) (part Interval, ok bool) {
+func (g Gap) part(o Gap) (part Gap, ok bool) {
 	g.Mint, g.Maxt = max(g.Mint, o.Mint), min(g.Maxt, o.Maxt)
 	return g, g.Mint <= g.Maxt
 }
 
 // fetched returns an interval with the same time range and with PowerCut and Fetched
 // set.
-func (g Interval) fetched() Interval {
-	return Interval{Mint: g.Mint, Maxt: g.Maxt, PowerCut: true, Fetched: true}
+func (g Gap) fetched() Gap {
+	return Gap{Mint: g.Mint, Maxt: g.Maxt, PowerCut: true, Fetched: true}
 }
 
-// maxGaps is the maximum number of gaps (time ranges with missing samples) with the same flags per
+// maxGaps is the maximum number of gaps with the same flags per
 // tenant. Further gaps are merged.
 const maxGaps = 32
 
-// AddGap adds a gap (a time range with missing samples) to a sorted list in which gaps with the
+// AddGap adds a gap to a sorted list in which gaps with the
 // same flags are disjoint. If there are too many gaps, it merges the closest pair: a gap may be
 // reported too wide, but never too narrow.
-func AddGap(gaps []Interval, gap Interval) []Interval {
-	var all, others []Interval
+func AddGap(gaps []Gap, gap Gap) []Gap {
+	var all, others []Gap
 	for _, g := range append(slices.Clone(gaps), gap) {
 		if g.sameKind(gap) {
 			all = append(all, g)
@@ -73,11 +74,11 @@ func AddGap(gaps []Interval, gap Interval) []Interval {
 	return merged
 }
 
-func byMinTime(a, b Interval) int { return cmp.Compare(a.Mint, b.Mint) }
+func byMinTime(a, b Gap) int { return cmp.Compare(a.Mint, b.Mint) }
 
 // mergeGaps merges overlapping and adjacent intervals, which must have the same flags. It then
 // merges the closest pairs until at most maxGaps remain.
-func mergeGaps(all []Interval) []Interval {
+func mergeGaps(all []Gap) []Gap {
 	slices.SortFunc(all, byMinTime)
 	merged := all[:1]
 	for _, g := range all[1:] {
@@ -101,10 +102,10 @@ func mergeGaps(all []Interval) []Interval {
 	return merged
 }
 
-// SubtractGap removes one interval from a list of gaps (time ranges with missing samples) and
+// SubtractGap removes one interval from a list of gaps and
 // returns the remaining parts.
-func SubtractGap(gaps []Interval, cut Interval) []Interval {
-	var left []Interval
+func SubtractGap(gaps []Gap, cut Gap) []Gap {
+	var left []Gap
 	for _, g := range gaps {
 		if g.Maxt < cut.Mint || g.Mint > cut.Maxt {
 			left = append(left, g)
@@ -112,7 +113,7 @@ func SubtractGap(gaps []Interval, cut Interval) []Interval {
 		}
 		before, after := g, g
 		before.Maxt, after.Mint = cut.Mint-1, cut.Maxt+1
-		for _, rest := range []Interval{before, after} {
+		for _, rest := range []Gap{before, after} {
 			if rest.Mint <= rest.Maxt {
 				left = append(left, rest)
 			}
@@ -132,10 +133,10 @@ type Gaps struct {
 func (d *DB) Gaps() Gaps { return Gaps{&d.cfg, d.state} }
 
 // All returns the time ranges in which any tenant may be missing samples, without duplicates.
-func (g Gaps) All() []Interval { return g.state.allGaps() }
+func (g Gaps) All() []Gap { return g.state.allGaps() }
 
 // Of returns the time ranges in which one tenant may be missing samples.
-func (g Gaps) Of(k Key) []Interval { return g.state.gapsOf(k) }
+func (g Gaps) Of(k Key) []Gap { return g.state.gapsOf(k) }
 
 // Declare records that all tenants may be missing samples from the first given time to the second,
 // or to now if that is later. The record is durable when Declare returns. It may be called before
@@ -144,7 +145,7 @@ func (g Gaps) Declare(since, until time.Time) error {
 	if err := durable.MakeDir(g.cfg.Dir); err != nil {
 		return err
 	}
-	return g.state.declareGap(allTenants, Interval{Mint: max(since.UnixMilli(), 0), Maxt: max(until.UnixMilli(), g.cfg.Now().UnixMilli())})
+	return g.state.declareGap(allTenants, Gap{Mint: max(since.UnixMilli(), 0), Maxt: max(until.UnixMilli(), g.cfg.Now().UnixMilli())})
 }
 
 // Added returns a counter that increases whenever a time range with missing samples is recorded.
@@ -155,24 +156,24 @@ func (g Gaps) Added() uint64 { return g.state.gapsAdded() }
 // that the repair may not have covered it.
 var ErrGapAdded = errors.New("the store lost more samples during the repair")
 
-// Fill clears the gaps (time ranges with missing samples) within an interval whose samples were
+// Fill clears the gaps within an interval whose samples were
 // fetched from other replicas. The map holds the ranges that each tenant may still be missing: if a
 // range is marked Fetched, no node has its samples; otherwise another replica may have more. Damaged
 // blocks in the interval are still reported to operators. The last argument is the result of Added
 // before the samples were fetched.
-func (g Gaps) Fill(filled Interval, left map[Key][]Interval, added uint64) error {
+func (g Gaps) Fill(filled Gap, left map[Key][]Gap, added uint64) error {
 	return g.state.fillGap(filled, left, added)
 }
 
 // MarkRefetched sets the Refetched flag on a time range returned by All, for every tenant that is
 // missing samples in it. The added argument is the result of Added before the samples were fetched.
-func (g Gaps) MarkRefetched(gap Interval, added uint64) error {
+func (g Gaps) MarkRefetched(gap Gap, added uint64) error {
 	return g.state.markRefetched(gap, added)
 }
 
 // unfilled returns the time ranges that are still missing samples after a repair: the parts of the
 // gaps outside the repaired interval, and the parts that the repair left incomplete.
-func unfilled(gaps []Interval, filled Interval, left []Interval) []Interval {
+func unfilled(gaps []Gap, filled Gap, left []Gap) []Gap {
 	out := SubtractGap(gaps, filled)
 	for _, g := range gaps {
 		for _, l := range left {

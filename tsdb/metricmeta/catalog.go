@@ -1,6 +1,6 @@
-// Package catalog stores the metadata (type, help and unit) of a tenant's metric families. A
+// Package metricmeta stores the metadata (type, help and unit) of a tenant's metric families. A
 // description is one distinct set of metadata for a family.
-package catalog
+package metricmeta
 
 import (
 	"cmp"
