@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
@@ -44,7 +45,7 @@ func TestAReportIsSmallAndCoversEveryGap(t *testing.T) {
 			return nil
 		}
 		report, named := Report(c.State(), now, gapsOf), 0
-		require.LessOrEqual(t, (&clusterpb.Report{Gaps: report}).SizeVT(), 2048, name)
+		require.LessOrEqual(t, proto.Size(&clusterpb.Report{Gaps: report}), 2048, name)
 		for _, g := range report {
 			named += len(g.GetTenants())
 		}

@@ -68,13 +68,13 @@ func (p *heartbeatSim) second(silent ...string) {
 		p.heard[name] = p.now
 		v := p.views[name]
 		members, list, changes := p.news.Tell(name, v.Known("node-0000", p.now), p.now, p.fresh, p.list)
-		raw, err := (&clusterpb.HeartbeatResponse{Members: members, List: list, Changes: changes}).MarshalVT()
+		raw, err := proto.Marshal(&clusterpb.HeartbeatResponse{Members: members, List: list, Changes: changes})
 		if err != nil {
 			p.t.Fatal(err)
 		}
 		p.sent += len(raw)
 		answer := &clusterpb.HeartbeatResponse{}
-		if err := answer.UnmarshalVT(raw); err != nil {
+		if err := proto.Unmarshal(raw, answer); err != nil {
 			p.t.Fatal(err)
 		}
 		v.Take(answer, p.now)
@@ -183,7 +183,7 @@ func (p *heartbeatSim) answers(list func() []*clusterpb.Health) {
 			known = 0
 		}
 		members, number, changes := p.news.Tell(h.GetReport().GetNode(), known, p.now, p.fresh, list)
-		raw, err := (&clusterpb.HeartbeatResponse{Members: members, List: number, Changes: changes}).MarshalVT()
+		raw, err := proto.Marshal(&clusterpb.HeartbeatResponse{Members: members, List: number, Changes: changes})
 		if err != nil {
 			p.t.Fatal(err)
 		}

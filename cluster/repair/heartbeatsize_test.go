@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
@@ -46,8 +47,8 @@ func TestGapsAndWatermarksOfManyTenantsFitIntoAHeartbeat(t *testing.T) {
 				}
 				return nil
 			})}
-			t.Logf("%d tenants with gaps, %d assignments: %d bytes", affected, count, report.SizeVT())
-			require.LessOrEqual(t, report.SizeVT(), 2048)
+			t.Logf("%d tenants with gaps, %d assignments: %d bytes", affected, count, proto.Size(report))
+			require.LessOrEqual(t, proto.Size(report), 2048)
 			require.Len(t, report.GetWatermarks(), int(count))
 			for _, w := range report.GetWatermarks() {
 				for tenant, p := range periods {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
@@ -87,7 +88,7 @@ func TestTenThousandGroups(t *testing.T) {
 		require.Len(t, b.query(2, "-t", "many", `up{__replica__!=""}`), 1)
 		reports := 0
 		for _, h := range b.nodes[0].node.Cluster.Health() {
-			reports += h.SizeVT()
+			reports += proto.Size(h)
 		}
 		require.Less(t, reports, 64_000)
 		t.Logf("the reports of all nodes have %d bytes", reports)

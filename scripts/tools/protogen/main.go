@@ -38,7 +38,14 @@ type plugin struct {
 var plugins = []plugin{
 	{"protoc-gen-go", "paths=source_relative", nil},
 	{"protoc-gen-go-grpc", "paths=source_relative", nil},
-	{"protoc-gen-go-vtproto", "paths=source_relative,features=marshal+unmarshal+size", nil},
+	// The other protocols use gRPC's standard codec. The codecs of state and command define the Raft log and the state's hash.
+	{
+		"protoc-gen-go-vtproto", "paths=source_relative,features=marshal+unmarshal+size",
+		[]string{
+			"clusterpb/command_vtproto.pb.go", "clusterpb/state_vtproto.pb.go", "infopb/info_vtproto.pb.go", "statuspb/status_vtproto.pb.go",
+			"storepb/exemplars_vtproto.pb.go", "storepb/metadata_vtproto.pb.go", "storepb/store_vtproto.pb.go",
+		},
+	},
 	// Only the messages of the write path get decoders that reference the input buffer instead of copying
 	// it (unmarshal_unsafe).
 	{
