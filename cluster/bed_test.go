@@ -236,7 +236,8 @@ func (n *bedNode) join(token string, via *bedNode) {
 	if err := n.node.Join(n.ctx(), entry.JoinRequest{Token: token, Address: via.address}); err != nil {
 		n.bed.t.Fatalf("join of %s: %v", n.name, err)
 	}
-	if st := n.node.State(); !n.node.Formation.IsActive() {
+	st := n.node.State()
+	if !n.node.Formation.IsActive() {
 		n.bed.t.Fatalf("%s has joined and is not active: %v", n.name, st.Member(n.name))
 	}
 }

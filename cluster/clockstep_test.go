@@ -84,7 +84,8 @@ func TestADelayThatBeginsWhileTheClockIsBehindIsNotShorter(t *testing.T) {
 		}})
 		require.NoError(t, err)
 		step(0)
-		if st := n.node.State(); answer.GetRefusal() == nil { // refusing the change is also acceptable
+		st := n.node.State()
+		if answer.GetRefusal() == nil { // refusing the change is also acceptable
 			until := st.RetentionDelayedUntil(st.Tenant("a"))
 			require.NotZero(t, until)
 			require.True(t, time.UnixMilli(until).After(time.Now()), "the delay of one day ended on %v", time.UnixMilli(until))

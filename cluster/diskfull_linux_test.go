@@ -183,7 +183,8 @@ func TestAFullDiskOfOneNodeDoesNotStopTheCluster(t *testing.T) {
 		}
 		b.voters(3)
 		b.agree()
-		if e := b.leader().node.raft.Engine(); b.leader() != n {
+		e := b.leader().node.raft.Engine()
+		if b.leader() != n {
 			if err := e.Raft.LeadershipTransferToServer(n.node.raft.Engine().Local, raft.ServerAddress("n1")).Error(); err != nil {
 				t.Log(err)
 			}

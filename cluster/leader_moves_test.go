@@ -32,7 +32,8 @@ func TestInMaintenanceOnlySlotsBelowTheirQuorumMove(t *testing.T) {
 		maintenance(true)
 		lost := 0
 		for _, server := range b.leader().node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
-			if i := slices.IndexFunc(nodes, func(n *bedNode) bool { return n.name == raftdir.NodeName(server.ID) }); server.Suffrage != raft.Voter {
+			i := slices.IndexFunc(nodes, func(n *bedNode) bool { return n.name == raftdir.NodeName(server.ID) })
+			if server.Suffrage != raft.Voter {
 				b.losesNode(nodes[i])
 				lost++
 			}

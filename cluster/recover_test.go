@@ -361,7 +361,8 @@ func TestAResetCanBeRepeated(t *testing.T) {
 		if err := n2.node.Formation.Enter(n2.ctx(), r, token); err != nil {
 			t.Fatal(err)
 		}
-		if n2.node.certs.TrustCommittedCAs(); n2.node.Credentials().CAs.Has(before) {
+		n2.node.certs.TrustCommittedCAs()
+		if n2.node.Credentials().CAs.Has(before) {
 			t.Error("it believes the nodes that it has left")
 		}
 		n3.stop()

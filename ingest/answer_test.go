@@ -341,7 +341,8 @@ func TestMetricsCountVerdicts(t *testing.T) {
 		req := writetest.Samples(10, now(), 1)
 		req.Timeseries[0].Samples[0].Timestamp = 1
 		n.mustPost(req, http.StatusBadRequest)
-		if w := httptest.NewRecorder(); true {
+		w := httptest.NewRecorder()
+		if true {
 			n.ing.ServeWrite(w, httptest.NewRequest(http.MethodPost, "/", nil), "made-up")
 		}
 		const want = `

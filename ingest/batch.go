@@ -137,7 +137,8 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 	}
 	if b.relabel = v.Relabels(t); b.relabel {
 		oldest, newest := lim.MinTime, lim.MaxTime
-		if lim = lim.WithoutSeriesLimits(); f == otlpMetrics {
+		lim = lim.WithoutSeriesLimits()
+		if f == otlpMetrics {
 			lim.MinTime, lim.MaxTime = oldest, newest // keep the timestamp limits, which bound the number of samples that the OTLP converter generates
 		}
 		if v.SplitLabel != "" { // keep all start timestamps, because the split label may send a series to a tenant that stores a zero sample at its start

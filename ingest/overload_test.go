@@ -212,10 +212,12 @@ func TestBodyOfUnknownLengthIsAdmittedInSteps(t *testing.T) {
 				}, func() error { return nil }}
 			})
 		}
-		if chunked(10); most != 1<<20 {
+		chunked(10)
+		if most != 1<<20 {
 			t.Errorf("ten bytes are admitted as %d", most)
 		}
-		if chunked(3<<20 + 10); most != 4<<20 {
+		chunked(3<<20 + 10)
+		if most != 4<<20 {
 			t.Errorf("three megabytes and a little are admitted as %d", most)
 		}
 		if w := chunked(8<<20 + 1); w.Code != http.StatusRequestEntityTooLarge {

@@ -304,7 +304,8 @@ func TestExemplarsRefusedOnArrivalAreABadRequest(t *testing.T) {
 			req := requestWithExemplars(4, now())
 			for i := range req.Timeseries {
 				s := &req.Timeseries[i]
-				if s.Samples, s.Exemplars[0].Timestamp = nil, 5; !described {
+				s.Samples, s.Exemplars[0].Timestamp = nil, 5
+				if !described {
 					s.Metadata = writev2.Metadata{}
 				}
 			}

@@ -39,7 +39,8 @@ func (i *Ingester) EndSeries(ctx context.Context, tenant string, ends []SeriesEn
 			err = errors.Join(err, layout.Float(e.Labels, 0, e.At, math.Float64frombits(promvalue.StaleNaN)))
 		}
 	}
-	if b.frames.B = b.wire.Frames; err != nil {
+	b.frames.B = b.wire.Frames
+	if err != nil {
 		return err
 	}
 	r := i.writer.Write(ctx, quorum.Request{ID: tenant, Tenant: t, View: v, Batch: b.wire, Frames: b.frames, MayBeStored: true})

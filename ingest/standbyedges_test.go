@@ -67,7 +67,8 @@ func (p *pairBed) live(seconds int64, a, b scrapes, delayOfA int64) (t0 int64) {
 			delay := delayOfA * int64(1-k) * min(s/60, 1) // only sender "a" is delayed, and only after the first minute
 			for q := &queues[k]; len(*q) > 0 && (*q)[0]+delay <= s; *q = (*q)[1:] {
 				w := p.nodes[k].post(valued("ab"[k:k+1], t0+(*q)[0]*1000, of[(*q)[0]]))
-				if synctest.Wait(); w.Code == http.StatusServiceUnavailable {
+				synctest.Wait()
+				if w.Code == http.StatusServiceUnavailable {
 					break
 				}
 				require.Equal(p.t, http.StatusNoContent, w.Code, w.Body)

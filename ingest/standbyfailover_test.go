@@ -118,7 +118,8 @@ func TestAStandbyCatchesUpWhateverItsPace(t *testing.T) {
 						p.forgetCoverage()
 					}
 					for _, q := range queues {
-						if q.second(t0, s); s > 1800+2*f && len(q.blocks) > 0 {
+						q.second(t0, s)
+						if s > 1800+2*f && len(q.blocks) > 0 {
 							lag := s - (q.blocks[0].Timeseries[0].Samples[0].Timestamp-t0)/1000
 							require.LessOrEqual(t, lag, max(120, 3*f), "seconds behind, in second %d", s)
 						}

@@ -118,7 +118,8 @@ func (q *sendQueue) second(t0, s int64) {
 	}
 	for ; q.next <= s && len(q.blocks) > 0; q.blocks = q.blocks[1:] {
 		answer := q.to.post(q.blocks[0])
-		if synctest.Wait(); answer.Code == http.StatusServiceUnavailable {
+		synctest.Wait()
+		if answer.Code == http.StatusServiceUnavailable {
 			wait, err := time.ParseDuration(answer.Header().Get("Retry-After") + "s")
 			require.NoError(q.to.t, err)
 			q.next = s + int64(wait/time.Second)

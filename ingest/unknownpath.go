@@ -23,7 +23,8 @@ func UnknownPaths(i *Ingester, tenantOf func(*http.Request) string) http.Handler
 			}
 			i.Account.UnknownPath(who, r.URL.Path, text)
 		}
-		if e := (&otlpRequest{}); speaksOTLP(r) {
+		e := (&otlpRequest{})
+		if speaksOTLP(r) {
 			e.media = mediaProtobuf
 			if strings.HasPrefix(r.Header.Get("Content-Type"), mediaJSON) {
 				e.media = mediaJSON

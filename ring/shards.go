@@ -116,7 +116,8 @@ func (t *Table) part(k partKey) *Table {
 		p, ends := past{slots: make([][]Epoch, k.Count)}, []uint64(nil)
 		for i := range p.slots {
 			for _, e := range t.past.slots[k.First+i] {
-				if e.Slot = i; e.To > k.after {
+				e.Slot = i
+				if e.To > k.after {
 					p.add(e)
 					ends = append(ends, e.To)
 				}

@@ -17,7 +17,8 @@ func TestDoublingTheShardsKeepsHalfOfTheSeriesInPlace(t *testing.T) {
 		kept, used := 0, map[int]bool{}
 		for labels := range uint64(series) {
 			before := slotOf("team-a", labels, count, slots)
-			if used[before] = true; before == slotOf("team-a", labels, 2*count, slots) {
+			used[before] = true
+			if before == slotOf("team-a", labels, 2*count, slots) {
 				kept++
 			}
 		}

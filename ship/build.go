@@ -224,7 +224,8 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		}
 	}
 	o := merge.Options{Merge: dedup.MergeChunks, SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: func(needed int64) error {
-		if s.progress.Add(1); p.checkSpace == nil {
+		s.progress.Add(1)
+		if p.checkSpace == nil {
 			return nil
 		}
 		return p.checkSpace(needed)
@@ -249,13 +250,15 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		sets[i] = merge.Input{Node: in.node, Shipped: in.Shipped, Fetched: in.Fetched, VoteOnly: in.voteOnly, Samples: in.Samples}
 		if in.node != s.cfg.Node {
 			series, err := s.cfg.Members.OpenBlock(ctx, in.node, j.key(), in.ID, j.form().IsExact())
-			if sets[i].Series = series; err != nil {
+			sets[i].Series = series
+			if err != nil {
 				return built{}, &merge.InputError{Index: i, Err: err}
 			}
 			continue
 		}
 		series, block, err := s.OpenBlock(ctx, j.key(), in.ID, j.form().IsExact())
-		if sets[i].Series = series; err != nil {
+		sets[i].Series = series
+		if err != nil {
 			return built{}, &merge.InputError{Index: i, Err: err}
 		}
 		defer block.Close()
@@ -366,7 +369,8 @@ func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Par
 		return err
 	}
 	proceed := func(*Meta) error {
-		if s.progress.Add(1); !j.filter.includes(s.filterFor(src, j)) {
+		s.progress.Add(1)
+		if !j.filter.includes(s.filterFor(src, j)) {
 			return errNewDeletion
 		}
 		return nil

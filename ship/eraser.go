@@ -150,7 +150,8 @@ func (t *tenantEraser) pass(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("block %s: %w", b.ID, err)
 		}
-		if slices.Sort(ids); len(ids) > 0 {
+		slices.Sort(ids)
+		if len(ids) > 0 {
 			t.out.Left = append(t.out.Left, LeftBlock{b.ID, reason, b.Bytes, slices.Compact(ids)})
 		}
 	}
@@ -254,7 +255,8 @@ func (t *tenantEraser) replace(ctx context.Context, b *download) (_ Obstacle, er
 		return "", err
 	}
 	_, fresh, err := (&Purger{Bucket: t.Bucket}).mark(ctx, b.ID, "has deleted series of tenant "+b.Tenant, false)
-	if t.changed = true; fresh {
+	t.changed = true
+	if fresh {
 		t.out.Marked++
 	}
 	return BlockMarked, err

@@ -70,7 +70,8 @@ func (n *Inventory) List(ctx context.Context) error {
 		dir, file, _ := strings.Cut(name, objstore.DirDelim)
 		if id, err := ulid.ParseStrict(dir); err == nil && isFile(name) {
 			l := files[id]
-			if l.marked = l.marked || file == deletionMark; file == metaName {
+			l.marked = l.marked || file == deletionMark
+			if file == metaName {
 				l.hasMeta, l.modifiedMs = true, modifiedMs
 			}
 			files[id] = l

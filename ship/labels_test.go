@@ -45,7 +45,8 @@ func opened(tb testing.TB, dir string) (all []string) {
 		it := set.At().Iterator(nil)
 		n, first := 0, 0.0
 		for ; it.Next() != chunkenc.ValNone; n++ {
-			if _, v := it.At(); n == 0 {
+			_, v := it.At()
+			if n == 0 {
 				first = v
 			}
 		}

@@ -130,7 +130,8 @@ func (n *Inventory) coverDownsampled(ctx context.Context, b *catalogue.Block, ra
 	if b.CoveredBy == combined {
 		return nil
 	}
-	if b.CoveredBy = (ulid.ULID{}); sources < b.Sources {
+	b.CoveredBy = (ulid.ULID{})
+	if sources < b.Sources {
 		return nil
 	}
 	inner, err := n.sourcesOf(ctx, b)

@@ -23,7 +23,8 @@ func TestANodeThatFindsAMarkerWaitsForAnOlderOne(t *testing.T) {
 		var wg sync.WaitGroup
 		for i, n := range []struct{ start, upload time.Duration }{{0, 2000 * ms}, {ms, 800 * ms}, {900 * ms, 800 * ms}} {
 			m := newBed(t).monitor(t, &recorder{Bucket: objects, refuse: func(op, _ string) error {
-				if time.Sleep(50 * ms); op == "upload" {
+				time.Sleep(50 * ms)
+				if op == "upload" {
 					time.Sleep(n.upload)
 				}
 				return nil

@@ -45,7 +45,8 @@ func TestALoneReplicaWaitsForTheVotesOfTheOthers(t *testing.T) {
 				c.nodes[0].contest(t, mint, "m", 9)
 				for _, n := range others {
 					require.NoError(t, os.RemoveAll(onlyBlock(t, n.src.Dir)))
-					if n.down, n.idle, n.uncut = cause != "unreadable", true, true; contested {
+					n.down, n.idle, n.uncut = cause != "unreadable", true, true
+					if contested {
 						n.contest(t, mint, "m", 5)
 					}
 				}

@@ -136,7 +136,8 @@ func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation u
 		if err != nil {
 			return err
 		}
-		if examined = append(examined, b.ID); m.Tenant == tenant && p.hasClusterLabel(m) {
+		examined = append(examined, b.ID)
+		if m.Tenant == tenant && p.hasClusterLabel(m) {
 			sources = append(sources, m.SourceIDs...)
 		}
 	}

@@ -102,7 +102,8 @@ func (s *Shipper) listDirs(ctx context.Context, state *sourceState) (f found, r 
 			r.errs.add(s.check(ctx, src, id))
 		}
 	}
-	if r.present = f.present; !state.listedOnce && f.present != nil {
+	r.present = f.present
+	if !state.listedOnce && f.present != nil {
 		state.listedOnce = true
 		for id := range f.present {
 			if !s.cfg.Ledger.merged(src.Tenant, src.Incarnation, id) {

@@ -36,7 +36,8 @@ func TestArchivedBlocksAreShippedOnce(t *testing.T) {
 		t.Errorf("%d samples in the bucket", n)
 	}
 	must(t, os.RemoveAll(archiveOf(src)))
-	if b.sync(t); b.ledger.Len() != 0 {
+	b.sync(t)
+	if b.ledger.Len() != 0 {
 		t.Errorf("the ledger knows %d blocks that are gone", b.ledger.Len())
 	}
 }

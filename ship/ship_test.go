@@ -387,7 +387,8 @@ func TestUnconfirmedTenantsAreNotShipped(t *testing.T) {
 	b.shipper.cfg.Confirm = func(_ context.Context, src Source) error {
 		mu.Lock()
 		defer mu.Unlock()
-		if asked[src.Tenant]++; src.Tenant == "a" {
+		asked[src.Tenant]++
+		if src.Tenant == "a" {
 			return over
 		}
 		return nil

@@ -183,7 +183,8 @@ func (s *Shipper) Sync(ctx context.Context) (uploaded int, err error) {
 	for { // a build may ship only some blocks of its window
 		before := s.progress.Load()
 		n, err := s.scanAll(ctx, true)
-		if uploaded += n; err != nil || s.Pending() == 0 || s.progress.Load() == before {
+		uploaded += n
+		if err != nil || s.Pending() == 0 || s.progress.Load() == before {
 			return uploaded, err
 		}
 	}
@@ -267,7 +268,8 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 	waiting := 0
 	uploaded := 0
 	for i, r := range results {
-		if uploaded += r.uploaded; len(r.errs) > 0 {
+		uploaded += r.uploaded
+		if len(r.errs) > 0 {
 			s.m.syncFailures.WithLabelValues(sources[i].Tenant).Inc()
 		}
 		for _, err := range r.errs {
@@ -317,7 +319,8 @@ func (s *Shipper) pendingBlocks() (n int, oldest int64) {
 	defer s.statesMu.Unlock()
 	for _, state := range s.states {
 		for _, b := range state.pending {
-			if n++; oldest == 0 || b.MaxTime < oldest {
+			n++
+			if oldest == 0 || b.MaxTime < oldest {
 				oldest = b.MaxTime
 			}
 		}

@@ -69,7 +69,8 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 		if uploaded {
 			r.uploaded++
 		}
-		if r.fail(s.noteOutcome(j, err)); errors.Is(err, bucket.ErrTimeout) {
+		r.fail(s.noteOutcome(j, err))
+		if errors.Is(err, bucket.ErrTimeout) {
 			break
 		}
 	}

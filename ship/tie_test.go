@@ -48,7 +48,8 @@ func TestATieIsUploadedIfNoReplicaDecidesItWithinADay(t *testing.T) {
 			withClusters(t, func(t *testing.T, c *cluster, mint int64) {
 				c.nodes[0].contest(t, mint, "m", 9)
 				c.nodes[1].contest(t, mint, "m", 5)
-				if c.nodes[2].down = down; down {
+				c.nodes[2].down = down
+				if down {
 					c.run(t, 22*time.Minute)
 					time.Sleep(23 * time.Hour)
 				}

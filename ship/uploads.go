@@ -207,7 +207,8 @@ func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64
 			m.uploading = append(m.uploading, r.Uploading...)
 		}
 		for _, id := range r.Blocks {
-			if into[id], m.owner[id] = true, max(m.owner[id], incarnation); imported {
+			into[id], m.owner[id] = true, max(m.owner[id], incarnation)
+			if imported {
 				m.imported[id] = true
 			}
 		}

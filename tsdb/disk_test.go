@@ -131,11 +131,13 @@ func TestTheLogsOfAnEngineGivenUpAreSynced(t *testing.T) {
 	}
 	before := db.state.lastSync()
 	c.advance(time.Minute)
-	if db.syncAll(); db.state.lastSync() != before {
+	db.syncAll()
+	if db.state.lastSync() != before {
 		t.Fatal("logs count as synced that are not")
 	}
 	require.NoError(t, os.Remove(broken))
-	if db.syncAll(); db.state.lastSync() == before {
+	db.syncAll()
+	if db.state.lastSync() == before {
 		t.Fatal("logs that are synced do not count")
 	}
 }

@@ -101,7 +101,8 @@ func (x *Eraser) Erase(ctx context.Context, key Key) (erased map[uint64]uint64, 
 	}
 	if s.running == nil || slices.ContainsFunc(s.running.set, func(r deleted.Record) bool { return forgotten(r.ID, r.Final) }) {
 		set := slices.DeleteFunc(slices.Clone(final), func(r deleted.Record) bool { return s.erased[r.ID] == r.Final })
-		if s.running = nil; len(set) == 0 {
+		s.running = nil
+		if len(set) == 0 {
 			return s.erased, nil
 		}
 		s.running = &Erasure{eraser: x, t: t, set: set, needs: map[ulid.ULID]erase.Need{}}
@@ -109,7 +110,8 @@ func (x *Eraser) Erase(ctx context.Context, key Key) (erased map[uint64]uint64, 
 	if err := s.running.advance(ctx); err != nil {
 		return s.erased, err
 	}
-	if t.ifOpen(func(e *engine) { err = s.hideExemplars(ctx, e) }); err != nil {
+	t.ifOpen(func(e *engine) { err = s.hideExemplars(ctx, e) })
+	if err != nil {
 		return s.erased, err
 	}
 	erased = maps.Clone(s.erased)

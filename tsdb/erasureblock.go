@@ -124,7 +124,8 @@ func (j *Erasure) eraseBlock(ctx context.Context, id ulid.ULID, folder blockFold
 	if !listed {
 		return WaitBlocks
 	}
-	if next := (blockSpan{erase.ReplacementID(id), old.mint, old.maxt}); need == erase.Replace {
+	next := (blockSpan{erase.ReplacementID(id), old.mint, old.maxt})
+	if need == erase.Replace {
 		if _, written := t.archive.find(next.id); !written {
 			if err := j.Rewrite(ctx, dir, t, func(tmp string) error { return t.archive.add(tmp, next) }); err != nil {
 				return err

@@ -184,7 +184,8 @@ func (n *newestSamples) mayBeNewest(e *engine, hash uint64, t int64) bool {
 	if t > n.maxt || ok && newest > t {
 		return false
 	}
-	if head := e.db.Head(); t > n.unlisted && (!ok || newest < t) {
+	head := e.db.Head()
+	if t > n.unlisted && (!ok || newest < t) {
 		if from, _ := head.AppendableMinValidTime(); t >= from || t > head.MaxOOOTime() {
 			return false
 		}

@@ -178,7 +178,8 @@ func unfilled(gaps []Gap, filled Gap, left []Gap) []Gap {
 	for _, g := range gaps {
 		for _, l := range left {
 			if part, ok := g.part(l); ok {
-				if part.Fetched = false; l.Fetched {
+				part.Fetched = false
+				if l.Fetched {
 					part = part.fetched()
 				}
 				out = AddGap(out, part)

@@ -33,7 +33,8 @@ func TestMain(m *testing.M) {
 	// small heap the tests spend much of their time on garbage collection. Benchmarks run without
 	// the ballast.
 	var ballast []byte
-	if flag.Parse(); flag.Lookup("test.bench").Value.String() == "" {
+	flag.Parse()
+	if flag.Lookup("test.bench").Value.String() == "" {
 		ballast = make([]byte, 128<<20)
 	}
 	code := m.Run()

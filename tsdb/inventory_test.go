@@ -179,7 +179,8 @@ func TestADeletedFileBecomesAGap(t *testing.T) {
 					t.Fatal("no gap")
 				default:
 					require.GreaterOrEqual(t, gaps[0].Mint, start.UnixMilli()+c.from*hour)
-					if end := gaps[len(gaps)-1].Maxt; c.to > 0 {
+					end := gaps[len(gaps)-1].Maxt
+					if c.to > 0 {
 						require.Equal(t, start.UnixMilli()+c.to*hour-1, end)
 					}
 				}

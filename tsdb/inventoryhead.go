@@ -200,7 +200,8 @@ func (e *engine) runCut(f func() error) error {
 func (v *inventory) beforeCut() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.busy = true; v.loaded {
+	v.busy = true
+	if v.loaded {
 		v.warn(v.checkHead())
 	}
 }
@@ -208,7 +209,8 @@ func (v *inventory) beforeCut() {
 func (v *inventory) afterCut(e *engine) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.busy = false; !v.loaded || v.Head == nil {
+	v.busy = false
+	if !v.loaded || v.Head == nil {
 		return
 	}
 	before := *v.Head

@@ -113,7 +113,8 @@ func (r *ranks) sort(refs []storage.SeriesRef) []storage.SeriesRef {
 	for i, ref := range refs {
 		if at == len(r.refs) || r.refs[at] != ref {
 			skip, ok := slices.BinarySearch(r.refs[at:], ref)
-			if at += skip; !ok {
+			at += skip
+			if !ok {
 				return nil
 			}
 		}
@@ -171,7 +172,8 @@ func (r *ranks) with(ix orderedIndex, refs []storage.SeriesRef) *ranks {
 		for at < len(r.refs) && r.refs[at] < ref {
 			at++
 		}
-		if s := (rankedSeries{b.Labels(), len(next.refs)}); at < len(r.refs) && r.refs[at] == ref {
+		s := rankedSeries{b.Labels(), len(next.refs)}
+		if at < len(r.refs) && r.refs[at] == ref {
 			known[r.place[at]] = s
 		} else {
 			fresh = append(fresh, s)

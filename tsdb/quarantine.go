@@ -46,7 +46,8 @@ type DamagedBlock struct {
 // ingested. It extends to the block's creation time, because old samples may have arrived late.
 func (b DamagedBlock) written() Gap {
 	g := b.Gap
-	if g.Maxt = max(b.Maxt, int64(b.Block.Time())); b.FetchedFrom > 0 {
+	g.Maxt = max(b.Maxt, int64(b.Block.Time()))
+	if b.FetchedFrom > 0 {
 		g.Maxt = b.FetchedFrom - 1
 	}
 	return g

@@ -245,7 +245,8 @@ func (s *evictedSeries) has(hash uint64) bool {
 func (s *evictedSeries) expire(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if maps.DeleteFunc(s.until, func(_ uint64, until int64) bool { return until < now.UnixMilli() }); len(s.until) == 0 {
+	maps.DeleteFunc(s.until, func(_ uint64, until int64) bool { return until < now.UnixMilli() })
+	if len(s.until) == 0 {
 		s.until = nil
 	}
 }

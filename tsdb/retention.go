@@ -262,7 +262,8 @@ func (d *DB) updateUnshippedExpiry() {
 		keep := t.settings.Retention.Milliseconds()
 		t.mu.Unlock()
 		oldest := t.oldestUnshipped(max(before, first-keep))
-		if before = min(before, oldest); keep > 0 {
+		before = min(before, oldest)
+		if keep > 0 {
 			first = min(first, oldest+keep)
 		}
 	}

@@ -115,7 +115,8 @@ func (d *DB) ClosedTenants() (out []ClosedTenant) {
 // setFailed records the error that keeps the tenant closed, or clears it if err is nil. The caller
 // holds mu.
 func (t *tenant) setFailed(err error) {
-	if t.failed = err; err != nil {
+	t.failed = err
+	if err != nil {
 		t.d.failed.Store(t, err)
 	} else {
 		t.d.failed.Delete(t)

@@ -149,7 +149,8 @@ func (s *storedSeries) Iterator(reuse chunks.Iterator) chunks.Iterator {
 	if !ok {
 		it = &storedChunks{}
 	}
-	if *it = (storedChunks{all: it.all[:0]}); len(s.chunks) > 0 {
+	*it = (storedChunks{all: it.all[:0]})
+	if len(s.chunks) > 0 {
 		it.all = append(it.all, s.chunks...)
 		return it
 	}

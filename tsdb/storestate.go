@@ -426,7 +426,8 @@ func (s *storeState) loadGaps() error {
 	defer s.mu.Unlock()
 	for k, saved := range all {
 		for _, g := range saved {
-			if s.noticed = max(s.noticed, g.Noticed); g.Block == nil {
+			s.noticed = max(s.noticed, g.Noticed)
+			if g.Block == nil {
 				s.gaps[k] = append(s.gaps[k], g.Gap)
 				continue
 			}

@@ -79,7 +79,8 @@ func expectGaps(t testing.TB, db *DB, want ...Gap) {
 		t.Fatalf("gaps are %v, not %v", got, want)
 	}
 	for i := range got {
-		if want[i].Noticed = got[i].Noticed; got[i] != want[i] {
+		want[i].Noticed = got[i].Noticed
+		if got[i] != want[i] {
 			t.Fatalf("gaps are %v, not %v", got, want)
 		}
 	}

@@ -118,10 +118,12 @@ func BenchmarkGrownHead(b *testing.B) {
 	for _, name := range names {
 		cfg := Config{Dir: b.TempDir(), MinFree: -1, Log: slog.New(slog.DiscardHandler)}
 		db := reopenDB(b, cfg)
-		if mustStore(b, db, all.all[0]); name == "fixed" {
+		mustStore(b, db, all.all[0])
+		if name == "fixed" {
 			db.ifOpen(acme, func(e *engine) { e.stripes = maxStripes })
 		}
-		if round(db); name == "restarted" {
+		round(db)
+		if name == "restarted" {
 			closeDB(b, db)
 			db = reopenDB(b, cfg)
 			round(db)

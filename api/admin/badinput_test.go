@@ -170,7 +170,8 @@ func TestBadInput(t *testing.T) {
 				t.Errorf("%s %s %.80s: %d %.200s", c.method, c.path, c.body, r.code, r.text)
 				continue
 			}
-			if r.as(&e); e.Field != c.field || e.Error == "" || len(e.Error) > 700 {
+			r.as(&e)
+			if e.Field != c.field || e.Error == "" || len(e.Error) > 700 {
 				t.Errorf("%s %s %.80s: field %q, want %q: %.800s", c.method, c.path, c.body, e.Field, c.field, e.Error)
 			}
 		}

@@ -117,7 +117,8 @@ func gatewayFaults(healths []*clusterpb.Health) (faults []gatewayFault, common s
 		}
 		var addresses []string
 		for _, g := range h.GetReport().GetStoreGateways() {
-			if addresses = append(addresses, g.GetAddress()); g.GetError() != "" {
+			addresses = append(addresses, g.GetAddress())
+			if g.GetError() != "" {
 				failing[g.GetAddress()] = append(failing[g.GetAddress()], h.GetReport())
 			}
 		}

@@ -48,7 +48,8 @@ func bucketStatusOf(healths []*clusterpb.Health, now int64) *BucketStatus {
 func catalogueFaults(healths []*clusterpb.Health, now int64) (faults []gatewayFault) {
 	lister, cause := listerOf(healths), ""
 	add := func(f gatewayFault, blocks *clusterpb.SomeBlocks, format string) {
-		if which := "block " + blocks.GetExample(); blocks != nil {
+		which := "block " + blocks.GetExample()
+		if blocks != nil {
 			if blocks.GetCount() > 1 {
 				which += fmt.Sprintf(" and %d more", blocks.GetCount()-1)
 			}

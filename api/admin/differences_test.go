@@ -8,7 +8,8 @@ import (
 func TestTheCheckOfSamplesNamesDifferences(t *testing.T) {
 	one := Difference{Node: "n3", Tenant: "a", From: "10:00", To: "10:01", Samples: 1, Others: []string{"n1", "n2"}}
 	v := Verification{Healthy: true}
-	if v.AddSamples("9:00", Differences{}); !v.Healthy || !v.Checks[0].OK {
+	v.AddSamples("9:00", Differences{})
+	if !v.Healthy || !v.Checks[0].OK {
 		t.Errorf("equal replicas: %+v", v)
 	}
 	v.AddSamples("9:00", Differences{Differences: []Difference{one}})
@@ -16,7 +17,8 @@ func TestTheCheckOfSamplesNamesDifferences(t *testing.T) {
 		t.Errorf("a sample is missing: %+v", v)
 	}
 	v = Verification{Healthy: true}
-	if v.AddSamples("9:00", Differences{Incomplete: []string{"n2 did not answer"}}); v.Healthy {
+	v.AddSamples("9:00", Differences{Incomplete: []string{"n2 did not answer"}})
+	if v.Healthy {
 		t.Errorf("not all was compared: %+v", v)
 	}
 }

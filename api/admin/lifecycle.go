@@ -71,7 +71,8 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitReques
 		return entry.InitRequest{}, bad("join_tokens", "join_tokens %d: want 0 to %d", o.JoinTokens, maxJoinTokens)
 	}
 	var rf uint32 // 0 selects the default replication factor
-	if override(&rf, o.ReplicationFactor); o.ReplicationFactor != nil && rf == 0 {
+	override(&rf, o.ReplicationFactor)
+	if o.ReplicationFactor != nil && rf == 0 {
 		return entry.InitRequest{}, bad("replication_factor", "replication factor 0: want at least 1")
 	}
 	settings := state.DefaultSettings()

@@ -32,7 +32,8 @@ func relabelRules(field string, list *[]*clusterpb.RelabelRule) (*clusterpb.Rela
 	if _, err := state.CompileRelabel(rules.GetRules()); err != nil {
 		var rule *state.RuleError
 		if errors.As(err, &rule) {
-			if field = fmt.Sprintf("%s[%d]", field, rule.Rule); rule.Field != "" {
+			field = fmt.Sprintf("%s[%d]", field, rule.Rule)
+			if rule.Field != "" {
 				field += "." + rule.Field
 			}
 			err = rule.Err

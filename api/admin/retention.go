@@ -129,7 +129,8 @@ func (a *api) shorterBucketRetention(ctx context.Context, st, next *state.State,
 	if out == nil {
 		return nil
 	}
-	if out.Tenants = len(limits); a.cfg.ExpiringInBucket != nil {
+	out.Tenants = len(limits)
+	if a.cfg.ExpiringInBucket != nil {
 		out.AtMost = a.cfg.ExpiringInBucket(ctx, limits)
 	}
 	return out

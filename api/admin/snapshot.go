@@ -92,7 +92,8 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 		Outcome:  outcomeOf(res.Answer),
 	}
 	out.Warnings = a.restoreWarnings(archive.State, res.Difference.Objects)
-	if out.DryRun = dry; res.Answer == nil {
+	out.DryRun = dry
+	if res.Answer == nil {
 		out.Revision = a.node.State().Revision()
 	}
 	w.Header().Set("Muster-Revision", strconv.FormatUint(out.Revision, 10))

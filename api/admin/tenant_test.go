@@ -122,11 +122,13 @@ func TestTenantPages(t *testing.T) {
 			Tenants []Tenant
 			Next    string
 		}
-		if b.call("GET", "/tenants?with_token=true&limit=1", "", 200).as(&page); len(page.Tenants) != 1 || page.Tenants[0].ID != "t2" || page.Next != "t2" {
+		b.call("GET", "/tenants?with_token=true&limit=1", "", 200).as(&page)
+		if len(page.Tenants) != 1 || page.Tenants[0].ID != "t2" || page.Next != "t2" {
 			t.Errorf("the first with a token: %v", page)
 		}
 		page.Next = ""
-		if b.call("GET", "/tenants?with_token=true&after=t2", "", 200).as(&page); len(page.Tenants) != 1 || page.Tenants[0].ID != "t5" || page.Next != "" {
+		b.call("GET", "/tenants?with_token=true&after=t2", "", 200).as(&page)
+		if len(page.Tenants) != 1 || page.Tenants[0].ID != "t5" || page.Next != "" {
 			t.Errorf("the last with a token: %v", page)
 		}
 	})
@@ -167,7 +169,8 @@ func TestRelabellingRules(t *testing.T) {
 		b.call("PUT", "/tenants/a", `{"relabel":`+rules+`}`, 200)
 		var got Tenant
 		reply := b.call("GET", "/tenants/a", "", 200)
-		if reply.as(&got); !strings.Contains(reply.text, `"relabel":`+rules) || len(*got.Relabel) != 4 {
+		reply.as(&got)
+		if !strings.Contains(reply.text, `"relabel":`+rules) || len(*got.Relabel) != 4 {
 			t.Errorf("tenant %s", reply.text)
 		}
 		b.call("PUT", "/tenants/a", reply.text, 200)

@@ -65,7 +65,8 @@ func deferredShardsWarning(st *state.State, id string) []string {
 		}
 		return true
 	}
-	if add(st.Tenant(id)); id == "" {
+	add(st.Tenant(id))
+	if id == "" {
 		st.WalkTenants("", add)
 	}
 	if len(ids) == 0 {

@@ -128,7 +128,8 @@ func (h *handlers) progress(r *http.Request) (any, error) {
 		} else if err != nil {
 			got.Waiting = err.Error()
 		}
-		if out.Warnings = append(out.Warnings, got.Warnings...); out.Waiting == "" {
+		out.Warnings = append(out.Warnings, got.Warnings...)
+		if out.Waiting == "" {
 			out.Waiting = got.Waiting
 		}
 	}

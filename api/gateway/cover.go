@@ -47,7 +47,8 @@ func (c *Client) cover(ctx context.Context, p *Plan, views []view) (served, unse
 	for _, n := range absent {
 		sources := metas[n.ID].SourceIDs
 		found, left := p.substitute(views, n, slices.Clone(sources), others)
-		if served = append(served, found...); len(sources) == 0 || left > 0 {
+		served = append(served, found...)
+		if len(sources) == 0 || left > 0 {
 			unserved = append(unserved, n)
 		}
 	}
@@ -110,7 +111,8 @@ func (c *Client) metas(ctx context.Context, p *Plan, blocks []*catalogue.Block) 
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if m.Owner = b.Owner; err == nil && m.Tenant == p.Tenant.ID && m.Resolution == 0 {
+			m.Owner = b.Owner
+			if err == nil && m.Tenant == p.Tenant.ID && m.Resolution == 0 {
 				out[b.ID] = m
 			}
 			return nil

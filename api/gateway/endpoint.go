@@ -157,7 +157,8 @@ func (e *endpoint) recordPoll(err error) {
 		e.cfg.Log.Info("Store Gateway is available again", "address", e.address)
 	}
 	up := 0.0
-	if e.pollErr = err; err == nil {
+	e.pollErr = err
+	if err == nil {
 		up = 1
 	}
 	e.metrics.up.WithLabelValues(e.address).Set(up)

@@ -73,7 +73,8 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 		removed: removedUntil(st, t, period, now), Until: period.Begin,
 		Warnings: map[string]string{}, Infos: map[string]string{}, period: period, now: now, created: t.GetCreatedMs(),
 	}
-	if p.Border = max(st.ExpiredBefore(t, now), p.removed); st.IsNameReused(t) {
+	p.Border = max(st.ExpiredBefore(t, now), p.removed)
+	if st.IsNameReused(t) {
 		p.Tenant.NotBefore = max(p.created, 1)
 	}
 	var doubt error

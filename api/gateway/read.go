@@ -179,7 +179,8 @@ func (p *Plan) uncheckedBlocks(views []view) (all []need) {
 func (s *survey) readViews(ctx context.Context, views []view, requests [][]request, method string, send func(context.Context, request) error) {
 	var reads sync.WaitGroup
 	for i, v := range views {
-		if views[i].blocks = map[ulid.ULID]bool{}; len(requests[i]) == 0 {
+		views[i].blocks = map[ulid.ULID]bool{}
+		if len(requests[i]) == 0 {
 			continue
 		}
 		reads.Go(func() {

@@ -52,7 +52,8 @@ func (s Selection) requests(views []view, needs []need) [][]request {
 				i, all[v] = len(all[v]), append(all[v], request{Selection: s, blocks: map[ulid.ULID]bool{}, period: n.period, span: n.period, hides: hides, form: n.Form})
 			}
 			r := &all[v][i]
-			if r.span = hull(r.span, n.Period()); n.MaxTime == 0 { // the catalogue does not have the block
+			r.span = hull(r.span, n.Period())
+			if n.MaxTime == 0 { // the catalogue does not have the block
 				r.span = coverage.Always
 			}
 			r.blocks[n.ID], r.period = true, hull(r.period, n.period)

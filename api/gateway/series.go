@@ -69,14 +69,16 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 			one.Chunks = append(one.Chunks, more...)
 		}
 		for _, c := range more {
-			if size += chunkCost; inHeap {
+			size += chunkCost
+			if inHeap {
 				size += int64(len(c.Data))
 			}
 		}
 		if err := s.Charge(size); err != nil {
 			return err
 		}
-		if one.Charged += size; s.Limit > 0 && len(found)/2 > s.Limit {
+		one.Charged += size
+		if s.Limit > 0 && len(found)/2 > s.Limit {
 			for _, unneeded := range sorted()[s.Limit:] {
 				delete(found, string(tsdb.LabelBytes(unneeded.Labels)))
 				_ = s.Charge(-unneeded.Charged) // releasing memory never fails
@@ -160,7 +162,8 @@ func (r request) stream(ctx context.Context, req *storepb.SeriesRequest, handle 
 		} else if err != nil {
 			break
 		}
-		if r.received(resp.SizeVT()); resp.GetWarning() != "" {
+		r.received(resp.SizeVT())
+		if resp.GetWarning() != "" {
 			return errors.New(resp.GetWarning())
 		}
 		err = handle(resp)

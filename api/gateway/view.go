@@ -130,7 +130,8 @@ func serving(views []view, n need) (from []int, whole bool) {
 		if !v.blocks[n.ID] || !v.period.Touches(n.period) {
 			continue
 		}
-		if from = append(from, i); v.period.Begin <= n.period.Begin && n.period.End <= v.period.End {
+		from = append(from, i)
+		if v.period.Begin <= n.period.Begin && n.period.End <= v.period.End {
 			return []int{i}, true
 		}
 	}

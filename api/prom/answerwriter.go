@@ -119,7 +119,8 @@ func list[T any](r *jsonWriter, all []T) {
 		if i > 0 {
 			r.text(",")
 		}
-		if r.json(all[i]); r.err != nil {
+		r.json(all[i])
+		if r.err != nil {
 			return
 		}
 	}

@@ -92,7 +92,8 @@ func (q *query) readBucket(ctx context.Context, tracked *tenantRead, s gateway.S
 	if s.Matchers, err = budget.ParseMatchers(nil, ms, read.MatchTypes); err == nil { // no memory account, as in localSeries.read
 		err = run(s)
 	}
-	if q.recordBucket(tracked, s.Plan, err); isOwnLimit(err) || errors.Is(err, gateway.ErrLimit) {
+	q.recordBucket(tracked, s.Plan, err)
+	if isOwnLimit(err) || errors.Is(err, gateway.ErrLimit) {
 		q.Fail(err)
 		return
 	}

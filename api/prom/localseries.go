@@ -88,7 +88,8 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 	)
 	for (req.Limit <= 0 || int64(s.series) < req.Limit) && set.Next() {
 		series := set.At()
-		if read = read[:0]; !req.SkipChunks {
+		read = read[:0]
+		if !req.SkipChunks {
 			for it = series.Iterator(it); it.Next(); {
 				m := it.At()
 				read = append(read, dedup.Chunk{MinTime: m.MinTime, MaxTime: m.MaxTime, Encoding: m.Chunk.Encoding(), Mapped: tsdb.IsMapped(m) && !q.scope.all, Data: m.Chunk.Bytes()})

@@ -47,7 +47,8 @@ func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.Sel
 		if err := f.query.charge(size); err != nil {
 			return err
 		}
-		if b.Charged += size; len(b.Series) == 0 {
+		b.Charged += size
+		if len(b.Series) == 0 {
 			return nil
 		}
 		if err := f.push(ctx, b); err != nil {

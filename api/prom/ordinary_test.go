@@ -82,7 +82,8 @@ func (f fleetMetrics) writeBlock(ctx context.Context, dir string, perChunk int) 
 				metas = append(metas, chunks.Meta{MinTime: at, Chunk: chunkenc.NewXORChunk()})
 				app, _ = metas[len(metas)-1].Chunk.Appender()
 			}
-			if value += float64(1+i%5) + random.Float64(); ls.Has("release") {
+			value += float64(1+i%5) + random.Float64()
+			if ls.Has("release") {
 				value = 1
 			}
 			app.Append(0, at, value)
@@ -224,7 +225,8 @@ func (m *member) addBlock(key tsdb.Key, job fleetMetrics, perChunk int) {
 
 // All samples are in blocks, so the budget needs nothing for the head.
 func TestOrdinaryQueriesNeedABudgetInProportionToPrometheus(t *testing.T) {
-	if testkit.Long(t); testkit.Race {
+	testkit.Long(t)
+	if testkit.Race {
 		t.Skip("decoding a month of samples takes too long with the race detector")
 	}
 	var blocks []*promtsdb.Block
@@ -247,7 +249,8 @@ func TestOrdinaryQueriesNeedABudgetInProportionToPrometheus(t *testing.T) {
 			client := &observedClient{w, sync.OnceFunc(func() { charged, _ = b.members[0].api.cfg.Memory.Used() })}
 			b.members[0].api.ServeTenant(client, httptest.NewRequestWithContext(t.Context(), http.MethodGet, q.url(), nil), "a")
 			what := fmt.Sprintf("seed %d, %d nodes, %s over %v by %v, for which Prometheus needs %d MiB", *ordinarySeed, len(b.members), q.expr, q.length, q.step, heap>>20)
-			if t.Logf("%s: charged %d MiB", what, charged>>20); w.Code != http.StatusOK {
+			t.Logf("%s: charged %d MiB", what, charged>>20)
+			if w.Code != http.StatusOK {
 				t.Errorf("%s: %s", what, w.Body)
 			} else if !strings.HasPrefix(w.Body.String(), want) && !sameInAnyOrder(t, w.Body.String(), want+"}") {
 				t.Errorf("%s: the results differ:\n%.300s\n%.300s", what, w.Body, want)

@@ -26,7 +26,8 @@ type measuredExpr struct {
 func (e measuredExpr) String() string { return e.text }
 
 func (e measuredExpr) Pretty(level int) string {
-	if text := e.Expr.Pretty(level); e.ctx.Err() == nil {
+	text := e.Expr.Pretty(level)
+	if e.ctx.Err() == nil {
 		return text
 	}
 	return ""

@@ -99,7 +99,8 @@ func (s *replicaSet) merge() (size int64) {
 		s.active[0], s.active[i] = s.active[i], s.active[0]
 	}
 	s.merged = s.merged[:0]
-	if s.current = s.active[0].at; !s.active[0].kept {
+	s.current = s.active[0].at
+	if !s.active[0].kept {
 		name := s.kept.Bytes.Keep(tsdb.LabelBytes(s.current.Lset)...)
 		ls := tsdb.ViewLabels(unsafe.String(unsafe.SliceData(name), len(name)))
 		s.current, size = &s.replicas.Keep(dedup.Series{Lset: ls, Period: s.current.Period})[0], dedup.SeriesCost+int64(len(name))
@@ -108,8 +109,11 @@ func (s *replicaSet) merge() (size int64) {
 	if s.query.votes.Mode == dedup.CountVotes {
 		s.mergeWithMembers()
 		s.withoutBucketVote()
-	} else if own = s.current.Chunks; !s.addMissing() {
-		return size
+	} else {
+		own = s.current.Chunks
+		if !s.addMissing() {
+			return size
+		}
 	}
 	if !s.kept.Chunks.Shares(len(s.current.Chunks)) { // the new list replaces a list that can then be freed
 		size -= int64(len(s.current.Chunks)) * dedup.ChunkCost
@@ -134,7 +138,8 @@ func (s *replicaSet) addMissing() bool {
 		for k, c := range from.at.Chunks {
 			isIn := func(all []dedup.Chunk) bool { return k < len(all) && c.Equal(all[k]) }
 			if !isIn(own) && !slices.ContainsFunc(s.active[:i], func(o cursor) bool { return isIn(o.at.Chunks) }) {
-				if s.merged = append(s.merged, c); i > 0 || isBucket || c.IsRuling() { // the members have different chunks, so their values may conflict
+				s.merged = append(s.merged, c)
+				if i > 0 || isBucket || c.IsRuling() { // the members have different chunks, so their values may conflict
 					s.current.Votes = &s.query.votes
 				}
 			}

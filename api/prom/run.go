@@ -142,12 +142,14 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode d
 	if err != nil {
 		x.stepMatters = q.stepBytes > account.Charged()/4
 		x.canReduce = q.canReduce
-		if cancel(); read != nil {
+		cancel()
+		if read != nil {
 			<-read
 		}
 		return nil, completeness{}, err
 	}
-	if out.account = account; e.local {
+	out.account = account
+	if e.local {
 		return out, completeness{}, nil
 	}
 	a.addRetentionInfo(q, out)

@@ -74,7 +74,8 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	defer cancel()
 	ctx, listed, done := a.track(ctx, r, s, e.name)
 	defer done()
-	if start := time.Now(); !e.local {
+	start := time.Now()
+	if !e.local {
 		defer func() { a.metrics.seconds.WithLabelValues(e.name).Observe(time.Since(start).Seconds()) }()
 	}
 	failure := errAborted // remains if writeResponse aborts the connection, which it does by panicking

@@ -177,7 +177,8 @@ func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []
 			}
 		}
 		missing := p.Stores(coverage.Damaged, coverage.Waived, coverage.Silent)
-		if absent = append(absent, missing...); source.Kind == coverage.Epochs {
+		absent = append(absent, missing...)
+		if source.Kind == coverage.Epochs {
 			v.missing = append(v.missing, missingPart{ring: source.Ring.Spec.GetName(), Missing: ring.Missing{
 				Slots: source.Table().Shards().InRing(p.Span.Slots), Period: p.Period, Need: p.Need, Have: len(p.Stores(coverage.Whole)), Silent: missing,
 			}})

@@ -106,7 +106,8 @@ func (k *testBucket) cluster(nodes int, addresses string, change ...func(*Config
 	go func() { done <- client.Run(t.Context()) }()
 	t.Cleanup(func() { require.NoError(t, errors.Join(<-done, client.Close())) })
 	b := newTestClusterAt(t, base.Add(-100*oneDay), nodes, 3, append(change, func(c *Config) { c.Gateway = client })...)
-	if b.bucket = k; b.State().Version() < state.NewestVersion {
+	b.bucket = k
+	if b.State().Version() < state.NewestVersion {
 		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	}
 	return b

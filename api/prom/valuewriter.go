@@ -87,7 +87,8 @@ func points[P any](w valueWriter, field string, all []P, write func(P)) {
 		if i > 0 {
 			w.WriteMore()
 		}
-		if write(all[i]); w.spill != nil && w.Buffered() >= renderBytes {
+		write(all[i])
+		if w.spill != nil && w.Buffered() >= renderBytes {
 			w.spill(w.Buffer())
 			w.SetBuffer(w.Buffer()[:0])
 		}

@@ -70,7 +70,8 @@ func (b *body) newPage(p []byte) []byte {
 	if b.err != nil {
 		return nil
 	}
-	if b.size += int64(len(p)); b.account.ShouldSpill(len(p)) {
+	b.size += int64(len(p))
+	if b.account.ShouldSpill(len(p)) {
 		if page := b.account.Spill(p); page != nil {
 			return page
 		}

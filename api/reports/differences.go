@@ -71,7 +71,8 @@ func (d *Differences) own(ctx context.Context, p repair.Period) (out memberDiffe
 		return out, ctx.Err()
 	}
 	found, err := d.cfg.Compare(ctx, p)
-	if out.Found = found; err != nil {
+	out.Found = found
+	if err != nil {
 		out.Error = Excerpt(err)
 	}
 	self := d.cfg.State().StoreByID(d.cfg.Store[:])

@@ -25,7 +25,8 @@ func TestPeriodsToCompare(t *testing.T) {
 	} {
 		q, err := url.ParseQuery(query)
 		require.NoError(t, err)
-		if _, err = periodOf(q); wrong == "" {
+		_, err = periodOf(q)
+		if wrong == "" {
 			require.NoError(t, err, query)
 		} else {
 			require.ErrorContains(t, err, wrong, query)

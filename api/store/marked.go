@@ -38,7 +38,8 @@ func (s *Server) mayCountTwice(ctx context.Context, v tenantView, q storage.Chun
 			set := q.Select(ctx, true, &storage.SelectHints{Start: req.mint, End: req.maxt, Func: "series"}, slices.Concat(part.Matchers, exported.Having(name))...)
 			for set.Next() {
 				b.Reset(set.At().Labels())
-				if names.RenameExactly(b); b.Get(exported.Mark) != "" {
+				names.RenameExactly(b)
+				if b.Get(exported.Mark) != "" {
 					return true, nil
 				}
 			}

@@ -185,7 +185,8 @@ func (s *Server) sendSeries(ctx context.Context, sets []storage.ChunkSeriesSet, 
 		if !req.shard.contains(next.Labels()) {
 			continue
 		}
-		if all = all[:0]; !req.skipChunks {
+		all = all[:0]
+		if !req.skipChunks {
 			for it = next.Iterator(it); it.Next(); {
 				all = append(all, it.At())
 			}

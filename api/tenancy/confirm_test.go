@@ -250,7 +250,8 @@ func TestACredentialAuthenticatesTheTenant(t *testing.T) {
 	}{{header("THANOS-TENANT", "bob"), false}, {header("Authorization", "Bearer "+w.tokens["bob"]), true}} {
 		called := false
 		h := ten.Write(func(_ http.ResponseWriter, r *http.Request, _ string) {
-			if called = true; Authenticated(r.Context()) != c.bound {
+			called = true
+			if Authenticated(r.Context()) != c.bound {
 				t.Errorf("bound: %v, want %v", !c.bound, c.bound)
 			}
 		})

@@ -23,7 +23,8 @@ func TestOriginsThatCannotWorkAsIntendedAreRefused(t *testing.T) {
 		`https://a\.example\.com|http://localhost:3000`: "",
 		`https:\/\/example\.com`:                        "",
 	} {
-		if _, err := ParseOrigins(expression); want == "" {
+		_, err := ParseOrigins(expression)
+		if want == "" {
 			require.NoError(t, err, expression)
 		} else {
 			require.ErrorContains(t, err, want, expression)

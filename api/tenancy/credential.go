@@ -113,7 +113,8 @@ func hasTenantToken(r *http.Request) bool {
 	for _, v := range r.Header.Values("Authorization") {
 		scheme, rest, _ := strings.Cut(v, " ")
 		texts := []string{scheme, strings.TrimSpace(rest)}
-		if one := (&http.Request{Header: http.Header{"Authorization": {v}}}); strings.EqualFold(scheme, "Basic") {
+		one := (&http.Request{Header: http.Header{"Authorization": {v}}})
+		if strings.EqualFold(scheme, "Basic") {
 			user, password, _ := one.BasicAuth()
 			texts = append(texts, user, password)
 		}

@@ -85,7 +85,8 @@ func CheckBucketCAs(conf []byte) error {
 	}
 	raw, err := os.ReadFile(file)
 	got := x509.NewCertPool()
-	if got.AppendCertsFromPEM(raw); err == nil && !got.Equal(want) {
+	got.AppendCertsFromPEM(raw)
+	if err == nil && !got.Equal(want) {
 		err = fmt.Errorf("%s: save it as UTF-8 without byte-order marks, with a line break after each certificate", file)
 	}
 	return err

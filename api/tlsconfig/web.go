@@ -81,7 +81,8 @@ func parseWeb(file string, text []byte) (*Web, error) {
 		}
 	}
 	out.tls.SessionTicketsDisabled = out.tls.ClientAuth != tls.NoClientCert // a resumed session would skip verification against a changed CA or SAN list
-	if out.tls.NextProtos = http1; conf.HTTPConfig.HTTP2 {
+	out.tls.NextProtos = http1
+	if conf.HTTPConfig.HTTP2 {
 		out.tls.NextProtos = http2
 	}
 	if l := conf.RateLimiterConfig; l.Interval > 0 {

@@ -140,7 +140,8 @@ func (h *seriesHistory) record(minute int64, rows []tenantUsage, shares map[slot
 	at := minute % historySize
 	h.minutes[at] = minute
 	for id, of := range h.shares {
-		if of[at] = 0; *of == [historySize]float32{} {
+		of[at] = 0
+		if *of == [historySize]float32{} {
 			delete(h.shares, id)
 		}
 	}
@@ -188,7 +189,8 @@ func (h *seriesHistory) of(st *state.State, t *clusterpb.Tenant, end int64) (ser
 		if minute < 0 || h.minutes[at] != minute || share == nil {
 			continue
 		}
-		if shares[i] = share[at]; counted != nil {
+		shares[i] = share[at]
+		if counted != nil {
 			series[i] = counted[at]
 		}
 	}

@@ -127,7 +127,8 @@ func (r rewriter) scalar(n *yaml.Node, like reflect.Type, name string) error {
 		if err != nil || d%time.Millisecond != 0 {
 			return nil //nolint:nilerr // the decoder reports the error
 		}
-		if after = d.String(); like == modelDuration {
+		after = d.String()
+		if like == modelDuration {
 			after = model.Duration(d).String()
 		}
 	case like.Kind() >= reflect.Int && like.Kind() <= reflect.Uint64 && err != nil && n.Tag == "!!float":

@@ -290,7 +290,8 @@ func (b *Bootstrap) join(ctx context.Context, members []string) string {
 		if err == nil {
 			return ""
 		}
-		if reason := fmt.Errorf("%s: %w", at, err); !slices.ContainsFunc(reasons, func(r error) bool { return errors.Unwrap(r).Error() == err.Error() }) {
+		reason := fmt.Errorf("%s: %w", at, err)
+		if !slices.ContainsFunc(reasons, func(r error) bool { return errors.Unwrap(r).Error() == err.Error() }) {
 			reasons = append(reasons, reason)
 		}
 	}

@@ -67,7 +67,8 @@ func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterp
 		out := &clusterpb.MeetResponse{Node: s.self(ctx, nil), ClusterId: creds.Identity.Cluster, ClusterName: s.Admission.Cluster.State().Cluster().GetName()}
 		if r.GetToken() {
 			token, replace, err := s.Admission.Admit(ctx, from.GetName(), from.GetStoreId())
-			if out.Token, out.Replace = token, replace; err != nil {
+			out.Token, out.Replace = token, replace
+			if err != nil {
 				out.Refusal = err.Error()
 			}
 		}

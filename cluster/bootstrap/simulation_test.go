@@ -239,7 +239,8 @@ func newWorld(seed uint64) *world {
 	}
 	w.disksFail = !w.hub && len(w.machines) == len(listed)
 	for _, m := range w.machines {
-		if m.list = listed; w.hub {
+		m.list = listed
+		if w.hub {
 			m.list = listed[:1]
 			continue
 		}

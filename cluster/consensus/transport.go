@@ -120,7 +120,8 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *
 		if err == nil || isHeartbeat(req) || !t.shouldRetry(id, req.Term) {
 			return err
 		}
-		if time.Sleep(t.timing.Interval(raftRetryDelay)); !t.shouldRetry(id, req.Term) {
+		time.Sleep(t.timing.Interval(raftRetryDelay))
+		if !t.shouldRetry(id, req.Term) {
 			return err
 		}
 	}

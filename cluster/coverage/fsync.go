@@ -12,7 +12,8 @@ func (v View) survivedPowerCuts(p Part) bool {
 		return false
 	}
 	// A backfill records a power cut only if it may have lost samples, so such a target proves nothing.
-	if p.Targets = nil; p.verdict(func(r Replica) Level { return r.Level }) != PowerCut {
+	p.Targets = nil
+	if p.verdict(func(r Replica) Level { return r.Level }) != PowerCut {
 		return false
 	}
 	for _, s := range p.Stores(Cut, Fetched) {

@@ -292,11 +292,13 @@ func targetOf(t ring.Target, c Copy, p ring.Period, waived bool) Replica {
 	r.Pending = r.Possible == Damaged
 	lost := slices.ContainsFunc(c.Gaps, func(g Gap) bool { return g.Level == Damaged && !g.Refetched && g.Touches(p) })
 	if !r.Pending && lost {
-		if r.Possible = Damaged; waived {
+		r.Possible = Damaged
+		if waived {
 			r.Possible = Waived
 		}
 	}
-	if r.Level = Silent; !c.Silent {
+	r.Level = Silent
+	if !c.Silent {
 		r.Level, r.Nodes = r.Possible, ring.SetOf(t.Store)
 	}
 	return r

@@ -60,7 +60,8 @@ func (l *Evacuator) shipBlocks(ctx context.Context, keys []tsdb.Key) (bool, erro
 			if l.cfg.Bucket.Safe(f.Key, b.ULID) {
 				continue
 			}
-			if pending++; first == "" {
+			pending++
+			if first == "" {
 				first = fmt.Sprintf("block %s of tenant %s", b.ULID, f.Key.Tenant)
 			}
 		}

@@ -30,7 +30,8 @@ func (c *Conn) Write(b []byte) (int, error) {
 	defer c.writing.Unlock()
 	c.buffered.cork()
 	n, err := c.Conn.Write(b)
-	if ferr := c.buffered.uncork(); err == nil {
+	ferr := c.buffered.uncork()
+	if err == nil {
 		err = ferr
 	}
 	return n, err

@@ -256,7 +256,8 @@ func (g *Directory) accept() {
 		return
 	}
 	next := max(g.newest.Revision()+generationMargin, uint64(time.Now().UnixMilli()))
-	if g.write(next); g.number.Load() != next {
+	g.write(next)
+	if g.number.Load() != next {
 		return
 	}
 	g.back.Store(nil)

@@ -62,11 +62,13 @@ func TestADirectoryWhoseNewerOneIsForgottenTakesItsPlace(t *testing.T) {
 		hear := func() {
 			g.HearLeader(&clusterpb.KnownGeneration{StoreId: make([]byte, 16), Generation: g.Number(), Process: 2, NoVote: true}, "n1")
 		}
-		if hear(); g.Outdated() != "" {
+		hear()
+		if g.Outdated() != "" {
 			t.Error("it has no vote, and may not follow the log")
 		}
 		time.Sleep(11 * time.Minute)
-		if hear(); g.WentBack() != "" {
+		hear()
+		if g.WentBack() != "" {
 			t.Error("it never takes the place of the newer one")
 		}
 	})
@@ -81,11 +83,13 @@ func TestAProcessThatWentBackTakesItsPlaceAgain(t *testing.T) {
 		}
 		hear(30)
 		time.Sleep(11 * time.Minute)
-		if hear(31); g.WentBack() == "" {
+		hear(31)
+		if g.WentBack() == "" {
 			t.Error("it takes the place of a newer one that runs")
 		}
 		time.Sleep(11 * time.Minute)
-		if hear(31); g.WentBack() != "" {
+		hear(31)
+		if g.WentBack() != "" {
 			t.Error("it never takes the place of the newer one")
 		}
 	})

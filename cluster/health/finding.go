@@ -176,7 +176,8 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 	if slices.Contains(f.addedTo, to) {
 		return
 	}
-	if f.addedTo = append(f.addedTo, to); !deleted {
+	f.addedTo = append(f.addedTo, to)
+	if !deleted {
 		c.limitTolerance(f.part)
 	}
 	to.Stores, to.needed = union(to.Stores, f.stores...), union(to.needed, f.needed...)

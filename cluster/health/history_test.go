@@ -163,7 +163,8 @@ func (h *history) leaderStep(maxSlots int) string {
 		h.do(&clusterpb.EndMove{Ring: r.Spec.GetId(), Asked: move.GetAsked(), Followed: members})
 		return "end"
 	}
-	if begin := h.state.DueMove(r); !state.IsMoveRunning(move) {
+	begin := h.state.DueMove(r)
+	if !state.IsMoveRunning(move) {
 		h.do(begin)
 		return "begin"
 	}

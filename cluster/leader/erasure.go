@@ -33,7 +33,8 @@ func erasedDeletion(st *state.State, healths []*clusterpb.Health) (change *clust
 			if change != nil || d.GetFinal() == 0 || d.GetNodesErasedMs() != 0 {
 				continue
 			}
-			if waiting = true; len(health.ErasureWaitsFor(st, healths, t, d)) == 0 {
+			waiting = true
+			if len(health.ErasureWaitsFor(st, healths, t, d)) == 0 {
 				change = &clusterpb.ChangeDeletion{Tenant: t.GetId(), Id: d.GetId(), Action: clusterpb.ChangeDeletion_NODES_ERASED}
 			}
 		}

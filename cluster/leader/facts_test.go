@@ -159,10 +159,12 @@ func TestADrainEndsWithItsProcess(t *testing.T) {
 	if drainIsOver(f.Facts, member()) {
 		t.Error("the drain of a silent node is over")
 	}
-	if f.node = "n2"; !isLeaving(f.Facts) {
+	f.node = "n2"
+	if !isLeaving(f.Facts) {
 		t.Error("a leader that drains does not leave")
 	}
-	if f.process = 2; isLeaving(f.Facts) {
+	f.process = 2
+	if isLeaving(f.Facts) {
 		t.Error("a leader leaves because its former process drained")
 	}
 }
@@ -295,7 +297,8 @@ func TestWhatTheLeaderRefuses(t *testing.T) {
 		}
 	}
 	c := &clusterpb.DrainMember{Name: "n2"}
-	if refuseDrain(live, c); c.GetProcess() != 1 {
+	refuseDrain(live, c)
+	if c.GetProcess() != 1 {
 		t.Errorf("the command names process %d, want the one that reports", c.GetProcess())
 	}
 }

@@ -19,7 +19,8 @@ func (l *Term) fitShards(ctx context.Context) error {
 	counts := neededShards(l.gather())
 	if !l.noDeferredShards.Swap(true) { // set the flag before scanning, so that a concurrent change can clear it
 		due, found := dueShards(l.gather())
-		if counts = append(counts, due...); found {
+		counts = append(counts, due...)
+		if found {
 			l.noDeferredShards.Store(false)
 		}
 	}
@@ -39,12 +40,15 @@ func neededShards(f *Facts) (counts []*clusterpb.ShardCount) {
 		if !ok || f.now.Sub(c.Heard) > f.timing.Fresh {
 			continue
 		}
-		if responding++; c.Report.GetReplaying() { // the member has not loaded its series yet
+		responding++
+		if c.Report.GetReplaying() { // the member has not loaded its series yet
 			continue
 		}
 		for _, count := range c.Report.GetNeededShards() {
-			if id := count.GetTenant(); f.st.NeedsShards(count) {
-				if reports[id]++; count.GetShards() > highest[id].GetShards() {
+			if f.st.NeedsShards(count) {
+				id := count.GetTenant()
+				reports[id]++
+				if count.GetShards() > highest[id].GetShards() {
 					highest[id] = count
 				}
 			}
@@ -81,7 +85,8 @@ func dueShards(f *Facts) (counts []*clusterpb.ShardCount, found bool) {
 	changes := f.shardChanges(f.st)
 	f.st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		n, deferred := f.st.DeferredShardsOf(t)
-		if found = found || deferred; deferred && !changes().Harms(t, t.GetRoute().GetShards(), uint32(n)) {
+		found = found || deferred
+		if deferred && !changes().Harms(t, t.GetRoute().GetShards(), uint32(n)) {
 			counts = append(counts, &clusterpb.ShardCount{Tenant: t.GetId(), Route: t.GetRoute().GetFrom(), Shards: uint32(n)})
 		}
 		return true

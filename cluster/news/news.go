@@ -87,7 +87,8 @@ func (n *News) renew(all []*clusterpb.Health, now time.Time, fresh time.Duration
 		if _, ok := was[name]; ok {
 			kept++
 		}
-		if c.changed = old.changed; c != old {
+		c.changed = old.changed
+		if c != old {
 			c.changed = n.number
 		}
 		n.conditions[name], n.changed[i] = c, c.changed

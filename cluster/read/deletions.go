@@ -58,7 +58,8 @@ func Deletions(all *clusterpb.SeriesDeletions) (set deleted.Set) {
 func AwaitDeletions(ctx context.Context, current func() *state.State, revision uint64) error {
 	applied := func() bool { return current().Revision() >= revision }
 	if !applied() {
-		if PollState(ctx, applied); !applied() {
+		PollState(ctx, applied)
+		if !applied() {
 			return status.Errorf(codes.Unavailable, "this node has not applied the deletion of series at revision %d yet", revision)
 		}
 	}

@@ -286,7 +286,8 @@ func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest, account 
 	}
 	out.Provenance, err = r.withTenant(ctx, key, req.DeletionsRevision, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) (err error) {
 		var found []string
-		if q = account.Querier(q); req.Name == "" {
+		q = account.Querier(q)
+		if req.Name == "" {
 			found, _, err = q.LabelNames(ctx, nil, ms...)
 		} else {
 			found, _, err = q.LabelValues(ctx, req.Name, nil, ms...)

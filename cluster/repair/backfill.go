@@ -125,7 +125,8 @@ func (b *Backfiller) round(ctx context.Context) {
 	windowsLeft := func() int { return len(b.missingWindows(assigned, oldest)) }
 	before := windowsLeft()
 	err := b.pass(ctx, st, assigned)
-	if b.retryAt = start; err == nil || ctx.Err() != nil {
+	b.retryAt = start
+	if err == nil || ctx.Err() != nil {
 		return
 	}
 	// A backfill pass compares every time window that is not copied yet, which is expensive. A first

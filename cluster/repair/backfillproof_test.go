@@ -119,7 +119,8 @@ func (b *testCluster) closeTenant(p *testNode, tenant string) {
 	server := b.server(p)
 	b.serve(p, stubDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) (err error) {
 		for _, k := range r.GetTenants() {
-			if r.Tenants = []*peerpb.TenantKey{k}; k.GetTenant() == tenant {
+			r.Tenants = []*peerpb.TenantKey{k}
+			if k.GetTenant() == tenant {
 				err = stream.Send(&peerpb.TenantDigest{Error: tsdb.ErrNotReady.Error()})
 			} else {
 				err = server.Digests(r, stream)

@@ -60,11 +60,13 @@ func TestLiveWritesDoNotResetTheBackoffOfABackfill(t *testing.T) {
 					at, retryAt := time.Now(), n2.backfiller.retryAt
 					time.Sleep(every)
 					for i := range series {
-						if b.write(i, at, 1, "n2", "n3"); moved {
+						b.write(i, at, 1, "n2", "n3")
+						if moved {
 							b.write(i, at, 1, "n1", "n3", "n4")
 						}
 					}
-					if n2.backfiller.round(t.Context()); n2.backfiller.retryAt != retryAt {
+					n2.backfiller.round(t.Context())
+					if n2.backfiller.retryAt != retryAt {
 						passes++
 					}
 					for i := 0; !moved && i < series; i++ {

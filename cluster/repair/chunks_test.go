@@ -64,7 +64,8 @@ func TestAWindowIsCopiedChunkByChunkAndSentOnce(t *testing.T) {
 				var n3Sends atomic.Bool
 				for p, cuts := range map[*testNode]int{n1: 20, n3: c.n3Cuts} {
 					for step := range steps {
-						if at := from + int64(step)*120_000; p != n1 || step != c.n1Lacks {
+						at := from + int64(step)*120_000
+						if p != n1 || step != c.n1Lacks {
 							p.Write(b.key, apitest.Series{Labels: labels.FromStrings("i", "float"), Samples: []apitest.Sample{{T: at, V: float64(step)}}},
 								apitest.Series{Labels: labels.FromStrings("i", "histogram"), Samples: []apitest.Sample{{T: at, H: tsdbutil.GenerateTestHistogram(int64(step))}}})
 						}

@@ -268,7 +268,8 @@ func (h *fetcher) compare(ctx context.Context, c comparison, keys []tsdb.Key, ga
 			errs = append(errs, fmt.Errorf("tenant %s: %w", key.Tenant, err))
 		}
 	}
-	if c.chunksFirst = false; len(undecided) > 0 {
+	c.chunksFirst = false
+	if len(undecided) > 0 {
 		errs = append(errs, h.compare(ctx, c, undecided, gaps, onDifference))
 	}
 	return errors.Join(errs...)

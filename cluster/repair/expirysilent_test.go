@@ -37,7 +37,8 @@ func TestExpiredSamplesAreCopiedOnceTheirSourcesReturn(t *testing.T) {
 					cfg.Health = func() []*clusterpb.Health {
 						all := b.health()
 						for i := 0; away && i < len(all); i++ {
-							if all[i].Report.UnshippedExpiryMs = 0; i < 2 {
+							all[i].Report.UnshippedExpiryMs = 0
+							if i < 2 {
 								change(all[i])
 							}
 						}

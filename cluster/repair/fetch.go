@@ -99,7 +99,8 @@ func (f *windowFetch) fetchFromPeers(ctx context.Context, peers []peer) {
 		return
 	}
 	for _, p := range peers {
-		if f.scope.compared[p.store] = before[p.store]; before[p.store] == nil {
+		f.scope.compared[p.store] = before[p.store]
+		if before[p.store] == nil {
 			delete(f.scope.compared, p.store)
 		}
 	}

@@ -174,7 +174,8 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Gap, a
 	}
 	faults, targetFailed, err := h.refetchTargeted(ctx, st, lost, tenants)
 	awaitsTargets := !h.everySpan(st, written, func(s *ring.Span) bool { return len(s.Others) == 0 || len(s.Targets) > 0 })
-	if attempt.failed = attempt.failed || targetFailed || awaitsTargets; err != nil {
+	attempt.failed = attempt.failed || targetFailed || awaitsTargets
+	if err != nil {
 		return nil, err
 	}
 	remaining = map[tsdb.Key][]tsdb.Gap{}
@@ -234,7 +235,8 @@ func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb
 			}) {
 				f.revision = 0
 			}
-			if byTenant[f.key] = append(byTenant[f.key], f); f.revision != 0 && f.verdict < coverage.Unavailable {
+			byTenant[f.key] = append(byTenant[f.key], f)
+			if f.revision != 0 && f.verdict < coverage.Unavailable {
 				settled = append(settled, f)
 			}
 		}

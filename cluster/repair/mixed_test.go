@@ -77,7 +77,8 @@ func TestTheLossOfAnOnlyCopyIsNoPowerCut(t *testing.T) {
 						b := newTestCluster(t, 3)
 						b.Apply(&clusterpb.PutRing{Name: "few", Tenants: []string{"dev"}, ReplicationFactor: copies, Slots: 16})
 						b.key = b.AddTenant("dev")
-						if b.nodes = nil; afterPowerCut {
+						b.nodes = nil
+						if afterPowerCut {
 							b.gaps = []tsdb.Gap{{Mint: from.Add(-time.Hour).UnixMilli(), Maxt: time.Now().UnixMilli(), PowerCut: true}}
 						}
 						for _, name := range []string{"n1", "n2", "n3"} {

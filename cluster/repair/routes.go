@@ -148,7 +148,8 @@ func (h *fetcher) tenantsByPlacement(st *state.State, in diff.Minutes, written r
 	out := map[placement][]tsdb.Key{}
 	for _, g := range h.tenantsByRoutes(st, in, written) {
 		for i, r := range g.routes {
-			if p := (placement{r.ring, r.table}); !slices.ContainsFunc(g.routes[:i], func(earlier route) bool { return earlier.table == r.table }) {
+			p := (placement{r.ring, r.table})
+			if !slices.ContainsFunc(g.routes[:i], func(earlier route) bool { return earlier.table == r.table }) {
 				out[p] = append(out[p], g.keys...)
 			}
 		}
@@ -180,7 +181,8 @@ func (r *requests) add(in slotMinutes, keys []tsdb.Key) {
 	}
 	one := r.index[string(id)]
 	if one == nil {
-		if one = (&request{slotMinutes: in}); r.index == nil {
+		one = (&request{slotMinutes: in})
+		if r.index == nil {
 			r.index = map[string]*request{}
 		}
 		r.index[string(id)], r.list = one, append(r.list, one)

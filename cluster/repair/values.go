@@ -161,8 +161,12 @@ func (f *windowFetch) settle(ctx context.Context, d dispute) (waiting string, er
 			for _, s := range c.storesOf(c.Outdated()) {
 				outvoted[s] = true
 			}
-		} else if ties, tied = ties+1, vote.Name(c.Labels); c.silent {
-			waiting = tied
+		} else {
+			ties++
+			tied = vote.Name(c.Labels)
+			if c.silent {
+				waiting = tied
+			}
 		}
 		chunks, err := c.Rulings(c.absent)
 		if err == nil && rulings.Add(c.Labels, chunks) {

@@ -130,7 +130,8 @@ func (c contested) requireAnswer(value int) {
 		lost = max(lost, coverage.LostVotes(view.Judge(source)))
 	}
 	require.Equal(c.t, value == 0, len(merged.Votes.Undecided(len(c.down)+lost)) > 0)
-	if _, v := it.At(); value != 0 {
+	_, v := it.At()
+	if value != 0 {
 		require.EqualValues(c.t, value, v)
 	}
 }

@@ -134,7 +134,8 @@ func (all assignments) advance(revision uint64, window ring.Period) {
 	a.From, a.Advanced = min(a.From, window.Begin), time.Now().UnixMilli()
 	for k, gaps := range a.Gaps {
 		gaps.Missing = tsdb.SubtractGap(gaps.Missing, tsdb.Gap{Mint: window.Begin, Maxt: window.End})
-		if a.Gaps[k] = gaps; len(gaps.Missing)+len(gaps.Salvaged)+len(gaps.PowerCut) == 0 {
+		a.Gaps[k] = gaps
+		if len(gaps.Missing)+len(gaps.Salvaged)+len(gaps.PowerCut) == 0 {
 			delete(a.Gaps, k)
 		}
 	}

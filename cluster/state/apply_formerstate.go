@@ -141,7 +141,8 @@ func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 		}
 	}
 	t.Route = &clusterpb.Route{Ring: ringID(during), From: t.GetIncarnation(), BeginMs: t.GetCreatedMs(), Shards: t.GetRoute().GetShards()}
-	if t.Version, t.Windows = e.rev, nil; during != to {
+	t.Version, t.Windows = e.rev, nil
+	if during != to {
 		t = e.withRoute(t, ringID(to))
 	}
 	t, _ = e.applyShardsSetting(t)                   // it refuses only a tenant with many past routes

@@ -22,7 +22,8 @@ func (h *history) leaderStep(most int) string {
 		h.do(&clusterpb.EndMove{Ring: r.Spec.GetId(), Asked: move.GetAsked(), Followed: members})
 		return "end"
 	}
-	if begin := h.state.DueMove(r); !IsMoveRunning(move) {
+	begin := h.state.DueMove(r)
+	if !IsMoveRunning(move) {
 		h.do(begin)
 		return "begin"
 	}

@@ -55,10 +55,12 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 // is the member whose control state is kept, or nil.
 func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte, survivor *clusterpb.Member) {
 	l := &clusterpb.LostHistory{After: known, Before: e.rev, TimeMs: e.timeMs, SinceMs: max(min(knownMs, e.timeMs), 0)}
-	if l.HasEpochs = e.next.Supports(RecoveredEpochs); l.GetHasEpochs() {
+	l.HasEpochs = e.next.Supports(RecoveredEpochs)
+	if l.GetHasEpochs() {
 		restartDeletionDelays(e)
 		for _, m := range e.next.members {
-			if s := addFormerStore(l, m.GetStore()); m == survivor {
+			s := addFormerStore(l, m.GetStore())
+			if m == survivor {
 				s.Reported, s.Revision = true, known
 			}
 		}

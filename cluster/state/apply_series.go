@@ -53,7 +53,8 @@ func checkSelectors(all []*clusterpb.SeriesSelector) *clusterpb.Refusal {
 	}
 	size := 0
 	for _, s := range all {
-		if size += proto.Size(s); len(s.GetMatchers()) == 0 || slices.ContainsFunc(s.GetMatchers(), func(m *clusterpb.SeriesMatcher) bool {
+		size += proto.Size(s)
+		if len(s.GetMatchers()) == 0 || slices.ContainsFunc(s.GetMatchers(), func(m *clusterpb.SeriesMatcher) bool {
 			return m.GetName() == "" || m.GetType() < 0 || int(m.GetType()) >= len(matchOperators)
 		}) {
 			return Invalid("match[]", "a selector needs at least one matcher, and each matcher a label name and an operator")
@@ -188,7 +189,8 @@ func recoverSeriesDeletions(e *edit, l *clusterpb.LostHistory, former *clusterpb
 		known := d.GetFinal() <= all.GetReported() && all.GetReported() < l.GetBefore() // from another report of this lost time
 		reported = max(reported, d.GetFinal())
 		i, becameFinal := indexOfDeletion(all, d.GetId()), d.GetFinal() > l.GetAfter()
-		if d.NodesErasedMs, d.BucketErasedMs = 0, 0; becameFinal {
+		d.NodesErasedMs, d.BucketErasedMs = 0, 0
+		if becameFinal {
 			d.Final = e.rev
 		} else {
 			d.FinalMs = min(e.timeMs+e.next.DeletionDelay(), maxTime)

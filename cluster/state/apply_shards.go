@@ -30,7 +30,8 @@ func (e *edit) applyShardsSetting(t *clusterpb.Tenant) (*clusterpb.Tenant, *clus
 		return t, nil
 	}
 	next := e.withShards(t, uint32(n))
-	if next.ShardsFitted = false; len(next.GetPastRoutes()) > max(len(t.GetPastRoutes()), maxPastRoutes) {
+	next.ShardsFitted = false
+	if len(next.GetPastRoutes()) > max(len(t.GetPastRoutes()), maxPastRoutes) {
 		return t, LimitReached("shards", "tenant %s has changed its shards or its ring %d times within its retention, which is the limit", t.GetId(), maxPastRoutes)
 	}
 	if _, deferred := slices.BinarySearch(e.cmd.GetDeferredShards(), t.GetId()); deferred {
@@ -44,7 +45,8 @@ func (e *edit) applyShardsSetting(t *clusterpb.Tenant) (*clusterpb.Tenant, *clus
 func (e *edit) applyDefaultShards() (refusal *clusterpb.Refusal) {
 	e.replaceTenants(func(t *clusterpb.Tenant) *clusterpb.Tenant {
 		next, r := e.applyShardsSetting(t)
-		if refusal = cmp.Or(refusal, r); next == t {
+		refusal = cmp.Or(refusal, r)
+		if next == t {
 			return nil
 		}
 		return next

@@ -65,7 +65,8 @@ func TestEachReleaseAppliesTheSame(t *testing.T) {
 					t.Fatalf("the state differs in cluster version %d at revision %d after %v, answered with %v\n%s", was, a.rev, cmd, res.Refusal, objects(next))
 				}
 				s = next
-				if commands++; res.Refusal == nil {
+				commands++
+				if res.Refusal == nil {
 					accepted[fmt.Sprintf("%T", cmd.GetChange())] = true
 				}
 			}

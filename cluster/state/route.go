@@ -60,7 +60,8 @@ func (c *claims) find(tenant string) claim {
 		return *own
 	}
 	var s patternSearch
-	if s.search(&c.patterns, tenant); s.best != nil {
+	s.search(&c.patterns, tenant)
+	if s.best != nil {
 		return *s.best
 	}
 	return c.fallback

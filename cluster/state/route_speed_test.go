@@ -27,7 +27,8 @@ func TestManyPatternsDoNotHoldUpTheCluster(t *testing.T) {
 		s.PlanPlacement(cmd)
 		began := time.Now()
 		next, res := s.Apply(s.Revision()+1, cmd)
-		if s = next; res.Refusal != nil {
+		s = next
+		if res.Refusal != nil {
 			t.Fatal(res.Refusal)
 		}
 		return time.Since(began)

@@ -309,7 +309,8 @@ func (a *activity) refusedNow(now, began time.Time) (out RefusedTenant) {
 	largest := 0.0
 	for i := range a.refused {
 		n := a.refused[i].perSecond(now, began)
-		if out.RefusedPerSecond += n; n > largest {
+		out.RefusedPerSecond += n
+		if n > largest {
 			largest, out.Reason = n, a.refused[i].reason
 		}
 	}

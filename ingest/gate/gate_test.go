@@ -195,7 +195,8 @@ func TestTenantCannotUseAllWaitingPlaces(t *testing.T) {
 		if _, waiting := g.Usage(); waiting != 4 {
 			t.Errorf("%d of the storm wait in 8 places, want half", waiting)
 		}
-		if wait("b"); len(g.tenants["b"].waiting) != 1 {
+		wait("b")
+		if len(g.tenants["b"].waiting) != 1 {
 			t.Error("there is no place left for another tenant")
 		}
 		cancel()

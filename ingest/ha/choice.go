@@ -57,7 +57,8 @@ func (e *evidence) count(o peerpb.Outcome) {
 func (e evidence) replaces(g *clusterpb.SenderGroup, failover time.Duration, now time.Time) (clusterpb.ChoiceReason, bool) {
 	reason, stay := clusterpb.ChoiceReason_CHOICE_LAG, 2*failover
 	if e.absent > e.lagging {
-		if reason = clusterpb.ChoiceReason_CHOICE_MISSING_SERIES; g.GetPrevious() != "" {
+		reason = clusterpb.ChoiceReason_CHOICE_MISSING_SERIES
+		if g.GetPrevious() != "" {
 			stay = 20 * failover
 		}
 	}

@@ -187,7 +187,8 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 		outcomes = f.ask(ctx, r, senders, asked, now, true)
 	}
 	for k := range slices.Backward(senders) {
-		if last := len(outcomes) - 1; senders[k].group != nil {
+		last := len(outcomes) - 1
+		if senders[k].group != nil {
 			senders[k].returns, outcomes = outcomes[last] == peerpb.Outcome_STANDBY_RETURNS, outcomes[:last]
 		}
 	}
@@ -201,7 +202,8 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 		who, kind := &senders[b.Senders.Of[n]], frame.Kind()
 		for k, outcome := range outcomes[:s.Samples] {
 			if outcome == peerpb.Outcome_ENDED_LATER {
-				if outcome = peerpb.Outcome_STORED; k == int(s.Samples)-1 { // keep a stale marker only if no later sample shows that scraping has resumed
+				outcome = peerpb.Outcome_STORED
+				if k == int(s.Samples)-1 { // keep a stale marker only if no later sample shows that scraping has resumed
 					outcome = peerpb.Outcome_SENDER_ABSENT
 					frame.Postpone(now.UnixMilli()) // move the stale marker after the preferred sender's last sample
 				}

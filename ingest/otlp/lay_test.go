@@ -107,11 +107,11 @@ func TestDataPointIsRejectedOnce(t *testing.T) {
 	for i := range l.points.of {
 		one := *l.points
 		one.Refuse(i)
-		if want := 1; strings.Contains(l.samples[i], "target_info") {
+		if strings.Contains(l.samples[i], "target_info") {
 			if one.Rejected() != 0 {
 				t.Errorf("%s is no data point", l.samples[i])
 			}
-		} else if one.Rejected() != want {
+		} else if one.Rejected() != 1 {
 			t.Errorf("%s rejects %d data points", l.samples[i], one.Rejected())
 		}
 	}

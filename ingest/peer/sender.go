@@ -96,7 +96,8 @@ func (s *Sender) Send(r Request) (abandon func()) {
 		return func() {}
 	}
 	packer := r.Packer
-	if r.Packer = nil; packer == nil {
+	r.Packer = nil
+	if packer == nil {
 		packer = &Packer{}
 		defer packer.Release()
 	}

@@ -235,7 +235,8 @@ func TestPeersShareTheTotal(t *testing.T) {
 			t.Errorf("%d peers: %d bytes for each, want %d", c.peers, got, c.want)
 		}
 	}
-	if s.cfg.TotalBytes = 0; s.peerLimit() != 8<<20 {
+	s.cfg.TotalBytes = 0
+	if s.peerLimit() != 8<<20 {
 		t.Errorf("without a total: %d bytes for each peer, want 8 MiB", s.peerLimit())
 	}
 }

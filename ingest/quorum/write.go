@@ -145,7 +145,8 @@ func (w *write) await(ctx context.Context, maxWait time.Duration) {
 	defer again.stop()
 	for shortened := false; w.quorum.undecided > 0; {
 		changed := again.next()
-		if again.try(ctx); w.quorum.undecided == 0 {
+		again.try(ctx)
+		if w.quorum.undecided == 0 {
 			return
 		}
 		select {

@@ -28,10 +28,12 @@ func TestRequestLargerThanTheTokenBucketIsDelayed(t *testing.T) {
 	now := time.Unix(1000, 0)
 	b.refill(now, 100, 50)
 	b.level -= 1050
-	if b.refill(now, 100, 50); !b.empty() || b.wait(100) != 10*time.Second {
+	b.refill(now, 100, 50)
+	if !b.empty() || b.wait(100) != 10*time.Second {
 		t.Fatalf("wait %v, want 10s", b.wait(100))
 	}
-	if b.refill(now.Add(10*time.Second+time.Millisecond), 100, 50); b.empty() {
+	b.refill(now.Add(10*time.Second+time.Millisecond), 100, 50)
+	if b.empty() {
 		t.Fatal("still empty when its debt is paid")
 	}
 }
@@ -41,11 +43,13 @@ func TestResizedTokenBucketStaysAsFull(t *testing.T) {
 	now := time.Unix(1000, 0)
 	b.refill(now, 10, 100)
 	b.level -= 50
-	if b.refill(now, 5, 40); b.level != 20 {
+	b.refill(now, 5, 40)
+	if b.level != 20 {
 		t.Errorf("level %v, want 20: half of it", b.level)
 	}
 	b.level -= 60
-	if b.refill(now, 50, 400); b.level != -40 {
+	b.refill(now, 50, 400)
+	if b.level != -40 {
 		t.Errorf("level %v, want -40: what it owes is not less for a larger part", b.level)
 	}
 	if b.wait(0) != math.MaxInt64 {

@@ -109,7 +109,8 @@ func TestTenantMayUseItsWholeLimitThroughAnyNode(t *testing.T) {
 							send(b, second/period, limit*period)
 						}
 					})
-					if _, all := b.most(); b.refused > 0 {
+					_, all := b.most()
+					if b.refused > 0 {
 						t.Errorf("%d samples refused of %d", b.refused, all+b.refused)
 					}
 				})

@@ -87,7 +87,8 @@ func TestRateLimiterForgetsIdleTenants(t *testing.T) {
 		t.Fatalf("%d tenants, want 10", len(r.tenants))
 	}
 	clock.Advance(idleTimeout + time.Second)
-	if r.Sweep(func(string) bool { return true }); len(r.tenants) != 0 {
+	r.Sweep(func(string) bool { return true })
+	if len(r.tenants) != 0 {
 		t.Fatalf("%d tenants, want none", len(r.tenants))
 	}
 	// The limiter keeps no state for a tenant without a rate limit.

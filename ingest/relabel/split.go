@@ -142,7 +142,8 @@ func (s *Split) Unwritten(p *Part) (samples int, first string) {
 func (s *Split) EachRefused(f func(sample int)) {
 	refused := make([]map[int]bool, len(s.Parts))
 	for k, p := range s.Parts {
-		if refused[k] = map[int]bool{}; p.Result != nil {
+		refused[k] = map[int]bool{}
+		if p.Result != nil {
 			p.Result.EachRefused(func(sample int) { refused[k][sample] = true })
 		}
 	}

@@ -273,7 +273,8 @@ func (t *coverageTable) add(hash uint64) *seriesCoverage {
 		t.last = next
 		return &t.series[next]
 	}
-	if t.find(hash); t.last == 0 {
+	t.find(hash)
+	if t.last == 0 {
 		t.last = uint32(len(t.series))
 		t.series, t.places[hash] = append(t.series, seriesCoverage{hash: hash}), t.last
 	}

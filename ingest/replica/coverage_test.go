@@ -61,7 +61,8 @@ func TestCoverageNeverHidesAGap(t *testing.T) {
 		var stored [2][]int64
 		for k := range int64(100) {
 			for sender := range stored {
-				if at := k*interval + int64(sender)*4000 + random.Int64N(500); k < 2 || random.IntN(10) > 0 {
+				at := k*interval + int64(sender)*4000 + random.Int64N(500)
+				if k < 2 || random.IntN(10) > 0 {
 					s.add(uint32(sender+1), at, false)
 					stored[sender] = append(stored[sender], at)
 				}

@@ -88,7 +88,8 @@ func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options) (out [
 				out = append(out, c.standbys.answer(uint32(-v), now, options))
 				continue
 			}
-			if q.Asker, q.t, q.preferred = wire.AskerOf(v), t, sender; q.Preferred {
+			q.Asker, q.t, q.preferred = wire.AskerOf(v), t, sender
+			if q.Preferred {
 				q.preferred = q.ID
 			}
 			outcome := c.judge(series, &q)

@@ -31,8 +31,11 @@ func (w *walker) slowHistogram(f fields) error {
 	n := histogramEntry{t: d.t, began: d.began, from: len(b.entries)}
 	if err := d.finish(); err == nil {
 		b.entries = d.append(b.entries)
-	} else if n.bad = true; b.fault == nil {
-		b.fault = err
+	} else {
+		n.bad = true
+		if b.fault == nil {
+			b.fault = err
+		}
 	}
 	n.to = len(b.entries)
 	b.natives = append(b.natives, n)

@@ -26,7 +26,8 @@ func (b *Batch) Keep(keep []bool) {
 		}
 		b.count(s)
 	}
-	if b.Frames = b.Frames[:end]; end == 0 {
+	b.Frames = b.Frames[:end]
+	if end == 0 {
 		b.Oldest = 0
 	}
 }

@@ -152,7 +152,8 @@ func (w *walker) describeOnce(meta []byte) bool {
 	if w.describeV2(fields{b: meta}, w.name) != nil {
 		return false
 	}
-	if w.meta = nil; b.Metadata > before {
+	w.meta = nil
+	if b.Metadata > before {
 		w.meta, w.metaOf = meta, w.name
 	}
 	return true

@@ -159,7 +159,8 @@ func (r *Reader) HistogramSum() (t int64, sum float64) {
 	c := cursor{b: entry}
 	t = int64(c.fixed())
 	flags := c.byte()
-	if c.varint(); flags&nativeFloat != 0 {
+	c.varint()
+	if flags&nativeFloat != 0 {
 		c.fixed()
 	} else {
 		c.uvarint()

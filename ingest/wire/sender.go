@@ -72,14 +72,16 @@ func (w *walker) takeSender(at, size, samples int) int {
 	first := size - len(rest)
 	if len(f.span) == 0 || !bytes.HasPrefix(rest, f.span) {
 		if found := f.read(w.lim.Grouping, labels, first); found < len(f.values) {
-			if s.Of = append(s.Of, NoSender); found > 0 {
+			s.Of = append(s.Of, NoSender)
+			if found > 0 {
 				s.Incomplete += samples
 			}
 			return size
 		}
 		f.find(w.lim.Grouping, s)
 	}
-	if s.Of = append(s.Of, f.lastSender); f.lastSender == NoSender {
+	s.Of = append(s.Of, f.lastSender)
+	if f.lastSender == NoSender {
 		s.NotAccepted += samples
 		return size
 	}
@@ -111,7 +113,8 @@ func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
 		}
 		inFirst, rest = inFirst || found > 0 && len(rest) == len(labels), tail
 	}
-	if f.span = f.span[:0]; found == len(f.values) && !inFirst {
+	f.span = f.span[:0]
+	if found == len(f.values) && !inFirst {
 		f.span = append(f.span, labels[first:len(labels)-len(rest)]...)
 	}
 	return found

@@ -173,7 +173,8 @@ func TestWalkV1RefusesSeriesForTheirLabelsAndKeepsTheOthers(t *testing.T) {
 		}
 		n := 0
 		b.Refused.Each(func(r Reason, count int, first string) {
-			if n++; r != c.reason || count != 1 || !utf8.ValidString(first) {
+			n++
+			if r != c.reason || count != 1 || !utf8.ValidString(first) {
 				t.Errorf("refused %d as %q (%s), want %q", count, r, first, c.reason)
 			}
 		})

@@ -116,7 +116,8 @@ func TestWalkV2RefusesSeriesForTheirLabelsAndKeepsTheOthers(t *testing.T) {
 		}
 		n := 0
 		b.Refused.Each(func(r Reason, count int, _ string) {
-			if n++; r != c.reason || count != 1 {
+			n++
+			if r != c.reason || count != 1 {
 				t.Errorf("refused %d as %q, want %q", count, r, c.reason)
 			}
 		})
@@ -196,7 +197,8 @@ func TestWalkV2BoundsTheCostOfReferences(t *testing.T) {
 		asked := 0
 		var b Batch
 		err := WalkV2(raw, Limits{Bytes: 1 << 20, Grow: func(n int) (int, error) {
-			if asked++; n > 10<<20 {
+			asked++
+			if n > 10<<20 {
 				return 0, &TooLarge{"bytes of series in a request", n}
 			}
 			return n, nil

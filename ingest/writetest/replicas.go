@@ -57,7 +57,8 @@ func Minutes(a *peerpb.MissedResponse) string {
 		if in.MinTime%60_000 != 0 || in.MaxTime%60_000 != 59_999 {
 			return fmt.Sprintf("%d to %d are not whole minutes", in.MinTime, in.MaxTime)
 		}
-		if out = append(out, fmt.Sprint(from)); to > from {
+		out = append(out, fmt.Sprint(from))
+		if to > from {
 			out[len(out)-1] += fmt.Sprint("-", to)
 		}
 	}

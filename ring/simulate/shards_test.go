@@ -16,7 +16,8 @@ func TestAThousandTenantsOfMixedSizesLoadThirtyNodesEvenly(t *testing.T) {
 		for step, nodes := 0, in.Nodes; step <= in.Add; step++ {
 			sets, err := Slots(p.sets, nodes, in.RF, in.Slots)
 			require.NoError(t, err)
-			if p = (placed{nodes, sets}); step < in.Add {
+			p = (placed{nodes, sets})
+			if step < in.Add {
 				nodes = in.next(nodes, step)
 			}
 		}

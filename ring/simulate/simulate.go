@@ -126,7 +126,8 @@ func (in Input) slots() (Result, error) {
 	var first, last placed
 	r, err := in.run("slot table", true, func(nodes []Node) (Layout, error) {
 		sets, err := Slots(last.sets, nodes, in.RF, in.Slots)
-		if last = (placed{nodes, sets}); first.sets == nil {
+		last = (placed{nodes, sets})
+		if first.sets == nil {
 			first = last
 		}
 		return OfSlots(sets), err

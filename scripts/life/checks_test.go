@@ -224,7 +224,8 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 		samples := found{}
 		for _, dir := range blocks[t.name] {
 			n, err := t.collectBlock(dir, samples)
-			if uploaded += n; err != nil {
+			uploaded += n
+			if err != nil {
 				return 0, fmt.Errorf("block %s: %w", filepath.Base(dir), err)
 			}
 		}
@@ -232,7 +233,8 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 		t.change(func() { uploaded += t.deduplicated })
 		delete(blocks, t.name)
 		n, err := t.compare(samples, expectation{to: math.MaxInt64, ackedBefore: before.UnixMilli(), imported: true})
-		if checked += n; err != nil {
+		checked += n
+		if err != nil {
 			return 0, fmt.Errorf("in the bucket, %w", err)
 		}
 	}

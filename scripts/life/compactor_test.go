@@ -48,7 +48,8 @@ func (c *cluster) compact(random *rand.Rand) (err error) {
 			if len(inputs) == 1 || random.IntN(2) == 0 {
 				continue
 			}
-			if err = errors.Join(err, t.mergeBlocks(inputs)); random.IntN(4) > 0 {
+			err = errors.Join(err, t.mergeBlocks(inputs))
+			if random.IntN(4) > 0 {
 				superseded = append(superseded, inputs...)
 			}
 		}

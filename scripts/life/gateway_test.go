@@ -76,7 +76,8 @@ func withGateway(nodes []*node) []*node {
 func (c *cluster) assignGateway(n *node) {
 	others := c.except(n)
 	n.hasGateway.Store(c.gateway != nil && len(withGateway(others)) < (len(others)+1)/2)
-	if n.cfg.StoreGateway.Shards = nil; n.hasGateway.Load() {
+	n.cfg.StoreGateway.Shards = nil
+	if n.hasGateway.Load() {
 		n.cfg.StoreGateway.Shards = [][]string{{c.gateway.Address}}
 	}
 }
@@ -174,7 +175,8 @@ func (t *tenant) checkHistory(n *node) error {
 // queryHistory is like queryPeriod for a node with the gateway, and counts the results.
 func (t *tenant) queryHistory(n *node, begin, end time.Time) error {
 	err := t.queryPeriod(n, begin, end)
-	if g := t.cluster.gateway; err == nil {
+	g := t.cluster.gateway
+	if err == nil {
 		g.complete.Add(1)
 	} else {
 		g.incomplete.Add(1)

@@ -70,7 +70,8 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 			}
 			checked++
 			if has := bits.OnesCount64(uint64(h)); has < copies {
-				if lacking, last = lacking+1, s.at; example == "" {
+				lacking, last = lacking+1, s.at
+				if example == "" {
 					example = fmt.Sprintf("series %d at %s, acknowledged %s, has %d of %d copies (nodes %b)", id, age(time.UnixMilli(s.at)), age(time.UnixMilli(s.acked)), has, copies, h)
 				}
 			}

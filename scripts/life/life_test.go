@@ -129,7 +129,8 @@ func (x *chaos) play(names []string, more func(played int) bool) {
 		x.sleep(x.upTo(x.pause))
 		x.note("action %s", names[order[0]])
 		actions[names[order[0]]](x)
-		if order = order[1:]; !x.oneIn(3) {
+		order = order[1:]
+		if !x.oneIn(3) {
 			x.recover()
 		}
 	}

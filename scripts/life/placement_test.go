@@ -87,7 +87,8 @@ func (x *chaos) changeFactor() {
 // setFactor changes a ring's replication factor. After raising it, call expectCopies.
 func (c *cluster) setFactor(ring string, factor int8, flags ...string) {
 	lower := factor < c.factors[ring]
-	if c.factors[ring] = factor; lower {
+	c.factors[ring] = factor
+	if lower {
 		c.expectCopies(ring)
 	}
 	c.operate(append([]string{"ring", "set", ring, "--replication-factor", strconv.Itoa(int(factor))}, flags...)...)
@@ -197,7 +198,8 @@ func (x *chaos) reshardInOutage() {
 		if len(down) == count || slices.Contains(own, n.cfg.Name) || votes && spareVoters == 0 {
 			continue
 		}
-		if down = append(down, n); votes {
+		down = append(down, n)
+		if votes {
 			spareVoters--
 		}
 	}
@@ -208,7 +210,8 @@ func (x *chaos) reshardInOutage() {
 	x.sleep(10 * time.Minute)
 	works := t.checkWorks() == nil // Queries may also need the former replicas of the tenant's slot.
 	x.setShards(t, "all")
-	if x.sleep(x.scrape); works {
+	x.sleep(x.scrape)
+	if works {
 		x.await("the tenant works after the change of its shards", x.scrape, t.checkWorks)
 	}
 	for _, n := range down {

@@ -90,7 +90,8 @@ func (t *tenant) losePower(cut time.Time, nodes int) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.lastCut = time.Now().Add(lossReach); t.fsync {
+	t.lastCut = time.Now().Add(lossReach)
+	if t.fsync {
 		return
 	}
 	t.cutUntil = t.lastCut

@@ -122,7 +122,8 @@ func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
 		switch dropped := t.excusedBefore(warning); {
 		case complete:
 		case dropped != 0:
-			if want.from = max(want.from, dropped-1); readsBucket && begin.Equal(firstTime) {
+			want.from = max(want.from, dropped-1)
+			if readsBucket && begin.Equal(firstTime) {
 				unproven = incomplete
 			}
 		case bucketWarning.MatchString(warning):
@@ -176,7 +177,8 @@ func (t *tenant) parse(result []matrixSeries) (found, error) {
 		for _, p := range s.Histograms {
 			at, h := int64(p.Timestamp), p.Histogram
 			want := t.histogram(id, at)
-			if samples[point{id, at}] = anyHolder; id >= histogramSeries || float64(h.Count) != want.Count || float64(h.Sum) != want.Sum || len(h.Buckets) != 2 || float64(h.Buckets[0].Count) != want.PositiveBuckets[0] {
+			samples[point{id, at}] = anyHolder
+			if id >= histogramSeries || float64(h.Count) != want.Count || float64(h.Sum) != want.Sum || len(h.Buckets) != 2 || float64(h.Buckets[0].Count) != want.PositiveBuckets[0] {
 				return nil, fmt.Errorf("series %d has the wrong histogram %v at %d", id, h, at)
 			}
 		}

@@ -179,7 +179,8 @@ func (t *tenant) start() {
 			t.mu.Lock()
 			for ; !due.After(time.Now()); due, k = due.Add(t.cluster.scrape), k+1 {
 				t.ledger = append(t.ledger, scrape{at: due.UnixMilli(), count: t.fixed})
-				if n := len(t.ledger); k%6 == 5 && t.fixed == 0 { // A millisecond offset keeps late timestamps distinct from regular scrapes.
+				n := len(t.ledger)
+				if k%6 == 5 && t.fixed == 0 { // A millisecond offset keeps late timestamps distinct from regular scrapes.
 					lateness := time.Duration(n*7919) * time.Second % maxLateness
 					t.ledger = append(t.ledger, scrape{at: due.Add(-lateness).UnixMilli() - int64(1+n%999), late: true})
 				}

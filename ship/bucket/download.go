@@ -80,7 +80,8 @@ func Download(ctx context.Context, bucket objstore.Bucket, name, path string) er
 		return err
 	}
 	err = copyObject(ctx, bucket, name, file)
-	if closeErr := file.Close(); err == nil {
+	closeErr := file.Close()
+	if err == nil {
 		err = closeErr
 	}
 	if err != nil {

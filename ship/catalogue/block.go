@@ -131,7 +131,8 @@ func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Lab
 		return Meta{}, fmt.Errorf("read block %s: %w", id, err)
 	}
 	sources, t := slices.DeleteFunc(m.Compaction.Sources, IsRewriteID), m.Thanos
-	if slices.SortFunc(sources, ulid.ULID.Compare); len(sources) == 0 {
+	slices.SortFunc(sources, ulid.ULID.Compare)
+	if len(sources) == 0 {
 		sources = []ulid.ULID{id}
 	}
 	form := FormOf(sources...)

@@ -96,7 +96,8 @@ func (c *Cache) Current(tenant string) (*Catalogue, error) {
 func (c *Cache) Open() {
 	if data, err := os.ReadFile(c.Path); err == nil {
 		cat, err := decode(data)
-		if c.latest.Store(cat); err != nil {
+		c.latest.Store(cat)
+		if err != nil {
 			c.Log.Warn("ignoring damaged copy of the catalogue", "file", c.Path, "err", err)
 		}
 	}

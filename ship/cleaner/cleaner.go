@@ -111,7 +111,8 @@ func (p *Cleaner) Run(ctx context.Context) error {
 	logged := ""
 	for wait := time.Duration(0); ; {
 		// Start early, because old queries warn until the bucket is listed.
-		if wait = min(max(2*wait, firstWait), p.cfg.Interval); p.cfg.Marker != nil && !p.cfg.Confirmed() {
+		wait = min(max(2*wait, firstWait), p.cfg.Interval)
+		if p.cfg.Marker != nil && !p.cfg.Confirmed() {
 			wait = firstWait
 		}
 		select {
@@ -152,7 +153,8 @@ func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 	case p.cfg.Marker == nil:
 		return nil
 	case worker != p.cfg.Node:
-		if p.resetRetention(); p.Lists() {
+		p.resetRetention()
+		if p.Lists() {
 			p.count(ctx, now)
 		} else {
 			p.cfg.Marker.Inventory.Clear() // another member counts the bucket's blocks, so drop this node's counts

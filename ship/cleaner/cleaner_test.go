@@ -110,7 +110,8 @@ func (f *fixture) putBlock(tenant, replica string, sources ...ulid.ULID) ulid.UL
 	f.t.Helper()
 	var m ship.Meta
 	m.ULID = ulid.MustNewDefault(f.now)
-	if m.Compaction.Sources = sources; len(sources) == 0 {
+	m.Compaction.Sources = sources
+	if len(sources) == 0 {
 		m.Compaction.Sources = []ulid.ULID{m.ULID}
 	}
 	settings := f.State().Settings()

@@ -69,7 +69,8 @@ func (p *Cleaner) recentImports(latest *catalogue.Catalogue, imported string, no
 			}
 		}
 	}
-	if add(map[string]int64{imported: now}); latest != nil {
+	add(map[string]int64{imported: now})
+	if latest != nil {
 		add(latest.Imports)
 	}
 	for _, h := range p.cfg.Cluster.Health() {

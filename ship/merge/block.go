@@ -147,7 +147,8 @@ func eachSeries(ctx context.Context, inputs []Input, o Options, neededBytes func
 			return nil
 		}
 		s.reset()
-		if s.labels = ls; o.Deleted != nil {
+		s.labels = ls
+		if o.Deleted != nil {
 			s.deleted = o.Deleted(ls)
 		}
 		for _, c := range cursors {

@@ -166,7 +166,8 @@ func TestTheOutputIsTheWholeSeriesUnlessAllOfItIsShipped(t *testing.T) {
 			var points []point
 			for k, p := range all {
 				if (k < from || k >= to) && (k+1)%every > 0 {
-					if points = append(points, p); shipped {
+					points = append(points, p)
+					if shipped {
 						inBucket[p.t] = true
 					}
 					want[p.t] = p.String()

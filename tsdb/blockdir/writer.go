@@ -102,7 +102,8 @@ func (w *Writer) EntryBytes() int64 { return w.size }
 // was added, the metadata is empty and the directory should be discarded.
 func (w *Writer) Finish(ctx context.Context) (promtsdb.BlockMeta, error) {
 	err := errors.Join(w.chunks.Close(), w.entries.Flush())
-	if w.chunks = nil; err == nil && w.meta.Stats.NumSeries > 0 {
+	w.chunks = nil
+	if err == nil && w.meta.Stats.NumSeries > 0 {
 		return w.meta, w.writeIndex(ctx)
 	}
 	return promtsdb.BlockMeta{}, err

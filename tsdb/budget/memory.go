@@ -119,7 +119,8 @@ func (m *Memory) release(a *Account, size int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.baseline()
-	if m.resize(a, size); a.closed && m.queue.diskOwner == a {
+	m.resize(a, size)
+	if a.closed && m.queue.diskOwner == a {
 		m.queue.diskOwner = nil
 	}
 	m.admitWaiting()
@@ -212,7 +213,8 @@ func (m *Memory) fitsNode(a *Account, size int64) bool {
 // resize sets an account's reservation and updates the totals.
 func (m *Memory) resize(a *Account, size int64) {
 	grown, large := size-a.reserved, largePart(size)-largePart(a.reserved)
-	if a.reserved = size; a.kind == requestParameters {
+	a.reserved = size
+	if a.kind == requestParameters {
 		m.parameters += grown
 		addTo(m.parametersOf, a.tenant, grown)
 		return

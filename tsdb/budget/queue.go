@@ -92,7 +92,8 @@ func (m *Memory) Waiting() int {
 func (m *Memory) recheck() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.admitWaiting(); m.queue.stalled && m.measure(0) {
+	m.admitWaiting()
+	if m.queue.stalled && m.measure(0) {
 		m.admitWaiting()
 	}
 }
@@ -109,7 +110,8 @@ func (m *Memory) leave(w *waiter) {
 // its share is skipped, so that it delays only its own queries. The caller holds m.mu.
 func (m *Memory) admitWaiting() {
 	q := &m.queue
-	if q.stalled, q.diskWanted = false, false; len(q.waiting) == 0 {
+	q.stalled, q.diskWanted = false, false
+	if len(q.waiting) == 0 {
 		return
 	}
 	room, skipped := m.room(largeReads, m.baseline()), map[string]bool{}
@@ -130,7 +132,8 @@ func (m *Memory) admitWaiting() {
 			q.stalled = true
 			return false
 		}
-		if m.resize(a, size); w.needsDisk {
+		m.resize(a, size)
+		if w.needsDisk {
 			q.diskOwner = a
 		}
 		a.granted, q.round = size, max(q.round, w.round)

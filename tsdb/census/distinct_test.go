@@ -11,7 +11,8 @@ func TestDistinctIsExactForSmallNumbers(t *testing.T) {
 	for i := range uint64(900) {
 		hash := i * 0x9E3779B97F4A7C15
 		a.add(hash)
-		if b.add(hash); i%2 == 0 {
+		b.add(hash)
+		if i%2 == 0 {
 			b.add(hash)
 		}
 	}

@@ -42,7 +42,8 @@ func (s *ChunkStore) Keep(kept, added []Chunk, mustCopy bool) (all []Chunk, size
 		if c.Mapped {
 			continue
 		}
-		if size += int64(len(c.Data)); mustCopy {
+		size += int64(len(c.Data))
+		if mustCopy {
 			added[i].Data = s.Bytes.Keep(c.Data...)
 		}
 	}

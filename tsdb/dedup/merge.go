@@ -307,7 +307,8 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 			m.current, differ = l, false
 		} else if l.t == m.current.t {
 			order := l.compare(m.current)
-			if differ = differ || order != 0; order > 0 {
+			differ = differ || order != 0
+			if order > 0 {
 				m.current = l
 			}
 		}

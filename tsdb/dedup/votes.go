@@ -96,7 +96,8 @@ func (v *Votes) choose(ls labels.Labels, rows []*chunkRow, greatest *chunkRow) *
 	if len(byValue) == 1 {
 		return greatest
 	}
-	if v.Disputed.Store(true); v.Mode != CountVotes {
+	v.Disputed.Store(true)
+	if v.Mode != CountVotes {
 		if v.Mode == SkipVotes {
 			v.record(ls, -1)
 		}

@@ -32,7 +32,8 @@ func (q querier) Select(ctx context.Context, sorted bool, hints *storage.SelectH
 		return q.ChunkQuerier.Select(ctx, sorted, hints, ms...)
 	}
 	h := *cmp.Or(hints, &storage.SelectHints{Start: q.mint, End: q.maxt})
-	if h.Limit = 0; h.Func == "series" { // only the chunks show whether a series has samples left
+	h.Limit = 0
+	if h.Func == "series" { // only the chunks show whether a series has samples left
 		h.Func, h.DisableTrimming = "", true
 	}
 	return &seriesSet{ChunkSeriesSet: q.ChunkQuerier.Select(ctx, sorted, &h, ms...), deleted: records, mint: h.Start, maxt: h.End}
@@ -74,7 +75,8 @@ func (q querier) labels(ctx context.Context, name string, hints *storage.LabelHi
 		}
 		set := q.Select(ctx, false, &storage.SelectHints{Start: q.mint, End: q.maxt, Func: "series"}, append(slices.Clone(ms), m)...)
 		for !done() && ctx.Err() == nil && set.Next() {
-			if ls := set.At().Labels(); name == "" {
+			ls := set.At().Labels()
+			if name == "" {
 				ls.Range(func(l labels.Label) { delete(doubted, l.Name) })
 			} else {
 				delete(doubted, ls.Get(name))

@@ -69,7 +69,8 @@ func Conflicts(ctx context.Context, sets []storage.ChunkSeriesSet, in Minutes, f
 		}
 		for group := range samples.conflicts {
 			c := &Conflict{Labels: ls, Time: group[0].t, sets: holders}
-			if c.count(group, all); len(c.own.Values) == 0 {
+			c.count(group, all)
+			if len(c.own.Values) == 0 {
 				continue
 			}
 			if err := f(c); err != nil {
@@ -114,7 +115,8 @@ func (c *Conflict) Rulings(absent int) (out []chunks.Meta, _ error) {
 	decided, mustRemove := c.Decided(absent), false
 	for _, v := range c.Values {
 		own := c.ownValue(v.Hash)
-		if mustRemove = mustRemove || own.Tied || v.Outvoted && own.Holders != 0; v.Outvoted {
+		mustRemove = mustRemove || own.Tied || v.Outvoted && own.Holders != 0
+		if v.Outvoted {
 			outvoted = append(outvoted, v.Hash)
 		}
 	}

@@ -38,7 +38,8 @@ func selected(ctx context.Context, db *tsdb.DB, chosen func(uint64) bool) (all, 
 	set := Series(ctx, q, in)
 	for set.Next() {
 		ls := set.At().Labels()
-		if all = append(all, ls.Get("i")); chosen(ls.Hash()) {
+		all = append(all, ls.Get("i"))
+		if chosen(ls.Hash()) {
 			wanted = append(wanted, ls.Get("i"))
 		}
 	}

@@ -38,7 +38,8 @@ func (s *subtraction) missing(ours, theirs storage.ChunkSeries) (out []chunks.Me
 	nextOurs, oursEnd, theirsEnd := 0, int64(math.MinInt64), int64(math.MinInt64)
 	for i, c := range s.theirs {
 		alone := theirsEnd < c.MinTime && (i+1 == len(s.theirs) || c.MaxTime < s.theirs[i+1].MinTime)
-		if theirsEnd = max(theirsEnd, c.MaxTime); !alone || !s.in.covers(c.MinTime, c.MaxTime) {
+		theirsEnd = max(theirsEnd, c.MaxTime)
+		if !alone || !s.in.covers(c.MinTime, c.MaxTime) {
 			continue
 		}
 		for ; nextOurs < len(s.ours) && s.ours[nextOurs].MinTime <= c.MaxTime; nextOurs++ {
@@ -61,7 +62,8 @@ func (s *subtraction) load(ours, theirs storage.ChunkSeries) (err error) {
 	if s.theirs, err = appendChunks(s.theirs[:0], theirs, s.in); err != nil {
 		return err
 	}
-	if s.ours, s.heldRead = s.ours[:0], false; ours != nil && len(s.theirs) > 0 {
+	s.ours, s.heldRead = s.ours[:0], false
+	if ours != nil && len(s.theirs) > 0 {
 		s.ours, err = appendChunks(s.ours, ours, s.in)
 	}
 	if err == nil && s.onConflict != nil {

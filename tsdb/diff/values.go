@@ -36,7 +36,8 @@ func (p *values) read(series []chunks.Meta, in Minutes) error {
 				all = append(all, sample{t, p.hasher.At(it, kind), i})
 			}
 		}
-		if p.it = it; it.Err() != nil {
+		p.it = it
+		if it.Err() != nil {
 			return it.Err()
 		}
 	}

@@ -77,7 +77,8 @@ func (h *Head) Search(ctx context.Context, dir string, set deleted.Set) (Remains
 	}
 	s := search{set: set, series: map[chunks.HeadSeriesRef]*match{}, known: refSet{}, dec: record.NewDecoder(labels.NewSymbolTable(), slog.New(slog.DiscardHandler))}
 	for i := 0; i < len(files) && err == nil; i++ {
-		if path := filepath.Join(dir, files[i]); strings.HasPrefix(files[i], manifest.ChunksName) {
+		path := filepath.Join(dir, files[i])
+		if strings.HasPrefix(files[i], manifest.ChunksName) {
 			err = s.readChunks(path)
 		} else {
 			err = s.readSegment(ctx, path, i+1 == len(files) || filepath.Dir(files[i+1]) != filepath.Dir(files[i]))

@@ -154,7 +154,8 @@ func TestAConfinedTenantsBacklogIsStoppedDuringItsCompaction(t *testing.T) {
 
 		noisy.duringCompaction = func() { // it waits for another tenant's scheduled compaction
 			for range 180 {
-				if n.tick(); n.Refuses("noisy") == nil && !n.refusesAll {
+				n.tick()
+				if n.Refuses("noisy") == nil && !n.refusesAll {
 					noisy.late += sixtyFourth / 4
 				}
 			}

@@ -239,7 +239,8 @@ func (m *Meter) call(e *parser.Call, w window) estimate {
 		}
 		m.limitWork(name, in[main].series*texts*100)
 		out, work := finish(in[main])
-		if work += perStep * w.steps; ranged {
+		work += perStep * w.steps
+		if ranged {
 			return w.packedResult(out, 2*out.points, work, in...)
 		}
 		return w.result(out, work, in...)

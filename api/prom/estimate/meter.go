@@ -166,7 +166,8 @@ type meteredSet struct {
 func (s meteredSet) Next() bool {
 	if s.SeriesSet.Next() {
 		r := s.At().(*dedup.Series)
-		if s.into.add(r); s.meter.keepsSeries {
+		s.into.add(r)
+		if s.meter.keepsSeries {
 			s.into.series = append(s.into.series, r)
 		}
 		return true

@@ -65,7 +65,8 @@ func (m *Meter) countValues(e *parser.AggregateExpr, w window, by *grouping) est
 				key[1] = xxhash.Sum64String(text)
 			}
 			if _, ok := seen[key]; !ok {
-				if seen[key] = struct{}{}; s.H == nil {
+				seen[key] = struct{}{}
+				if s.H == nil {
 					text = strconv.FormatFloat(s.F, 'f', -1, 64)
 				}
 				values = values.union(each(1, float64(len(text))))
@@ -81,7 +82,8 @@ func (m *Meter) countValues(e *parser.AggregateExpr, w window, by *grouping) est
 			s, series, value = w.result(s, 0, s), float64(len(seen)), values
 		}
 		out := s.resized(series)
-		if out.histograms = (size{}); !by.without && len(by.names) == 0 {
+		out.histograms = (size{})
+		if !by.without && len(by.names) == 0 {
 			out.labels, out.value = size{}, nil
 		}
 		return w.result(out.withLabel(name, value), series*setEntryCost, s)

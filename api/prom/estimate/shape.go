@@ -327,7 +327,8 @@ func (s *selection) groupsOf(g *grouping) groups {
 		members[h]++
 		found.largest = max(found.largest, members[h])
 	}
-	if found.count = float64(len(members)); s.groups == nil {
+	found.count = float64(len(members))
+	if s.groups == nil {
 		s.groups = map[*grouping]groups{}
 	}
 	s.groups[g] = found

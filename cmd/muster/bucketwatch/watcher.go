@@ -88,7 +88,8 @@ func (w *Watcher) update(ctx context.Context, st *state.State, c *catalogue.Cata
 	var plans []*gateway.Plan
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		if blocks, bytes := c.Size(t.GetId(), math.MaxInt64); blocks > 0 {
-			if s.Blocks, s.Bytes, s.bytes[t.GetId()] = s.Blocks+blocks, s.Bytes+bytes, bytes; w.Gateway != nil {
+			s.Blocks, s.Bytes, s.bytes[t.GetId()] = s.Blocks+blocks, s.Bytes+bytes, bytes
+			if w.Gateway != nil {
 				plans = append(plans, w.Gateway.Plan(st, t, coverage.Always, w.Catalogue.Now().UnixMilli(), func() int64 { return -coverage.FarTime }))
 			}
 		}

@@ -71,7 +71,8 @@ func TestEveryRepeatedFlagIsCollectedOrGetsAWarning(t *testing.T) {
 	walk = func(path []string, commands []*cli.Command) {
 		for _, c := range commands {
 			at := append(slices.Clone(path), c.Name)
-			if walk(at, c.Subcommands); c.Action == nil || c.Hidden {
+			walk(at, c.Subcommands)
+			if c.Action == nil || c.Hidden {
 				continue
 			}
 			for _, f := range slices.Concat(c.Flags, globalFlags()) {
@@ -141,7 +142,8 @@ func TestEveryFileReaderNamesTheCause(t *testing.T) {
 			`{"colour": {"a": 1}}`: "line 1",
 		} {
 			var msg bytes.Buffer
-			if args := append(strings.Fields(command), yamlFile(t, text)); strings.HasPrefix(command, "--") {
+			args := append(strings.Fields(command), yamlFile(t, text))
+			if strings.HasPrefix(command, "--") {
 				_, err := serverStarts(t, args...)
 				require.Error(t, err, "%s %q", command, text)
 				msg.WriteString(err.Error())

@@ -44,7 +44,8 @@ func openServer(t *testing.T, change func(*server.Config)) (string, error) {
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
 	cfg, err := serverStarts(t, "--advertise-address", "127.0.0.1")
 	require.NoError(t, err)
-	if cfg.DataDir = dir; change != nil {
+	cfg.DataDir = dir
+	if change != nil {
 		change(&cfg)
 	}
 	n, err := server.New(cfg)

@@ -49,7 +49,8 @@ func (e *Eraser) Run(ctx context.Context) error {
 			if !paused {
 				erased, err := e.Storage.Erase(ctx, keyOf(t))
 				wait, waits := errors.AsType[tsdb.ErasureWait](err)
-				if a = (attempt{erased, string(wait), time.Now()}); err != nil && !waits && ctx.Err() == nil {
+				a = (attempt{erased, string(wait), time.Now()})
+				if err != nil && !waits && ctx.Err() == nil {
 					e.Log.Error("failed to erase deleted series, retrying", "tenant", t.GetId(), "err", err)
 					a.reason = "erasure has failed: see the node's log"
 					failed[keyOf(t)] = a

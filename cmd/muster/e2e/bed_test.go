@@ -215,7 +215,8 @@ func (b *bed) stop(i int) {
 	}
 	r.end()
 	err := <-r.done
-	if cerr := r.node.Close(); err == nil {
+	cerr := r.node.Close()
+	if err == nil {
 		err = cerr
 	}
 	r.node = nil

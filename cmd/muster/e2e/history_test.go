@@ -63,7 +63,8 @@ func (b *bed) historyAgreesWithMetrics(t *testing.T) {
 	}
 	read := func() { require.Equal(t, http.StatusOK, b.report(1, "/history?by=node", &a)) }
 	testkit.Eventually(b.t, "the history counts each series once", func() error {
-		if read(); math.Round(a.Cluster["series"].most()) != 20 {
+		read()
+		if math.Round(a.Cluster["series"].most()) != 20 {
 			b.write(0, "a", batch("m", 20, time.Now().UnixMilli())...) // write again, because frequent head compactions remove the series
 			return fmt.Errorf("%v series", a.Cluster["series"].most())
 		}

@@ -51,7 +51,8 @@ func (b *bed) follow(dir, text string) {
 		}
 		words := wordsOf(strings.ReplaceAll(command, "10.0.0.1:19391", b.nodes[0].cfg.Peer))
 		for k, word := range words {
-			if path := filepath.Join(dir, word); strings.HasSuffix(word, ".token") {
+			path := filepath.Join(dir, word)
+			if strings.HasSuffix(word, ".token") {
 				words[k] = path
 			}
 		}

@@ -211,7 +211,8 @@ func (p *pageFollower) startService(name string, flags ...string) {
 	require.NoError(t, cmd.Start())
 	p.stops[name] = func() { _, _ = cmd.Process.Kill(), cmd.Wait() } // ignore the errors: the service may have been stopped before
 	t.Cleanup(func() {
-		if _ = cmd.Wait(); t.Failed() {
+		_ = cmd.Wait()
+		if t.Failed() {
 			t.Logf("%s:\n%s", name, log.String())
 		}
 	})
@@ -283,7 +284,8 @@ func (p *pageFollower) answersGrafana(now time.Time) {
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		var form url.Values
-		if before, params, _ := strings.Cut(path, "?"); method == http.MethodPost {
+		before, params, _ := strings.Cut(path, "?")
+		if method == http.MethodPost {
 			path = before
 			form, _ = url.ParseQuery(params)
 		}

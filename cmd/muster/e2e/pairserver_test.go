@@ -70,7 +70,8 @@ remote_write: [{url: "%s/api/v1/receive", queue_config: {batch_send_deadline: 20
 		p.end()
 		proxy.Close()
 		transport.CloseIdleConnections()
-		if text, _ := os.ReadFile(filepath.Join(p.dir, "log")); t.Failed() {
+		text, _ := os.ReadFile(filepath.Join(p.dir, "log"))
+		if t.Failed() {
 			t.Logf("log of prometheus %s:\n%s", name, text[max(len(text)-4000, 0):])
 		}
 	})

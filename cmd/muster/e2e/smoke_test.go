@@ -26,7 +26,8 @@ func TestTheProgramKeepsSamplesOverARestart(t *testing.T) {
 		t.Helper()
 		testkit.Eventually(t, "muster "+args[0]+" succeeds", func() error {
 			raw, err := exec.CommandContext(t.Context(), binary, append(args, "--data-dir", cfg.DataDir)...).CombinedOutput()
-			if out = string(raw); err != nil {
+			out = string(raw)
+			if err != nil {
 				return fmt.Errorf("%w: %s", err, out)
 			}
 			return nil

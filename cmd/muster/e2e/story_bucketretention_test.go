@@ -44,7 +44,8 @@ func bucketRetentionMarksOldBlocks(t *testing.T, nodes int) {
 			if meta, _ := os.ReadFile(filepath.Join(bucket, id, "meta.json")); !strings.Contains(string(meta), `"tenant_id": "`+tenant+`"`) {
 				continue
 			}
-			if err = nil; isMarked != want {
+			err = nil
+			if isMarked != want {
 				return fmt.Errorf("block %s: marked is not %v", id, want)
 			}
 		}

@@ -116,7 +116,8 @@ func (b *bed) sameExemplars(tenant string, want []string) {
 			if err != nil {
 				return err
 			}
-			if slices.Sort(got); !slices.Equal(got, want) {
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
 				return fmt.Errorf("%d of %d: %.300q", len(got), len(want), got)
 			}
 			return nil

@@ -117,7 +117,8 @@ func (b thanosBed) exact(what, address, selector string, samples []sample) {
 	samples = slices.SortedFunc(slices.Values(samples), func(a, b sample) int { return int(a.t - b.t) })
 	increase := 0.0
 	for i, s := range samples[1:] {
-		if increase += s.v; s.v >= samples[i].v {
+		increase += s.v
+		if s.v >= samples[i].v {
 			increase -= samples[i].v
 		}
 	}

@@ -163,7 +163,8 @@ func (b *bed) balanced(nodes int) error {
 	for _, n := range held {
 		counts = append(counts, n)
 	}
-	if slices.Sort(counts); len(counts) != nodes || counts[nodes-1]-counts[0] > 1 {
+	slices.Sort(counts)
+	if len(counts) != nodes || counts[nodes-1]-counts[0] > 1 {
 		return fmt.Errorf("held %v, want %d nodes", held, nodes)
 	}
 	return nil

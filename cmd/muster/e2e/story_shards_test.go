@@ -180,7 +180,8 @@ func TestSamplesOfFormerShardsAreRepaired(t *testing.T) {
 			for set := q.Select(t.Context(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "job", "test")); set.Next(); {
 				delete(missed, set.At().Labels().String())
 			}
-			if require.NoError(t, q.Close()); len(missed) > 0 {
+			require.NoError(t, q.Close())
+			if len(missed) > 0 {
 				return fmt.Errorf("%d series are missing", len(missed))
 			}
 			return nil

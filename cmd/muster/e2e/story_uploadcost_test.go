@@ -98,7 +98,8 @@ func writeWindow(t *testing.T, dir string, start int64, series int, has func(s, 
 		random, v := rand.New(rand.NewPCG(uint64(s), 0)), 0.0
 		for k := range *uploadSamples {
 			at := start + int64(k)*15_000
-			if v += float64(random.IntN(100)); !has(s, k) {
+			v += float64(random.IntN(100))
+			if !has(s, k) {
 				continue
 			}
 			if len(metas) == 0 || metas[len(metas)-1].Chunk.NumSamples() == 120 {

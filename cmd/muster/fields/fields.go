@@ -45,8 +45,10 @@ const Default = "default"
 // object enables deduplication.
 func Reset(object map[string]any, path string) {
 	outer, rest, isInner := strings.Cut(path, ".")
-	if inner, _ := object[outer].(map[string]any); isInner && path != "ha.enabled" {
-		if Reset(inner, rest); len(inner) > 0 || outer == "tenant_defaults" { // the server fills an omitted tenant_defaults with values
+	inner, _ := object[outer].(map[string]any)
+	if isInner && path != "ha.enabled" {
+		Reset(inner, rest)
+		if len(inner) > 0 || outer == "tenant_defaults" { // the server fills an omitted tenant_defaults with values
 			return
 		}
 	}

@@ -249,7 +249,8 @@ func (k *knownPatterns) coverOf(p tenantPattern) (tenantPattern, bool) {
 	var globs []tenantPattern // collects the glob patterns of earlier hashrings; plain tenant names can never match all the tenants that a glob matches
 	for _, e := range k.globs {
 		if e.hashring < p.hashring && e.overlaps(p) {
-			if globs = append(globs, e); p.isName() {
+			globs = append(globs, e)
+			if p.isName() {
 				return e, true
 			}
 		}

@@ -125,7 +125,8 @@ func TestRoutingIsThatOfThanos(t *testing.T) {
 	var words []string
 	var spellAll func(w string)
 	spellAll = func(w string) {
-		if words = append(words, w); len(w) < 5 {
+		words = append(words, w)
+		if len(w) < 5 {
 			for _, c := range "ab-" {
 				spellAll(w + string(c))
 			}

@@ -109,7 +109,8 @@ func (s *Shards) count(st *state.State, t *clusterpb.Tenant, mayEven bool) *clus
 		series /= held.Share()
 		n := ring.ShardsFor(series, whole.Slots())
 		if t.GetShardsFitted() && n <= current {
-			if n = current; !mayEven {
+			n = current
+			if !mayEven {
 				return uint32(n)
 			}
 		}

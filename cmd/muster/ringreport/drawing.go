@@ -114,7 +114,8 @@ func drawSteps(d *svg, y float64, in simulate.Input, results []simulate.Result) 
 		for i, m := range r.Steps {
 			d.add(`<rect x="%.1f" y="%.1f" width="%.1f" height="18" class="%s"><title>%s: %s</title></rect>`,
 				x, y+4, m*scale, placedBy(k), stepName(in, i), percent(m/float64(in.RF)))
-			if x += m * scale; i+1 < len(r.Steps) && m*scale > 6 { // omit the separator line after very narrow bar segments
+			x += m * scale
+			if i+1 < len(r.Steps) && m*scale > 6 { // omit the separator line after very narrow bar segments
 				d.line(x, y+4, x, y+22, "cut")
 			}
 		}

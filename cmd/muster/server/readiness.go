@@ -141,7 +141,8 @@ func serveHealthy(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "hea
 // reasons, which name nodes, directories and other tenants.
 func (r *readiness) serveTenants(w http.ResponseWriter, req *http.Request) {
 	operator := statusRecorder{header: http.Header{}, status: http.StatusOK}
-	if r.ServeHTTP(&operator, req); operator.status != http.StatusOK {
+	r.ServeHTTP(&operator, req)
+	if operator.status != http.StatusOK {
 		http.Error(w, "not ready: /-/ready on the operator port lists the reasons", operator.status)
 		return
 	}

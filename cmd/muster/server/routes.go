@@ -68,7 +68,8 @@ func toleratePathSlashes(mux *http.ServeMux, unknown http.Handler) http.Handler 
 		}
 		if h, pattern := mux.Handler(r); pattern == "" {
 			probe := statusRecorder{header: http.Header{}}
-			if h.ServeHTTP(&probe, r); probe.status == http.StatusNotFound { // the mux itself responds with 405 to a wrong method
+			h.ServeHTTP(&probe, r)
+			if probe.status == http.StatusNotFound { // the mux itself responds with 405 to a wrong method
 				unknown.ServeHTTP(w, r)
 				return
 			}

@@ -99,7 +99,8 @@ func (a *scenarioRun) checkWrite(p *load.Answer, after testbed.Table) {
 	single := len(parts) == 1
 	switch {
 	case single && moving == 1:
-		if a.moving++; !p.Acked() {
+		a.moving++
+		if !p.Acked() {
 			a.movingRefused++
 		}
 	case single && excused == 0:

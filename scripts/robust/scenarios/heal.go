@@ -240,7 +240,8 @@ func (h *healRun) awaitWhole(ctx context.Context, want load.Ledger) (whole time.
 		if i == 0 && h.missed == nil {
 			h.missed = missing
 		}
-		if good++; sum > 0 {
+		good++
+		if sum > 0 {
 			good = 0
 		} else if good == 1 {
 			whole = began

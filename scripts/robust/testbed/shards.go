@@ -63,7 +63,8 @@ func (r *Run) Reshard(ctx context.Context, tenants ...string) (stop func()) {
 	return sync.OnceFunc(func() {
 		cancel()
 		running.Wait()
-		if r.Say("the shards of %v were set %d times", tenants, changes); changes == 0 {
+		r.Say("the shards of %v were set %d times", tenants, changes)
+		if changes == 0 {
 			r.Found("no change of shards succeeded: nothing was tested")
 		}
 	})

@@ -80,7 +80,8 @@ type blockMeta struct {
 func (b Block) meta(stats promtsdb.BlockStats) ([]byte, error) {
 	mint, maxt := b.span()
 	m, source := blockMeta{BlockMeta: promtsdb.BlockMeta{Version: 1, ULID: b.ID, MinTime: mint, MaxTime: maxt + 1, Stats: stats}}, "compactor"
-	if m.Compaction.Level, m.Compaction.Sources = 2, b.Sources; b.Sources == nil {
+	m.Compaction.Level, m.Compaction.Sources = 2, b.Sources
+	if b.Sources == nil {
 		m.Compaction.Level, m.Compaction.Sources, source = 1, []ulid.ULID{b.ID}, "receive"
 	}
 	if !b.External.IsEmpty() {

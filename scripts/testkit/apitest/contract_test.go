@@ -158,7 +158,8 @@ func checkLimits(b *bed) {
 		_, err = client.Series(b.Context(), s, false)
 		require.ErrorIs(b, err, gateway.ErrLimit)
 		require.ErrorContains(b, err, "--store.limits.request-"+tenant)
-		if _, err = client.Labels(b.Context(), s, "block"); tenant == "series" {
+		_, err = client.Labels(b.Context(), s, "block")
+		if tenant == "series" {
 			require.ErrorIs(b, err, gateway.ErrLimit)
 		} else {
 			require.NoError(b, err)

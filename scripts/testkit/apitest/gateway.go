@@ -214,7 +214,8 @@ func (g *Gateway) find(req *storepb.SeriesRequest, blocks []Block) (found []Bloc
 		inner := slices.ContainsFunc(req.Matchers, b.isInner)
 		for i, s := range stored {
 			all := labels.NewBuilder(s.Labels)
-			if b.External.Range(func(l labels.Label) { all.Set(l.Name, l.Value) }); !matches(all.Labels()) {
+			b.External.Range(func(l labels.Label) { all.Set(l.Name, l.Value) })
+			if !matches(all.Labels()) {
 				continue
 			}
 			if inner && (i == 0 || !labels.Equal(stored[i-1].Labels, s.Labels)) {
@@ -247,7 +248,8 @@ func (g *Gateway) Series(req *storepb.SeriesRequest, stream grpc.ServerStreaming
 	var out []*storepb.SeriesResponse
 	for i, s := range found {
 		one := &storepb.Series{Labels: labelsPB(s.Labels)}
-		if c := s.Chunk; !req.SkipChunks {
+		c := s.Chunk
+		if !req.SkipChunks {
 			one.Chunks = []*storepb.AggrChunk{{MinTime: c.MinTime, MaxTime: c.MaxTime, Raw: &storepb.Chunk{Type: storepb.Chunk_Encoding(c.Chunk.Encoding() - 1), Data: c.Chunk.Bytes()}}}
 		}
 		resp := &storepb.SeriesResponse{Result: &storepb.SeriesResponse_Series{Series: one}}

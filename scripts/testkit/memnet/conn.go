@@ -56,7 +56,8 @@ func (p *pipe) read(b []byte) (n int, err error) {
 		err = os.ErrDeadlineExceeded
 	case p.held:
 	case p.data.Len() > 0:
-		if n, _ = p.data.Read(b); p.data.Len() == 0 && p.data.Cap() > maxIdleBuffer {
+		n, _ = p.data.Read(b)
+		if p.data.Len() == 0 && p.data.Cap() > maxIdleBuffer {
 			p.data = bytes.Buffer{}
 		}
 	case p.reset:

@@ -38,7 +38,8 @@ func (u *upgrade) checkCatalogue(ctx context.Context, old []string) error {
 				Path: filepath.Join(u.Dir, n.Name, "catalogue.json.gz"), Log: slog.Default(),
 				Cluster: func() string { return strings.TrimSuffix(filepath.Base(objects[0]), ".json.gz") },
 			}
-			if cache.Open(); cache.Latest() == nil {
+			cache.Open()
+			if cache.Latest() == nil {
 				return fmt.Errorf("%s has no catalogue", n.Name)
 			}
 			for _, id := range old {
