@@ -24,7 +24,10 @@ var Frozen = Scenario{"node frozen", func(ctx context.Context, a *scenarioRun) e
 	}
 	frozen := a.Freeze(victim)
 	wait := a.burst(ctx, victim)
-	if err := errors.Join(a.addWeight(ctx, gains), a.settled(ctx, anySlot)); err != nil {
+	if err := a.addWeight(ctx, gains); err != nil {
+		return err
+	}
+	if err := a.settled(ctx, anySlot); err != nil {
 		return err
 	}
 	a.wait(ctx, a.Hold+3*lookPace) // Give the slot table poller time to observe the move.
@@ -103,7 +106,10 @@ func (a *scenarioRun) receiver(ctx context.Context, from []*fleet.Node, out, in 
 			return err
 		}
 	}
-	if err := errors.Join(a.addWeight(ctx, gains), a.settled(ctx, anySlot)); err != nil {
+	if err := a.addWeight(ctx, gains); err != nil {
+		return err
+	}
+	if err := a.settled(ctx, anySlot); err != nil {
 		return err
 	}
 	a.wait(ctx, a.Hold+hold)
@@ -142,7 +148,10 @@ var Minority = Scenario{"two of five nodes cut off", func(ctx context.Context, a
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	if err := errors.Join(a.setRingNodes(ctx, a.Fleet.Others(away[0]), "--no-wait"), a.settled(ctx, func(s testbed.Slot) bool { return !theirs(s) })); err != nil {
+	if err := a.setRingNodes(ctx, a.Fleet.Others(away[0]), "--no-wait"); err != nil {
+		return err
+	}
+	if err := a.settled(ctx, func(s testbed.Slot) bool { return !theirs(s) }); err != nil {
 		return err
 	}
 	begun := time.Now()
@@ -266,7 +275,10 @@ var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context,
 	}
 	frozen := a.Freeze(victim)
 	wait := a.burst(ctx, victim)
-	if err := errors.Join(a.addWeight(ctx, gains), a.settled(ctx, func(s testbed.Slot) bool { return !of(s) })); err != nil {
+	if err := a.addWeight(ctx, gains); err != nil {
+		return err
+	}
+	if err := a.settled(ctx, func(s testbed.Slot) bool { return !of(s) }); err != nil {
 		return err
 	}
 	var held testbed.Table // the slot table once only the frozen node blocks the move

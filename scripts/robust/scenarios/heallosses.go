@@ -132,11 +132,20 @@ func standIns(ctx context.Context, h *healRun) error {
 	h.Say("kill %s until it has stand-ins", first.Name)
 	outage := h.Kill(first)
 	h.excused = append(h.excused, outage)
-	if err := errors.Join(fleet.Rest(ctx, h.Away/2), h.await(ctx, holds(false))); err != nil {
+	if err := fleet.Rest(ctx, h.Away/2); err != nil {
+		return err
+	}
+	if err := h.await(ctx, holds(false)); err != nil {
 		return err
 	}
 	// Wait for the writes that were routed by the old slot table to finish.
-	if err := errors.Join(fleet.Rest(ctx, settleTime), h.fail(ctx, testbed.Kill, second, h.Away/4), h.Return(ctx, outage)); err != nil {
+	if err := fleet.Rest(ctx, settleTime); err != nil {
+		return err
+	}
+	if err := h.fail(ctx, testbed.Kill, second, h.Away/4); err != nil {
+		return err
+	}
+	if err := h.Return(ctx, outage); err != nil {
 		return err
 	}
 	return h.await(ctx, holds(true))

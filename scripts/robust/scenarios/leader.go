@@ -34,7 +34,10 @@ func KillLeaders(ctx context.Context, r *testbed.Run, times int) error {
 	defer l.stop()
 	var waits []time.Duration
 	for i := range times {
-		if err := errors.Join(r.Fleet.Settle(ctx), fleet.Rest(ctx, reconnected)); err != nil {
+		if err := r.Fleet.Settle(ctx); err != nil {
+			return err
+		}
+		if err := fleet.Rest(ctx, reconnected); err != nil {
 			return err
 		}
 		wait, err := killLeader(ctx, r, l, i)

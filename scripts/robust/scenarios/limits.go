@@ -64,7 +64,16 @@ func Limits(ctx context.Context, r *testbed.Run, c OverLimit) error {
 	victim := r.SomeNode()
 	dead := r.Kill(victim)
 	r.Say("%s is killed", victim.Name)
-	if err := errors.Join(reshardHalf(ctx, senders, r.SomeNode(victim)), c.sendRounds(ctx, senders, r.Fleet.Others(victim)), r.Mend(ctx, dead), r.Fleet.Settle(ctx)); err != nil {
+	if err := reshardHalf(ctx, senders, r.SomeNode(victim)); err != nil {
+		return err
+	}
+	if err := c.sendRounds(ctx, senders, r.Fleet.Others(victim)); err != nil {
+		return err
+	}
+	if err := r.Mend(ctx, dead); err != nil {
+		return err
+	}
+	if err := r.Fleet.Settle(ctx); err != nil {
 		return err
 	}
 	r.Say("%s is back", victim.Name)

@@ -76,7 +76,10 @@ func (d *Disk) Cut(dir string, random *rand.Rand) error {
 			written := max(keep, int64(len(bytes.TrimRight(content, "\x00")))) // head chunk files are preallocated
 			keep = []int64{keep, keep + random.Int64N(written-keep+1), size}[random.IntN(3)]
 		}
-		return errors.Join(os.Truncate(path, keep), d.record(path))
+		if err := os.Truncate(path, keep); err != nil {
+			return err
+		}
+		return d.record(path)
 	})
 }
 

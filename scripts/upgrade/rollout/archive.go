@@ -43,7 +43,13 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 		return err
 	}
 	now := time.Now()
-	if err := errors.Join(write(ctx, n, finished, now), write(ctx, n, late, now.Add(-30*time.Minute)), snapshots(ctx, n)); err != nil {
+	if err := write(ctx, n, finished, now); err != nil {
+		return err
+	}
+	if err := write(ctx, n, late, now.Add(-30*time.Minute)); err != nil {
+		return err
+	}
+	if err := snapshots(ctx, n); err != nil {
 		return err
 	}
 	if err := awaitBlocks(ctx, f.Nodes); err != nil {
@@ -61,10 +67,16 @@ func SaveArchive(ctx context.Context, binary, archive string) error {
 	end := time.Now()
 	// The first sample after an idle period triggers a head compaction, which would also flush any
 	// out-of-order samples. The fixture needs some in the head, so write them afterwards.
-	if err := errors.Join(write(ctx, n, uncut, end), fleet.Rest(ctx, time.Second)); err != nil {
+	if err := write(ctx, n, uncut, end); err != nil {
 		return err
 	}
-	if err := errors.Join(write(ctx, n, late, now.Add(-20*time.Minute)), e.recordAnswers(ctx, cli, end)); err != nil {
+	if err := fleet.Rest(ctx, time.Second); err != nil {
+		return err
+	}
+	if err := write(ctx, n, late, now.Add(-20*time.Minute)); err != nil {
+		return err
+	}
+	if err := e.recordAnswers(ctx, cli, end); err != nil {
 		return err
 	}
 	f.Stop()

@@ -66,10 +66,16 @@ func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
 	if _, err := createObjects(ctx, first, u.Dir, "n4,n5"); err != nil {
 		return err
 	}
-	if err := errors.Join(spreadTenants(ctx, first, u.version), u.Fleet.Settle(ctx)); err != nil {
+	if err := spreadTenants(ctx, first, u.version); err != nil {
 		return err
 	}
-	if err := errors.Join(write(ctx, first, finished, u.written), write(ctx, first, late, u.written.Add(-30*time.Minute))); err != nil {
+	if err := u.Fleet.Settle(ctx); err != nil {
+		return err
+	}
+	if err := write(ctx, first, finished, u.written); err != nil {
+		return err
+	}
+	if err := write(ctx, first, late, u.written.Add(-30*time.Minute)); err != nil {
 		return err
 	}
 	if err := u.cli(ctx, "cluster", "remove", "n5"); err != nil {
@@ -78,7 +84,10 @@ func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
 	if u.adopts() && len(adoptedBlocks(u.Dir)) == 0 {
 		return errors.New("no node has taken over the blocks of n5")
 	}
-	return errors.Join(u.Fleet.Remove(u.Fleet.Node("n5")), u.Fleet.Settle(ctx))
+	if err := u.Fleet.Remove(u.Fleet.Node("n5")); err != nil {
+		return err
+	}
+	return u.Fleet.Settle(ctx)
 }
 
 // adoptedBlocks returns the blocks that the nodes under dir took over from removed nodes and still
@@ -91,7 +100,10 @@ func adoptedBlocks(dir string) []string {
 // beginRemoval starts removing node n4. It first enables maintenance mode, so that n4's slots do not
 // move and the removal stays unfinished.
 func (u *removalUpgrade) beginRemoval(ctx context.Context) error {
-	if err := errors.Join(u.cli(ctx, "settings", "set", "maintenance=true"), u.cli(ctx, "ring", "set", "single", "--nodes", "n3,n4")); err != nil {
+	if err := u.cli(ctx, "settings", "set", "maintenance=true"); err != nil {
+		return err
+	}
+	if err := u.cli(ctx, "ring", "set", "single", "--nodes", "n3,n4"); err != nil {
 		return err
 	}
 	return u.awaitStatus(ctx, `"removing"`, func(ctx context.Context) {
@@ -143,7 +155,10 @@ func (u *removalUpgrade) finishRemoval(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(u.Fleet.Remove(leaver), u.Fleet.Settle(ctx)); err != nil {
+	if err := u.Fleet.Remove(leaver); err != nil {
+		return err
+	}
+	if err := u.Fleet.Settle(ctx); err != nil {
 		return err
 	}
 	u.requireSamples(ctx)

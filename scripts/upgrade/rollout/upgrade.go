@@ -14,7 +14,6 @@ package rollout
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -123,11 +122,17 @@ func (u *upgrade) fill(ctx context.Context) error {
 	if u.inventory, err = createObjects(ctx, first, u.Dir, nodes[u.Nodes-1].Name+","+leaver.Name); err != nil {
 		return err
 	}
-	if err := errors.Join(spreadTenants(ctx, first, u.version), u.Fleet.Settle(ctx)); err != nil {
+	if err := spreadTenants(ctx, first, u.version); err != nil {
+		return err
+	}
+	if err := u.Fleet.Settle(ctx); err != nil {
 		return err
 	}
 	now := time.Now()
-	if err := errors.Join(write(ctx, first, finished, now), write(ctx, nodes[1], late, now.Add(-30*time.Minute))); err != nil {
+	if err := write(ctx, first, finished, now); err != nil {
+		return err
+	}
+	if err := write(ctx, nodes[1], late, now.Add(-30*time.Minute)); err != nil {
 		return err
 	}
 	u.Say("removing %s", leaver.Name)
@@ -147,7 +152,10 @@ func (u *upgrade) fill(ctx context.Context) error {
 		return err
 	}
 	end := time.Now()
-	if err := errors.Join(write(ctx, nodes[1], late, now.Add(-20*time.Minute)), write(ctx, first, uncut, end)); err != nil {
+	if err := write(ctx, nodes[1], late, now.Add(-20*time.Minute)); err != nil {
+		return err
+	}
+	if err := write(ctx, first, uncut, end); err != nil {
 		return err
 	}
 	return u.inventory.recordAnswers(ctx, cliOf(u.Release.Binary, first), end)
@@ -323,7 +331,13 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 		return now, err
 	}
 	u.unchanged(ctx, "after the backfill of the adopted blocks")
-	if err := errors.Join(u.checkShards(ctx), u.changeShards(ctx), u.checkDeletion(ctx)); err != nil {
+	if err := u.checkShards(ctx); err != nil {
+		return now, err
+	}
+	if err := u.changeShards(ctx); err != nil {
+		return now, err
+	}
+	if err := u.checkDeletion(ctx); err != nil {
 		return now, err
 	}
 	u.agree(ctx)
