@@ -76,10 +76,10 @@ test-all: build ## also use the race detector, and test real senders, the consol
 	$(GO) test -vet=off -tags gcs -run Provider ./ship/bucket
 
 .PHONY: test-thanos
-test-thanos: build ## run the end-to-end tests and the gateway's contract with a real Thanos, which must be on the PATH
+test-thanos: build ## run the tests with a real Thanos, which must be on the PATH
 	@command -v thanos >/dev/null || { echo "thanos is not on the PATH: install a release from https://github.com/thanos-io/thanos/releases" >&2; exit 1; }
-	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium minio
-	$(INTEGRATION) ./cmd/muster/e2e ./scripts/testkit/apitest
+	@scripts/programs.sh $(BUILD) prometheus promtool
+	$(INTEGRATION) -run 'Thanos|Gateway|QueryFrontend|LongTermStorage' ./cmd/muster/e2e ./scripts/testkit/apitest
 
 .PHONY: life
 life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"
