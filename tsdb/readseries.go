@@ -48,7 +48,6 @@ func (d *DB) ReadSeries(ctx context.Context, key Key, series [][]byte, mint, max
 		visit(k, it)
 		return nil
 	})
-
 	if err != nil {
 		return fmt.Errorf("read series in a block: %w", err)
 	}

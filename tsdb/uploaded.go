@@ -18,7 +18,6 @@ func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
 		fetched, err := blockdir.Read(archived, b.id)
 		return err == nil && fetched.ShippedTo(bucket)
 	})
-
 }
 
 // Shipped is like Uploaded, but also requires that Config.Ledger allows the blocks' deletion, so that

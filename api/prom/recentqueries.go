@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// A successful query is recorded only if it reaches SlowQueryFloor or LargeQueryFloor, in bytes.
-	SlowQueryFloor  = 100 * time.Millisecond
+	// SlowQueryFloor is the duration from which a successful query is recorded.
+	SlowQueryFloor = 100 * time.Millisecond
+	// LargeQueryFloor is the memory in bytes from which a successful query is recorded.
 	LargeQueryFloor = 1 << 20
 
 	// maxRecent is the maximum length of each list in RecentQueries.
