@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 // dropOldChunks removes the m-mapped chunk files of a closed head if the TSDB could misinterpret
@@ -27,15 +28,19 @@ import (
 //     removes all files, because none was created since the TSDB was opened, file numbers restart
 //     at 1, and the TSDB drops the out-of-order samples in the new files as if they were in a
 //     block. If the WBL has samples, the compaction first creates a file for them.
-//   - The files keep out-of-order chunks of series that a checkpoint has removed from the WAL. The next
+//   - The files keep out-of-order chunks of series that checkpointAll has removed from the WAL. The next
 //     process may reuse their references, and the process after that adds the chunks to the new series.
 func dropOldChunks(dir string, closed, logged bool) error {
 	path := filepath.Join(dir, chunksName)
-	if (closed || !logged) && !hasLateChunks(path) {
+	orphaned := torn.OrphanedChunks.IsSet(dir)
+	if !orphaned && (closed && logged || !logged && !hasLateChunks(path)) {
 		return nil
 	}
 	if err := durable.RemoveDir(path); err != nil {
 		return fmt.Errorf("remove head chunk files: %w", err)
+	}
+	if orphaned {
+		return torn.OrphanedChunks.Clear(dir)
 	}
 	return nil
 }

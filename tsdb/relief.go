@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/tsdb/wlog"
+
+	"github.com/muster-metrics/muster/tsdb/torn"
 )
 
 // Relief compacts heads before they are due, to free memory. It uses the same steps as a scheduled
@@ -185,6 +187,11 @@ func (e *engine) checkpointEnd(compactedInOrder bool) int64 {
 // continues one millisecond at a time. The caller holds the cutting mutex.
 func (e *engine) checkpointAll(ctx context.Context, end int64) error {
 	const maxRounds = 12
+	if e.ooo.open.Load() {
+		if err := torn.OrphanedChunks.Set(e.dir); err != nil {
+			return err
+		}
+	}
 	defer e.recallFetched()
 	if _, err := e.cutWindows(ctx, min(e.db.Head().MaxTime(), end), true); err != nil {
 		return err

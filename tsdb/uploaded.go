@@ -14,7 +14,9 @@ func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
 		if uploaded := d.cfg.uploaded(key, b.id); uploaded || archived == "" {
 			return uploaded
 		}
-
+		// A block fetched from another replica may already be in the bucket, but the record of
+		// uploads lists it only after the shipper's next scan. Check the block's own metadata
+		// instead.
 		fetched, err := blockdir.Read(archived, b.id)
 		return err == nil && fetched.ShippedTo(bucket)
 	})

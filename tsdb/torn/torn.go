@@ -25,6 +25,8 @@ const (
 	Repairing Marker = "logs-repairing"
 	// Incomplete means that the logs may have lost records, and that the loss has been recorded.
 	Incomplete Marker = "logs-incomplete"
+	// OrphanedChunks means that the head chunk files may have out-of-order chunks of series that the WAL lacks.
+	OrphanedChunks Marker = "chunks-orphaned"
 )
 
 // Set durably creates the marker in dir.
