@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/throttle"
 )
 
-// ThrottledTenant describes a tenant whose writes get 503 because of its memory use. The sizes are those on
+// ThrottledTenant describes a tenant whose writes get 503 because of its memory use. The sizes are measured on
 // one of the nodes at its last refusal.
 type ThrottledTenant struct {
 	Tenant string         `json:"tenant"`
@@ -20,7 +20,7 @@ type ThrottledTenant struct {
 	Nodes  []string       `json:"nodes"`
 	// AgoMS is the time since the last refusal, or 0 while the tenant is throttled.
 	AgoMS int64 `json:"ago_ms"`
-	// Stopped is true if all writes were refused, and not only those that need more memory.
+	// Stopped is true if all writes were refused, and not only the writes that need more memory.
 	Stopped    bool  `json:"stopped"`
 	Series     int64 `json:"series"`
 	Bytes      int64 `json:"bytes"`

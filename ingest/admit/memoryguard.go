@@ -23,7 +23,7 @@ import (
 //	0 ─────── 5/8 ──────────────────────── 3/4 ───────────── 7/8 ───────── budget
 //	           late samples are compacted    writes get 503    shares too
 //
-// With several tenants, a Throttler refuses those that cause the memory use, and raises the thresholds for the rest.
+// A Throttler refuses the tenants that cause the memory use, and raises the thresholds for the other tenants.
 //
 // Memory use is the live heap after the last garbage collection plus the runtime's overhead. The
 // rest of the budget is headroom for garbage. The collector runs more often as that headroom

@@ -13,7 +13,7 @@ import (
 // dropsReportedFor is how long the status lists dropped blocks.
 const dropsReportedFor = 10 * time.Minute
 
-// recentDrops lists the executed drops, oldest first. Each heartbeat removes those that have expired.
+// recentDrops lists the executed drops, oldest first. Each heartbeat removes the expired drops.
 type recentDrops struct {
 	mu    sync.Mutex
 	drops []executedDrop
