@@ -277,6 +277,9 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 	if err == nil && kept {
 		err = t.listArchived(spanOf(meta))
 	}
+	if errors.Is(err, errArchiveSync) { // a retry would find the samples, and take them for durable
+		err = errors.Join(err, t.archive.remove(func(b blockSpan) bool { return b.id == id }))
+	}
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
 		return fmt.Errorf("add a block to %s: %w", key, err)
 	}
@@ -328,10 +331,12 @@ func archivedID(name string) (ulid.ULID, error) {
 	return ulid.ULID{}, ulid.ErrDataSize
 }
 
+var errArchiveSync = errors.New("fsync the archive")
+
 // listArchived adds a new block of the archive to the manifest, once the block would survive a power cut.
 func (t *tenant) listArchived(b blockSpan) error {
 	if err := t.d.cfg.syncArchive(t.archive.dir); err != nil {
-		return err
+		return fmt.Errorf("%w: %w", errArchiveSync, err)
 	}
 	return t.files.addBlock(b)
 }
