@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
@@ -16,6 +17,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 // InitRequest holds the parameters of `cluster init`. The zero value creates a cluster with the
@@ -295,7 +297,13 @@ func (f *Formation) checkNoStrayLog() error {
 
 // undoInit removes the files that Init created for a cluster that was never committed.
 func (f *Formation) undoInit() error {
-	return errors.Join(os.RemoveAll(f.Raft.Dir()), f.Certs.Dir.ForgetCluster())
+	if err := os.RemoveAll(f.Raft.Dir()); err != nil {
+		return err
+	}
+	if err := durable.Sync(filepath.Dir(f.Raft.Dir())); err != nil { // a node cannot start with a log and no certificate
+		return err
+	}
+	return f.Certs.Dir.ForgetCluster()
 }
 
 // initFromSnapshot recreates a cluster from a snapshot on this node, with a new CA. The new log

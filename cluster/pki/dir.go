@@ -154,7 +154,10 @@ func (d *Dir) SaveCertificate(chain []byte) (*Credentials, error) {
 // ForgetCluster deletes the certificate, the CAs and the CA's key when the node leaves the cluster.
 // The node keeps its own key.
 func (d *Dir) ForgetCluster() error {
-	return errors.Join(d.remove(nodeFile), d.DropCAKey(), d.remove(caFile))
+	if err := errors.Join(d.remove(nodeFile), d.DropCAKey()); err != nil {
+		return err
+	}
+	return d.remove(caFile)
 }
 
 func (d *Dir) loadKey(name string) (*Key, error) {
