@@ -146,6 +146,9 @@ func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation u
 	if err := own.Note(ctx, Source{Tenant: tenant, Incarnation: incarnation}, sources, nil); err != nil {
 		return err
 	}
+	if len(sources) > 0 { // after a failed attempt, Expire may have taken their compactions for foreign blocks
+		clear(p.checked)
+	}
 	if p.imports == nil {
 		p.imports = map[ulid.ULID]bool{}
 	}
