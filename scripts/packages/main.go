@@ -140,7 +140,10 @@ func (r release) fill(stage, binary string) error {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { //nolint:gosec // release packages may be world-readable
 			return err
 		}
-		if err := errors.Join(os.WriteFile(path, content, mode), os.Chmod(path, mode)); err != nil { // Chmod overrides the umask.
+		if err := os.WriteFile(path, content, mode); err != nil {
+			return err
+		}
+		if err := os.Chmod(path, mode); err != nil { // Chmod overrides the umask.
 			return err
 		}
 	}

@@ -30,7 +30,7 @@ func TestHiddenStatementsAreToldFromUsedOnes(t *testing.T) {
 }
 
 // hiddenStatements returns the if headers whose condition names nothing that their statement assigns. The
-// arguments are those of parser.ParseFile.
+// arguments are passed to parser.ParseFile.
 func hiddenStatements(t *testing.T, path string, source any) (found []token.Position) {
 	files := token.NewFileSet()
 	f, err := parser.ParseFile(files, path, source, parser.SkipObjectResolution)

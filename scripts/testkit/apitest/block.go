@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"math"
 	"os"
 	"path/filepath"
@@ -123,16 +122,23 @@ func (b Block) Write(parent string) error {
 			continue
 		}
 		merged, err := storage.ExpandChunks(storage.NewCompactingChunkSeriesMerger(storage.ChainedSeriesMerge)(same...).Iterator(nil))
-		if same, err = nil, errors.Join(err, w.Add(s.Labels, merged)); err != nil {
+		if err != nil {
 			return err
 		}
+		if err := w.Add(s.Labels, merged); err != nil {
+			return err
+		}
+		same = nil
 	}
 	written, err := w.Finish(context.Background())
 	if err != nil {
 		return err
 	}
 	text, err := b.meta(written.Stats)
-	return errors.Join(err, os.WriteFile(filepath.Join(dir, blockdir.MetaName), text, 0o600))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, blockdir.MetaName), text, 0o600)
 }
 
 // ReadSeries returns the block's chunks, from its directory if it has one.
