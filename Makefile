@@ -56,13 +56,7 @@ test-short: ## run the unit tests
 test: ## also run cluster tests on a virtual clock and a smoke test of the binary; needs only Go
 	$(TEST) -vet=off -timeout 30m ./...
 
-# These packages start no goroutines, or only drive other processes. The race detector still covers the former
-# in the cluster tests.
-WITHOUT_RACE := ./scripts/upgrade/... ./scripts/robust/... ./scripts/packages ./scripts/bench ./scripts/reference ./scripts/repocheck \
-	./ring/... ./cluster/state ./cluster/health ./cluster/coverage
-# The longest package starts first. `make life-race` covers scripts/life.
-WITH_RACE = ./cmd/muster/e2e $(filter-out %/e2e %/scripts/life $(shell $(GO) list -tags integration $(WITHOUT_RACE)),$(shell $(GO) list -tags integration ./...))
-INTEGRATION = PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(TEST) -vet=off -tags integration -timeout 60m
+INTEGRATION = env PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(TEST) -vet=off -tags integration -timeout 80m
 
 .PHONY: test-all
 test-all: build ## also use the race detector, and test real senders, the console, packages, containers and old releases; installs its dependencies
@@ -70,9 +64,7 @@ test-all: build ## also use the race detector, and test real senders, the consol
 	@scripts/toolchain.sh
 	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium minio
 	@scripts/packages/machine.sh $(BUILD)/machine
-	$(INTEGRATION) $(WITHOUT_RACE)
-	@echo "the other packages, with the race detector:"
-	@CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(INTEGRATION) -race $(WITH_RACE)
+	GO=$(GO) scripts/testall.sh $(INTEGRATION)
 	$(GO) test -vet=off -tags gcs -run Provider ./ship/bucket
 
 .PHONY: test-thanos
@@ -86,9 +78,10 @@ life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=
 	$(GO) test -vet=off -c -o $(BUILD)/life ./scripts/life
 	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
 
-.PHONY: life-race
-life-race: ## run the short simulations of make test with the race detector
+.PHONY: long-race
+long-race: ## run the short simulations and the PromQL corpus of make test with the race detector
 	CGO_ENABLED=1 $(GO) test -vet=off -race -timeout 60m ./scripts/life
+	CGO_ENABLED=1 $(GO) test -vet=off -race -timeout 60m -run PromQLCorpus ./api/prom
 
 .PHONY: mutations
 mutations: ## compile one deliberate bug at a time, and check that the simulations find it

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [robust, life, life-race, mutations, fuzz, compliance, upgrade, poison, test-thanos]
+        target: [robust, life, long-race, mutations, fuzz, compliance, upgrade, poison, test-thanos]
     steps:
       - uses: actions/checkout@v4
         with:
