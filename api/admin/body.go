@@ -74,7 +74,7 @@ func bodyError(err error) error {
 func jsonPath(path string) string {
 	var parts []string
 	for part := range strings.SplitSeq(path, ".") {
-		if !slices.Contains([]string{"specObject", "ringObject", "querySettings", "history"}, part) {
+		if !slices.Contains([]string{"specObject", "ringObject", "querySettings", "provenance"}, part) {
 			parts = append(parts, part)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
@@ -58,7 +58,7 @@ func catalogueFaults(healths []*clusterpb.Health, now int64) (faults []gatewayFa
 		}
 	}
 	s := lister.GetCatalogue().GetSummary()
-	add(gatewayFault{lasting: true}, s.GetUnserved(), "no Store Gateway serves %s, so queries of those times get 503: "+gateway.UnservedAdvice)
+	add(gatewayFault{lasting: true}, s.GetUnserved(), "no Store Gateway serves %s, so queries of those times get 503: "+history.UnservedAdvice)
 	add(gatewayFault{minor: true}, s.GetUnloaded(), "no Store Gateway serves the new %s yet, so queries of those times get a warning")
 	add(gatewayFault{}, s.GetDamaged(), "meta.json is corrupt in the bucket's %s: restore the file, or delete the block")
 	for _, h := range healths {

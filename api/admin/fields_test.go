@@ -20,7 +20,7 @@ func TestFieldsAreThoseOfTheObjects(t *testing.T) {
 				t.Errorf("%s: %s has no description or no type: %+v", name, f.Path, f)
 			}
 		}
-		computed := pathsOf("", reflect.TypeFor[history]())
+		computed := pathsOf("", reflect.TypeFor[provenance]())
 		got = slices.DeleteFunc(got, func(path string) bool { return slices.Contains(computed, path) })
 		want := slices.DeleteFunc(pathsOf("", reflect.TypeOf(c.object)), func(path string) bool { return slices.Contains(computed, path) })
 		slices.Sort(got)

@@ -22,7 +22,7 @@ type Member struct {
 	Weight       uint32 `json:"weight"`
 	Store        string `json:"store"` // hex ID of the member's data directory
 	Version      uint64 `json:"version"`
-	history
+	provenance
 
 	Drain   *drainObject   `json:"drain,omitempty"`
 	Removal *removalObject `json:"removal,omitempty"`
@@ -49,7 +49,7 @@ func memberOf(st *state.State, m *clusterpb.Member) object {
 		WriteAddress: m.GetWriteAddress(), StoreAddress: m.GetStoreAddress(), Zone: m.GetZone(),
 		State: memberState(m.GetState()), Weight: m.GetWeight(),
 		Store: hex.EncodeToString(st.Store(ring.Store(m.GetStore())).GetId()), Version: m.GetVersion(),
-		history: historyOf(m),
+		provenance: provenanceOf(m),
 	}, m.GetVersion()}
 }
 

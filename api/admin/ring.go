@@ -18,7 +18,7 @@ type ringObject struct {
 	Slots             uint32   `json:"slots"`
 	Nodes             []string `json:"nodes"`
 	Version           uint64   `json:"version"`
-	history
+	provenance
 }
 
 var quorums = map[clusterpb.WriteQuorum]string{
@@ -33,7 +33,7 @@ func ringOf(r *state.Ring) object {
 		Name: r.Spec.GetName(), Tenants: append([]string{}, r.Spec.GetTenants()...), ReplicationFactor: &rf,
 		WriteQuorum: quorums[r.Spec.GetWriteQuorum()], Slots: uint32(r.Table.Slots()),
 		Nodes: append([]string{}, r.Spec.GetNodes()...), Version: r.Spec.GetVersion(),
-		history: historyOf(r.Spec),
+		provenance: provenanceOf(r.Spec),
 	}, r.Spec.GetVersion()}
 }
 

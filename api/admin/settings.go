@@ -26,7 +26,7 @@ type settingsObject struct {
 	querySettings
 	DeletionDelay *duration `json:"deletion_delay,omitempty"`
 	Version       uint64    `json:"version"`
-	history
+	provenance
 }
 
 var tenantAuths = map[clusterpb.TenantAuth]string{
@@ -54,7 +54,7 @@ func showSettings(st *state.State) (object, error) {
 		AutoCreateTenants: &s.AutoCreateTenants, MaxTenants: &s.MaxTenants, TenantDefaults: &defaults,
 		DeadAfter: &dead, Maintenance: &s.Maintenance, MoveSeriesPerSecond: &s.MoveSeriesPerSecond, Version: s.GetVersion(),
 		querySettings: querySettingsOf(st),
-		history:       historyOf(s),
+		provenance:    provenanceOf(s),
 	}, s.GetVersion()}, nil
 }
 

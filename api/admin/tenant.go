@@ -20,7 +20,7 @@ type Tenant struct {
 	specObject
 	Ring    string `json:"ring"`
 	Version uint64 `json:"version"`
-	history
+	provenance
 	// FsyncSince is the time from which all members fsync the tenant's samples. A PUT ignores it.
 	FsyncSince string `json:"fsync_since,omitempty"`
 	// Placement is included by a GET on request, and ignored by a PUT.
@@ -52,7 +52,7 @@ type specObject struct {
 }
 
 func tenantOf(st *state.State, t *clusterpb.Tenant) object {
-	o := Tenant{ID: t.GetId(), State: state.TenantStateText(t.GetState()), specObject: specOf(t.GetSpec()), Version: t.GetVersion(), history: historyOf(t)}
+	o := Tenant{ID: t.GetId(), State: state.TenantStateText(t.GetState()), specObject: specOf(t.GetSpec()), Version: t.GetVersion(), provenance: provenanceOf(t)}
 	if ring := st.RingByID(t.GetRoute().GetRing()); ring != nil {
 		o.Ring = ring.Spec.GetName()
 	}

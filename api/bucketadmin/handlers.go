@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -43,7 +43,7 @@ type Config struct {
 	Bucket    *ship.MonitoredBucket
 	Uploads   *ship.Uploads
 	Catalogue *catalogue.Cache
-	Gateway   *gateway.Client
+	Gateway   *history.Client
 	Cleaner   *cleaner.Cleaner
 	// ConfirmUpload checks with the leader that a tenant may upload.
 	ConfirmUpload func(context.Context, ship.Source) error

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -154,9 +154,9 @@ func (h *handlers) localProgress(ctx context.Context, q importCheck) (out admin.
 	plan := h.Gateway.Plan(st, st.Tenant(q.Tenant), coverage.Always, h.Now().UnixMilli(), func() int64 { return math.MinInt64 })
 	unserved, err := h.Gateway.Audit(ctx, plan)
 	// A block has no owner once it is compacted with another system's blocks.
-	unserved = slices.DeleteFunc(unserved, func(b gateway.Unserved) bool { return !b.Imported && (b.Owner != 0 || !b.Compacted) })
+	unserved = slices.DeleteFunc(unserved, func(b history.Unserved) bool { return !b.Imported && (b.Owner != 0 || !b.Compacted) })
 	if len(unserved) > 0 {
-		advice := gateway.UnservedAdvice
+		advice := history.UnservedAdvice
 		if unserved[0].Young {
 			advice = "by default, a gateway loads new blocks every 15 minutes and when it starts"
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/prom/estimate"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/cluster/read"
@@ -36,7 +36,7 @@ type Config struct {
 	// Dial connects to the other members' Read service.
 	Dial read.Dial
 	// Gateway reads the times that the members lack from the bucket. It may be nil.
-	Gateway *gateway.Client
+	Gateway *history.Client
 	// ReadPoint returns a control state revision that includes every change committed before the
 	// call, and blocks until this node has applied it. If it fails, no query result counts as
 	// complete. If ReadPoint is nil, State is assumed to be current.

@@ -26,8 +26,8 @@ func (r reply) requireValueAndWarning(t *testing.T, value int, warning string) {
 	require.Contains(t, string(r.Data), fmt.Sprintf(`,"%d"]`, value))
 }
 
-// history is a tenant with four expired samples in two blocks, and a sample on the members.
-type history struct {
+// twoBlocks is a tenant with four expired samples in two blocks, and a sample on the members.
+type twoBlocks struct {
 	*testCluster
 	key           tsdb.Key
 	gateway, peer *apitest.Gateway
@@ -37,9 +37,9 @@ type history struct {
 
 // withHistory calls f with two gateways, of which only the first has blocks. The separator makes them twins
 // or shards.
-func withHistory(t *testing.T, separator string, f func(t *testing.T, h history, m *member)) {
+func withHistory(t *testing.T, separator string, f func(t *testing.T, h twoBlocks, m *member)) {
 	testkit.Bubble(t, func(t *testing.T) {
-		h := history{older: blockOf("a", ownCluster, seriesAt("", 40*oneDay, 35*oneDay)), newer: blockOf("a", ownCluster, seriesAt("", 30*oneDay, 20*oneDay))}
+		h := twoBlocks{older: blockOf("a", ownCluster, seriesAt("", 40*oneDay, 35*oneDay)), newer: blockOf("a", ownCluster, seriesAt("", 30*oneDay, 20*oneDay))}
 		h.compacted = blockOf("a", ownCluster, h.older.Series[0], h.newer.Series[0])
 		h.compacted.Sources = []ulid.ULID{h.older.ID, h.newer.ID}
 		h.gateway, h.peer = apitest.NewGateway(t, h.older, h.newer), apitest.NewGateway(t)
@@ -58,22 +58,22 @@ func restart(g *apitest.Gateway, f apitest.Flags) {
 }
 
 func TestNoReadIsCompleteIfTheGatewaysLackAnOldBlock(t *testing.T) {
-	for name, change := range map[string]func(history){
-		"not loaded":   func(h history) { h.gateway.SetBlocks(h.older) },
-		"other bucket": func(h history) { h.gateway.SetBlocks() },
-		"max time":     func(h history) { restart(h.gateway, apitest.Flags{MaxTime: ms(25 * oneDay)}) },
-		"min time":     func(h history) { restart(h.gateway, apitest.Flags{MinTime: ms(38 * oneDay)}) },
-		"only downsampled": func(h history) {
+	for name, change := range map[string]func(twoBlocks){
+		"not loaded":   func(h twoBlocks) { h.gateway.SetBlocks(h.older) },
+		"other bucket": func(h twoBlocks) { h.gateway.SetBlocks() },
+		"max time":     func(h twoBlocks) { restart(h.gateway, apitest.Flags{MaxTime: ms(25 * oneDay)}) },
+		"min time":     func(h twoBlocks) { restart(h.gateway, apitest.Flags{MinTime: ms(38 * oneDay)}) },
+		"only downsampled": func(h twoBlocks) {
 			h.compacted.Downsampled = true
 			h.bucket.upload(h.compacted)
 			h.gateway.SetBlocks(h.compacted)
 		},
-		"one input of a compaction": func(h history) {
+		"one input of a compaction": func(h twoBlocks) {
 			h.bucket.upload(h.compacted)
 			h.bucket.list()
 			h.gateway.SetBlocks(h.newer)
 		},
-		"meta.json is corrupt": func(h history) {
+		"meta.json is corrupt": func(h twoBlocks) {
 			time.Sleep(time.Second)
 			require.NoError(h.t, h.bucket.Bucket.Upload(h.t.Context(), h.newer.ID.String()+"/meta.json", strings.NewReader("{")))
 			h.bucket.list()
@@ -81,7 +81,7 @@ func TestNoReadIsCompleteIfTheGatewaysLackAnOldBlock(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withHistory(t, ",", func(t *testing.T, h history, m *member) {
+			withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 				change(h)
 				for path, form := range map[string]string{"query": instant(countAll), "labels": "", "label/__name__/values": "", "series": "match[]=m"} {
 					require.Contains(t, ask(t, m.api.Tenant("a"), path, form).requireIncomplete(t), "no Store Gateway serves", path)
@@ -94,7 +94,7 @@ func TestNoReadIsCompleteIfTheGatewaysLackAnOldBlock(t *testing.T) {
 }
 
 func TestResultsStayCompleteThroughACompaction(t *testing.T) {
-	withHistory(t, ",", func(t *testing.T, h history, m *member) {
+	withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 		h.bucket.upload(h.compacted)
 		h.gateway.SetFault(func(context.Context) (string, error) { h.gateway.SetBlocks(h.compacted); return "", nil })
 		for _, step := range []func(){
@@ -111,7 +111,7 @@ func TestResultsStayCompleteThroughACompaction(t *testing.T) {
 }
 
 func TestABlockThatDisappearsDuringAReadIsMissed(t *testing.T) {
-	withHistory(t, ",", func(t *testing.T, h history, m *member) {
+	withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 		h.gateway.SetFault(func(context.Context) (string, error) { h.gateway.SetBlocks(h.older); return "", nil })
 		require.Contains(t, m.query("a", countAll).requireIncomplete(t), h.newer.ID.String())
 	})
@@ -119,7 +119,7 @@ func TestABlockThatDisappearsDuringAReadIsMissed(t *testing.T) {
 
 func TestTheUnionOfTheGatewaysMustCoverTheBlocks(t *testing.T) {
 	for _, separator := range []string{",", "|"} {
-		withHistory(t, separator, func(t *testing.T, h history, m *member) {
+		withHistory(t, separator, func(t *testing.T, h twoBlocks, m *member) {
 			h.peer.SetBlocks(h.older, h.newer)
 			restart(h.gateway, apitest.Flags{MaxTime: ms(25 * oneDay)})
 			restart(h.peer, apitest.Flags{MinTime: ms(26 * oneDay)})
@@ -131,7 +131,7 @@ func TestTheUnionOfTheGatewaysMustCoverTheBlocks(t *testing.T) {
 }
 
 func TestAYoungBlockThatNoGatewayServes(t *testing.T) {
-	withHistory(t, ",", func(t *testing.T, h history, m *member) {
+	withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 		late := blockOf("a", ownCluster, seriesAt("", 16*oneDay))
 		late.ID = idOfAge(time.Minute)
 		h.bucket.upload(late)
@@ -150,7 +150,7 @@ func TestAYoungBlockThatNoGatewayServes(t *testing.T) {
 }
 
 func TestOnlyReadsOfTheBucketNeedACurrentCatalogue(t *testing.T) {
-	withHistory(t, ",", func(t *testing.T, h history, m *member) {
+	withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 		kept := blockOf("a", ownCluster, seriesAt("", 2*oneDay))
 		h.bucket.upload(kept)
 		h.bucket.record(h.key, kept)
@@ -169,7 +169,7 @@ func TestOnlyReadsOfTheBucketNeedACurrentCatalogue(t *testing.T) {
 }
 
 func TestBlocksThatCannotBeReadCauseAWarning(t *testing.T) {
-	withHistory(t, ",", func(t *testing.T, h history, m *member) {
+	withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 		former := blockOf("a", strings.Repeat("1b", 16), seriesAt("", 150*oneDay))
 		h.bucket.upload(former)
 		require.NoError(t, h.bucket.Bucket.Upload(t.Context(), h.compacted.ID.String()+"/meta.json", strings.NewReader("{")))
@@ -183,7 +183,7 @@ func TestBlocksThatCannotBeReadCauseAWarning(t *testing.T) {
 }
 
 func TestALimitOfTheGatewayIsNotWorthARetry(t *testing.T) {
-	withHistory(t, "|", func(t *testing.T, h history, m *member) {
+	withHistory(t, "|", func(t *testing.T, h twoBlocks, m *member) {
 		restart(h.gateway, apitest.Flags{MaxSeries: 1})
 		got := m.query("a", countAll)
 		require.Equal(t, http.StatusUnprocessableEntity, got.code)
@@ -193,7 +193,7 @@ func TestALimitOfTheGatewayIsNotWorthARetry(t *testing.T) {
 }
 
 func TestAnIdleNodeDoesNotMakeTheGatewayWalkItsBlocks(t *testing.T) {
-	withHistory(t, ",", func(t *testing.T, h history, m *member) {
+	withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 		time.Sleep(time.Minute)
 		before := h.gateway.InfoCalls.Load()
 		time.Sleep(10 * time.Minute)

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -98,7 +98,7 @@ func (c *seriesCounter) count(ctx context.Context, t *clusterpb.Tenant, ms []*la
 		return c.countMember(ctx, node, req)
 	})
 	if s, ok := q.bucketSelection(ctx, t, tracked); ok {
-		q.readBucket(ctx, tracked, s, req.Matchers, func(s gateway.Selection) error { return q.api.cfg.Gateway.WalkSeries(ctx, s, c.add) })
+		q.readBucket(ctx, tracked, s, req.Matchers, func(s history.Selection) error { return q.api.cfg.Gateway.WalkSeries(ctx, s, c.add) })
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 func TestADeletedBlockWhoseDirectoryRemainsIsNotRequired(t *testing.T) {
-	withHistory(t, ",", func(t *testing.T, h history, m *member) {
+	withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 		objects, dir := h.bucket.Bucket, h.older.ID.String()
 		unmark := func() {
 			require.NoError(t, objects.Delete(t.Context(), dir+"/deletion-mark.json"))

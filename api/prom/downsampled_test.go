@@ -6,7 +6,7 @@ import (
 
 // The Compactor plans each resolution separately, and leaves raw blocks apart if their index is too large.
 func TestSeveralRawBlocksCoverADownsampledBlock(t *testing.T) {
-	withHistory(t, ",", func(t *testing.T, h history, m *member) {
+	withHistory(t, ",", func(t *testing.T, h twoBlocks, m *member) {
 		h.compacted.Downsampled = true
 		late := blockOf("a", ownCluster, seriesAt("", 25*oneDay))
 		h.bucket.upload(h.compacted, late)

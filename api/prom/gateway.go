@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -30,7 +30,7 @@ import (
 // bucketReads holds the state that one query's reads from the bucket share.
 type bucketReads struct {
 	mu               sync.Mutex
-	failures         gateway.Failures // the query's later reads do not wait for these gateways again
+	failures         history.Failures // the query's later reads do not wait for these gateways again
 	logged           bool
 	warned, informed map[string]string // messages, by kind
 	until            int64             // latest time that was read from the bucket, if used is true
@@ -41,8 +41,8 @@ type bucketReads struct {
 
 // bucketRead is the outcome of the part of a tenantRead that concerns the bucket.
 type bucketRead struct {
-	border, until int64         // see gateway.Plan
-	onMembers     []ring.Period // see gateway.Plan
+	border, until int64         // see history.Plan
+	onMembers     []ring.Period // see history.Plan
 	err           error
 }
 
@@ -61,25 +61,25 @@ func (b *bucketReads) note(warnings, infos map[string]string) {
 func (q *query) readsBucket() bool { return q.api.cfg.Gateway != nil && !q.scope.membersOnly }
 
 // bucketSelection returns the part of a read that must go to the gateways, and whether there is one.
-func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, tracked *tenantRead) (gateway.Selection, bool) {
+func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, tracked *tenantRead) (history.Selection, bool) {
 	if !q.readsBucket() {
-		return gateway.Selection{}, false
+		return history.Selection{}, false
 	}
 	plan := q.api.cfg.Gateway.Plan(q.state, t, tracked.period, q.api.cfg.Now().UnixMilli(), sync.OnceValue(func() int64 {
 		return q.api.cfg.Local.Status(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}).MinTime
 	}))
 	if plan.IsEmpty() {
 		q.recordBucket(tracked, plan, nil)
-		return gateway.Selection{}, false
+		return history.Selection{}, false
 	}
-	return gateway.Selection{
+	return history.Selection{
 		Plan: plan, Charge: q.account.Adjust, Failures: &q.bucket.failures, Deleted: read.Deletions(t.GetDeletions()),
 		WroteAs: func(original, name string, ls labels.Labels) bool { return q.wroteAs(ctx, t, original, name, ls) },
 	}, true
 }
 
 // recordBucket records the outcome of a plan for the completeness check.
-func (q *query) recordBucket(tracked *tenantRead, plan *gateway.Plan, err error) {
+func (q *query) recordBucket(tracked *tenantRead, plan *history.Plan, err error) {
 	q.bucket.note(plan.Warnings, plan.Infos)
 	tracked.mu.Lock()
 	defer tracked.mu.Unlock()
@@ -87,13 +87,13 @@ func (q *query) recordBucket(tracked *tenantRead, plan *gateway.Plan, err error)
 }
 
 // readBucket runs a read on the gateways, and records its outcome.
-func (q *query) readBucket(ctx context.Context, tracked *tenantRead, s gateway.Selection, ms []*peerpb.Matcher, run func(gateway.Selection) error) {
+func (q *query) readBucket(ctx context.Context, tracked *tenantRead, s history.Selection, ms []*peerpb.Matcher, run func(history.Selection) error) {
 	var err error
 	if s.Matchers, err = budget.ParseMatchers(nil, ms, read.MatchTypes); err == nil { // no memory account, as in localSeries.read
 		err = run(s)
 	}
 	q.recordBucket(tracked, s.Plan, err)
-	if isOwnLimit(err) || errors.Is(err, gateway.ErrLimit) {
+	if isOwnLimit(err) || errors.Is(err, history.ErrLimit) {
 		q.Fail(err)
 		return
 	}
@@ -114,18 +114,18 @@ type bucketSeries struct {
 	query     *query
 	period    dedup.Period
 	done      chan struct{} // closed when the field remaining is set
-	remaining []*gateway.Series
+	remaining []*history.Series
 	charged   int64 // bytes that stay reserved until the current series has been merged
 	current   dedup.Series
 }
 
 // startBucket reads a select's series from the bucket in a goroutine, for which querier.Close waits.
-func (q *query) startBucket(ctx context.Context, tracked *tenantRead, s gateway.Selection, req *peerpb.SelectRequest) *bucketSeries {
+func (q *query) startBucket(ctx context.Context, tracked *tenantRead, s history.Selection, req *peerpb.SelectRequest) *bucketSeries {
 	out := &bucketSeries{query: q, period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}, done: make(chan struct{})}
 	s.Limit, s.Keep = int(req.Limit), q.keepBucketChunks()
 	q.running.Go(func() {
 		defer close(out.done)
-		q.readBucket(ctx, tracked, s, req.Matchers, func(s gateway.Selection) (err error) {
+		q.readBucket(ctx, tracked, s, req.Matchers, func(s history.Selection) (err error) {
 			out.remaining, err = q.api.cfg.Gateway.Series(ctx, s, req.SkipChunks)
 			return err
 		})
@@ -151,18 +151,18 @@ func (s *bucketSeries) next() *dedup.Series {
 	return &s.current
 }
 
-// keepBucketChunks returns a gateway.Selection.Keep function that moves chunks to the spill file.
-func (q *query) keepBucketChunks() func([]gateway.Chunk) ([]gateway.Chunk, bool) {
+// keepBucketChunks returns a history.Selection.Keep function that moves chunks to the spill file.
+func (q *query) keepBucketChunks() func([]history.Chunk) ([]history.Chunk, bool) {
 	store, all := dedup.ChunkStore{Account: q.account}, []dedup.Chunk(nil)
-	return func(received []gateway.Chunk) ([]gateway.Chunk, bool) {
+	return func(received []history.Chunk) ([]history.Chunk, bool) {
 		if all = store.Pack(appendBucketChunks(all[:0], received)); len(all) == 0 || all[0].Encoding != dedup.EncPacked {
 			return received, true
 		}
-		return []gateway.Chunk{{MinTime: all[0].MinTime, MaxTime: all[0].MaxTime, Encoding: dedup.EncPacked, Data: all[0].Data}}, false
+		return []history.Chunk{{MinTime: all[0].MinTime, MaxTime: all[0].MaxTime, Encoding: dedup.EncPacked, Data: all[0].Data}}, false
 	}
 }
 
-func appendBucketChunks(all []dedup.Chunk, more []gateway.Chunk) []dedup.Chunk {
+func appendBucketChunks(all []dedup.Chunk, more []history.Chunk) []dedup.Chunk {
 	for _, c := range more {
 		all = append(all, dedup.Chunk{MinTime: c.MinTime, MaxTime: c.MaxTime, Encoding: c.Encoding, Mapped: c.Encoding == dedup.EncPacked, Data: c.Data})
 	}
@@ -183,7 +183,7 @@ func (s *replicaSet) withoutBucketVote() {
 func (q *query) bucketLabels(ctx context.Context, t *clusterpb.Tenant, tracked *tenantRead, req *peerpb.LabelsRequest) (found []string) {
 	if s, ok := q.bucketSelection(ctx, t, tracked); ok {
 		s.Limit = int(req.Limit)
-		q.readBucket(ctx, tracked, s, req.Matchers, func(s gateway.Selection) (err error) {
+		q.readBucket(ctx, tracked, s, req.Matchers, func(s history.Selection) (err error) {
 			found, err = q.api.cfg.Gateway.Labels(ctx, s, req.Name)
 			return err
 		})
@@ -194,7 +194,7 @@ func (q *query) bucketLabels(ctx context.Context, t *clusterpb.Tenant, tracked *
 // bucketCopy returns the bucket as a copy of store s, if the store is in the bucket only and this
 // read has received the bucket's samples.
 func (i *tenantRead) bucketCopy(st *state.State, s ring.Store) []coverage.Copy {
-	if i.bucket == nil || i.bucket.err != nil || i.period.Begin >= i.bucket.border || !gateway.InBucketOnly(st, s) {
+	if i.bucket == nil || i.bucket.err != nil || i.period.Begin >= i.bucket.border || !history.InBucketOnly(st, s) {
 		return nil
 	}
 	return []coverage.Copy{{Node: s, Gaps: []coverage.Gap{{Period: ring.Period{Begin: i.bucket.border, End: coverage.FarTime + 1}}}}}
@@ -255,7 +255,7 @@ func (i *tenantRead) checkBucketLosses(v *completeness, view coverage.View, t *c
 func (i *tenantRead) checkOnMembers(v *completeness, view coverage.View, t *clusterpb.Tenant) {
 	copies := view.Copies
 	view.Copies = func(s ring.Store) []coverage.Copy {
-		if gateway.InBucketOnly(v.state, s) {
+		if history.InBucketOnly(v.state, s) {
 			return nil
 		}
 		return copies(s)

@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -253,7 +253,7 @@ func TestBlocksOfAnotherClusterAreReadOnlyOnRequest(t *testing.T) {
 		require.JSONEq(t, `["node","own"]`, listed(t, b.members[0], "a", "label/from/values", ""))
 		require.Contains(t, b.members[0].query("a", countAll).Infos[1], "--store-gateway.all-clusters")
 
-		all, err := gateway.New(gateway.Config{Shards: [][]string{{g.Address}}, AllClusters: true, Catalogue: b.bucket.Cache})
+		all, err := history.New(history.Config{Shards: [][]string{{g.Address}}, AllClusters: true, Catalogue: b.bucket.Cache})
 		require.NoError(t, err)
 		defer all.Close()
 		b = newTestClusterAt(t, base.Add(-100*oneDay), 3, 3, func(c *Config) { c.Gateway = all })

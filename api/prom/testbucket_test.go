@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -98,9 +98,9 @@ func (k *testBucket) list() *testBucket {
 // cluster returns a cluster that was created 100 days ago and reads the bucket from the given addresses.
 func (k *testBucket) cluster(nodes int, addresses string, change ...func(*Config)) *testCluster {
 	t := k.t
-	shards, err := gateway.ParseAddresses([]string{addresses})
+	shards, err := history.ParseAddresses([]string{addresses})
 	require.NoError(t, err)
-	client, err := gateway.New(gateway.Config{Shards: shards, Catalogue: k.Cache})
+	client, err := history.New(history.Config{Shards: shards, Catalogue: k.Cache})
 	require.NoError(t, err)
 	done := make(chan error)
 	go func() { done <- client.Run(t.Context()) }()

@@ -20,7 +20,7 @@ import (
 // maxSeriesLookups limits how many single series one query looks up on the members; see wroteAs.
 const maxSeriesLookups = 1000
 
-// wroteAs implements gateway.Selection.WroteAs with the series that the members have. If they have
+// wroteAs implements history.Selection.WroteAs with the series that the members have. If they have
 // the value under neither name, it guesses the name that the tenant uses for other values. If they
 // have it under both, it looks up the series itself, and warns unless they have exactly one of its
 // two forms.

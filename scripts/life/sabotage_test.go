@@ -39,7 +39,7 @@ func TestSabotageIsCaught(t *testing.T) {
 			"explosion", "FAILED: n. (refused tenant .* because of noisy|has run out of memory)",
 		},
 		"reads of the bucket skip the proof": {
-			"api/gateway/read.go", "return p.noteUnserved(append(unserved, gone...), s.failure())", "return s.failure()",
+			"api/history/read.go", "return p.noteUnserved(append(unserved, gone...), s.failure())", "return s.failure()",
 			strings.Repeat("gateway,", 11) + "gateway", "FAILED: a complete result from n. differs from the ledger: .* acknowledged samples",
 		},
 		"the shipper sees no blocks": {

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -34,7 +34,7 @@ const (
 type Watcher struct {
 	Catalogue *catalogue.Cache
 	Cleaner   *cleaner.Cleaner
-	Gateway   *gateway.Client
+	Gateway   *history.Client
 	State     func() *state.State
 	Timing    timing.Timing
 
@@ -67,7 +67,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 		}
 		if w.Gateway != nil {
 			now.connections = seen.connections
-			if !slices.ContainsFunc(w.Gateway.Statuses(), func(s gateway.Status) bool { return s.Err != nil }) { // failed attempts count too
+			if !slices.ContainsFunc(w.Gateway.Statuses(), func(s history.Status) bool { return s.Err != nil }) { // failed attempts count too
 				now.connections = w.Gateway.Connections()
 			}
 		}
@@ -85,7 +85,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 func (w *Watcher) update(ctx context.Context, st *state.State, c *catalogue.Catalogue) bool {
 	s := &summary{&clusterpb.BucketSummary{TenantBytes: map[string]int64{}}, map[string]int64{}}
 	defer w.last.Store(s)
-	var plans []*gateway.Plan
+	var plans []*history.Plan
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		if blocks, bytes := c.Size(t.GetId(), math.MaxInt64); blocks > 0 {
 			s.Blocks, s.Bytes, s.bytes[t.GetId()] = s.Blocks+blocks, s.Bytes+bytes, bytes

@@ -18,7 +18,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
@@ -44,7 +44,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "objstore.config", Usage: "object storage configuration, in Thanos' YAML format", DefaultText: "blocks are not uploaded"},
 		&cli.StringFlag{Name: "objstore.config-file", Usage: "file containing --objstore.config"},
 		&cli.StringSliceFlag{Name: "store-gateway.address", Usage: "HOST:PORT of the Thanos Store Gateways through which queries read the bucket; comma-separated gateways serve parts of the bucket, and A|B the same blocks", DefaultText: "queries read only the nodes"},
-		&cli.DurationFlag{Name: "store-gateway.timeout", Value: gateway.DefaultTimeout, Usage: "how long a query waits for a Store Gateway's next message"},
+		&cli.DurationFlag{Name: "store-gateway.timeout", Value: history.DefaultTimeout, Usage: "how long a query waits for a Store Gateway's next message"},
 		&cli.BoolFlag{Name: "store-gateway.all-clusters", Usage: "also read the blocks that other muster clusters uploaded for a tenant of the same name"},
 		&cli.BoolFlag{Name: "store-gateway.tls", Usage: "use TLS for the Store Gateways; implied by the other --store-gateway.tls flags"},
 		&cli.StringFlag{Name: "store-gateway.tls-ca", Usage: "CA file to verify the Store Gateways", DefaultText: "the system's CAs"},
@@ -189,7 +189,7 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 
 // storeGatewayConfig parses the --store-gateway flags.
 func storeGatewayConfig(c *cli.Context) (cfg server.StoreGatewayConfig, err error) {
-	if cfg.Shards, err = gateway.ParseAddresses(c.StringSlice("store-gateway.address")); err != nil {
+	if cfg.Shards, err = history.ParseAddresses(c.StringSlice("store-gateway.address")); err != nil {
 		return cfg, fmt.Errorf("--store-gateway.address %w", err)
 	}
 	if cfg.Timeout = c.Duration("store-gateway.timeout"); cfg.Timeout <= 0 {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/cluster/timing"
@@ -26,7 +26,7 @@ type (
 	// EvictMovedConfig controls when series that have moved to other nodes are evicted from memory.
 	EvictMovedConfig = evictmoved.Schedule
 	// StoreGatewayConfig configures the Store Gateways through which queries read the bucket.
-	StoreGatewayConfig = gateway.Config
+	StoreGatewayConfig = history.Config
 	// PurgeConfig controls how often the bucket blocks of deleted tenants are marked for deletion.
 	PurgeConfig = cleaner.Schedule
 )

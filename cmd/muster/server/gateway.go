@@ -3,7 +3,7 @@ package server
 import (
 	"time"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -17,7 +17,7 @@ func (n *Node) newGateway() (err error) {
 	cfg.Catalogue = n.Catalogue
 	cfg.Busy = func() bool { return n.prom.HasQueue() }
 	cfg.Timing, cfg.Log, cfg.Reg = n.cfg.Timing, n.component("gateway"), n.Reg
-	n.gateway, err = gateway.New(cfg)
+	n.gateway, err = history.New(cfg)
 	return err
 }
 

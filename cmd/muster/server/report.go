@@ -3,7 +3,7 @@ package server
 import (
 	"time"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/cluster/repair"
@@ -32,7 +32,7 @@ type localReport struct {
 	ready   *readiness
 	ingest  *ingest.Ingester
 	tokens  *rate.Pool
-	gateway *gateway.Client // nil if no Store Gateway is configured
+	gateway *history.Client // nil if no Store Gateway is configured
 
 	dir       *datadir.Dir
 	limits    *oslimit.Limits

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/api/gateway"
+	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -139,7 +139,7 @@ func checkLimits(b *bed) {
 	require.Len(b, b.queried(always), 4)
 	require.Len(b, b.values("block", always).Values, 4)
 
-	client, err := gateway.New(gateway.Config{Shards: [][]string{{b.address}}})
+	client, err := history.New(history.Config{Shards: [][]string{{b.address}}})
 	require.NoError(b, err)
 	defer client.Close()
 	c := New(b.T, time.Now, 1)
@@ -149,18 +149,18 @@ func checkLimits(b *bed) {
 		require.Equal(b, codes.ResourceExhausted, status.Code(err), "%v", err)
 
 		c.AddTenant(tenant)
-		s := gateway.Selection{
+		s := history.Selection{
 			Plan:   client.Plan(c.State(), c.State().Tenant(tenant), ring.Period{End: lastHour * hour}, time.Now().UnixMilli(), nil),
-			Charge: func(int64) error { return nil }, Failures: &gateway.Failures{},
+			Charge: func(int64) error { return nil }, Failures: &history.Failures{},
 			Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", "m")},
 		}
 		s.Tenant.Label = "tenant"
 		_, err = client.Series(b.Context(), s, false)
-		require.ErrorIs(b, err, gateway.ErrLimit)
+		require.ErrorIs(b, err, history.ErrLimit)
 		require.ErrorContains(b, err, "--store.limits.request-"+tenant)
 		_, err = client.Labels(b.Context(), s, "block")
 		if tenant == "series" {
-			require.ErrorIs(b, err, gateway.ErrLimit)
+			require.ErrorIs(b, err, history.ErrLimit)
 		} else {
 			require.NoError(b, err)
 		}

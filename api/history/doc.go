@@ -1,4 +1,4 @@
-// Package gateway reads one tenant's blocks in the bucket through Thanos Store Gateways, and proves that
+// Package history reads one tenant's blocks in the bucket through Thanos Store Gateways, and proves that
 // it has read all of them.
 //
 // A gateway omits the blocks that it has not loaded without an error. A read therefore has these steps:
@@ -15,4 +15,4 @@
 //
 // The client polls each gateway's health for the cluster status, and cancels the reads of a gateway that
 // hangs (endpoint.go). Package prom merges the result with the members' series.
-package gateway
+package history

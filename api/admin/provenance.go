@@ -1,8 +1,8 @@
 package admin
 
-// history records when and by whom an object was created and last changed. These fields are
+// provenance records when and by whom an object was created and last changed. These fields are
 // accepted but ignored in a PUT.
-type history struct {
+type provenance struct {
 	Created   string `json:"created,omitempty"` // creation time in RFC 3339
 	CreatedBy string `json:"created_by,omitempty"`
 	Changed   string `json:"changed,omitempty"`
@@ -21,8 +21,8 @@ type created interface {
 	GetCreatedBy() string
 }
 
-func historyOf(o changed) history {
-	h := history{Changed: timeText(o.GetChangedMs()), ChangedBy: o.GetChangedBy()}
+func provenanceOf(o changed) provenance {
+	h := provenance{Changed: timeText(o.GetChangedMs()), ChangedBy: o.GetChangedBy()}
 	if c, ok := o.(created); ok {
 		h.Created, h.CreatedBy = timeText(c.GetCreatedMs()), c.GetCreatedBy()
 	}
