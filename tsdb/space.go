@@ -38,21 +38,29 @@ const maxDrops = 1000
 // space requested with KeepFree. Temporary files count as free, so that a query causes no drop.
 func (s Space) Shortage() (onDisk, overLimit int64) {
 	c := &s.d.cfg
-	size, largestHead := s.measured()
-	if c.MinFree > 0 {
-		target := 2*c.MinFree + compactionSpace(largestHead)
-		if r := s.d.keptFree.Load(); r != nil && time.Now().Before(r.until) {
-			target += r.bytes
-		}
-		if c.TemporaryBytes != nil {
-			target = max(target-c.TemporaryBytes(), 0)
-		}
-		onDisk = max(target-c.Limits.FreeBytes(c.Dir), 0)
+	onDisk = s.Missing()
+	if c.TemporaryBytes != nil {
+		onDisk = max(onDisk-c.TemporaryBytes(), 0)
 	}
 	if c.MaxBytes > 0 {
+		size, _ := s.measured()
 		overLimit = max(size-c.MaxBytes, 0)
 	}
 	return onDisk, overLimit
+}
+
+// Missing is like the first result of Shortage, but counts temporary files as used.
+func (s Space) Missing() int64 {
+	c := &s.d.cfg
+	if c.MinFree <= 0 {
+		return 0
+	}
+	_, largestHead := s.measured()
+	target := 2*c.MinFree + compactionSpace(largestHead)
+	if r := s.d.keptFree.Load(); r != nil && time.Now().Before(r.until) {
+		target += r.bytes
+	}
+	return max(target-c.Limits.FreeBytes(c.Dir), 0)
 }
 
 // compactionSpace returns the disk space needed to compact a head whose files have the given size. A

@@ -112,7 +112,7 @@ type gatewayFault struct {
 func gatewayFaults(healths []*clusterpb.Health) (faults []gatewayFault, common string) {
 	failing, users := map[string][]*clusterpb.Report{}, map[string][]string{}
 	for _, h := range healths {
-		if !alive(h) {
+		if !alive(h) || h.GetReport().GetCatalogue().GetDirectReads() != nil {
 			continue
 		}
 		var addresses []string
@@ -158,15 +158,19 @@ func failingGateway(address string, reports []*clusterpb.Report) gatewayFault {
 	}
 }
 
-// addGateways adds an alarm for each finding about the Store Gateways.
+// addGateways adds an alarm for each finding about the Store Gateways and the catalogue.
 func (o *Status) addGateways(healths []*clusterpb.Health, now int64) {
-	faults, _ := gatewayFaults(healths)
+	faults, addresses := gatewayFaults(healths)
+	command := "grep STORE_GATEWAY /etc/muster/muster.env"
+	if addresses == "" {
+		command = "muster cluster verify"
+	}
 	for _, f := range append(faults, catalogueFaults(healths, now)...) {
 		report := o.warn
 		if f.lasting {
 			report = o.problem
 		}
-		report(onNode(f.node, "grep STORE_GATEWAY /etc/muster/muster.env"), "%s", f.text)
+		report(onNode(f.node, command), "%s", f.text)
 	}
 }
 

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/muster-metrics/muster/api/history"
@@ -16,9 +17,14 @@ type BucketStatus struct {
 	Bytes               int64 `json:"bytes"`
 	// TenantBytes holds the largest tenants. The usage report has all of them.
 	TenantBytes map[string]int64 `json:"tenant_bytes,omitempty"`
-	// UnservedBlocks is the number of blocks that queries need and no Store Gateway serves. It is omitted
-	// if no gateway could be checked.
+	// UnservedBlocks is the number of blocks that queries need and no Store Gateway serves, or that a node
+	// has found damaged. It is omitted if neither is known.
 	UnservedBlocks *int64 `json:"unserved_blocks,omitempty"`
+	// CacheBytes and CacheLimitBytes are sums over the nodes that read the bucket themselves.
+	CacheBytes      int64 `json:"cache_bytes,omitempty"`
+	CacheLimitBytes int64 `json:"cache_limit_bytes,omitempty"`
+	// Unread is true if no node reads the bucket in either way.
+	Unread bool `json:"unread,omitempty"`
 }
 
 // listerOf returns the report of the live member that has last summarized the bucket, or nil.
@@ -38,13 +44,38 @@ func bucketStatusOf(healths []*clusterpb.Health, now int64) *BucketStatus {
 	}
 	s := r.GetCatalogue().GetSummary()
 	out := &BucketStatus{CatalogueAgeSeconds: max(now-r.GetCatalogue().GetListedMs(), 0) / 1000, Blocks: s.GetBlocks(), Bytes: s.GetBytes(), TenantBytes: s.GetTenantBytes()}
-	if s.GetAudited() {
-		out.UnservedBlocks = new(s.GetUnserved().GetCount() + s.GetUnloaded().GetCount())
+	unserved := s.GetUnserved().GetCount() + s.GetUnloaded().GetCount()
+	for _, h := range healths {
+		if direct := h.GetReport().GetCatalogue().GetDirectReads(); direct != nil && alive(h) {
+			out.CacheBytes += direct.GetCacheBytes()
+			out.CacheLimitBytes += direct.GetCacheLimitBytes()
+			unserved = max(unserved, direct.GetUnreadable().GetCount())
+		}
 	}
+	if s.GetAudited() || out.CacheLimitBytes > 0 {
+		out.UnservedBlocks = &unserved
+	}
+	out.Unread = !slices.ContainsFunc(healths, readsBucket)
 	return out
 }
 
-// catalogueFaults returns the reasons why reads through responding Store Gateways are not complete.
+// readsBucket reports whether a member's queries read the bucket, directly or through Store Gateways.
+func readsBucket(h *clusterpb.Health) bool {
+	return len(h.GetReport().GetStoreGateways()) > 0 || h.GetReport().GetCatalogue().GetDirectReads() != nil
+}
+
+// addUnreadableBlocks adds an alarm for each node whose queries have found damaged blocks.
+func (o *Status) addUnreadableBlocks(healths []*clusterpb.Health) {
+	for _, h := range healths {
+		if blocks := h.GetReport().GetCatalogue().GetDirectReads().GetUnreadable(); blocks != nil && alive(h) {
+			node := h.GetReport().GetNode()
+			o.problem(onNode(node, "journalctl -u muster --grep 'damaged block'"), "in the last hour, queries on %s could not read %d of the bucket's blocks: %s; %s",
+				node, blocks.GetCount(), blocks.GetExample(), history.DamageAdvice)
+		}
+	}
+}
+
+// catalogueFaults returns the reasons why reads of the bucket are not complete, other than failing gateways.
 func catalogueFaults(healths []*clusterpb.Health, now int64) (faults []gatewayFault) {
 	lister, cause := listerOf(healths), ""
 	add := func(f gatewayFault, blocks *clusterpb.SomeBlocks, format string) {
@@ -70,7 +101,7 @@ func catalogueFaults(healths []*clusterpb.Health, now int64) (faults []gatewayFa
 	for _, h := range healths {
 		r := h.GetReport()
 		switch listed := r.GetCatalogue().GetListedMs(); {
-		case !alive(h) || len(r.GetStoreGateways()) == 0:
+		case !alive(h) || !readsBucket(h):
 		case !r.GetHasBucket():
 			stale, cause = append(stale, r.GetNode()), "; a catalogue needs --objstore.config"
 		case listed == 0 && cause != "", listed != 0 && now-listed > catalogue.MaxAge.Milliseconds():

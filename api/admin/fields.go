@@ -112,8 +112,10 @@ func must(err error) {
 // DefaultSettings returns the settings of a new cluster as the API shows them, keyed by field path.
 // Fields without a value are omitted.
 func DefaultSettings() (map[string]string, error) {
+	initial := state.DefaultSettings()
+	initial.History = state.HistoryRead
 	created, result := state.EmptyState().Apply(1, &clusterpb.Command{Change: &clusterpb.Command_Init{Init: &clusterpb.InitCluster{
-		Name: "new", Id: strings.Repeat("0", 32), ClusterVersion: state.NewestVersion,
+		Name: "new", Id: strings.Repeat("0", 32), ClusterVersion: state.NewestVersion, Settings: initial,
 		Member: &clusterpb.Member{Name: "n1", Address: "n1:19391", KeyHash: make([]byte, 32)}, StoreId: make([]byte, 16),
 	}}})
 	if result.Refusal != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // settingsObject holds the cluster-wide settings. In a PUT, omitted fields are reset to their
-// defaults, except that tenant_label and replica_label are left unchanged.
+// defaults, except that tenant_label, replica_label and history are left unchanged.
 type settingsObject struct {
 	DefaultTenant          *string     `json:"default_tenant"`
 	TenantLabel            *string     `json:"tenant_label"`
@@ -25,6 +25,7 @@ type settingsObject struct {
 	MoveSeriesPerSecond    *int64      `json:"move_series_per_second"`
 	querySettings
 	DeletionDelay *duration `json:"deletion_delay,omitempty"`
+	History       *string   `json:"history,omitempty"`
 	Version       uint64    `json:"version"`
 	provenance
 }
@@ -48,7 +49,7 @@ func showSettings(st *state.State) (object, error) {
 	s := st.Settings()
 	auth, defaults, dead := tenantAuths[s.GetTenantAuth()], specOf(s.GetTenantDefaults()), durationOf(s.GetDeadAfterMs())
 	return object{settingsObject{
-		DeletionDelay: deletionDelayOf(st),
+		DeletionDelay: deletionDelayOf(st), History: historyOf(st),
 		DefaultTenant: &s.DefaultTenant, TenantLabel: &s.TenantLabel, ReplicaLabel: &s.ReplicaLabel,
 		TenantAuth: &auth, TenantCertificateField: &s.TenantCertificateField, SplitTenantLabel: &s.SplitTenantLabel,
 		AutoCreateTenants: &s.AutoCreateTenants, MaxTenants: &s.MaxTenants, TenantDefaults: &defaults,
@@ -56,6 +57,14 @@ func showSettings(st *state.State) (object, error) {
 		querySettings: querySettingsOf(st),
 		provenance:    provenanceOf(s),
 	}, s.GetVersion()}, nil
+}
+
+// historyOf returns the setting history, or nil if the cluster version does not support it.
+func historyOf(st *state.State) *string {
+	if !st.Supports(state.History) {
+		return nil
+	}
+	return new(state.HistoryOf(st.Settings()))
 }
 
 func (a *clusterAPI) settings(_ *http.Request, st *state.State) (object, error) {
@@ -90,6 +99,7 @@ func (o settingsObject) settings() (*clusterpb.Settings, error) {
 	override(&s.SplitTenantLabel, o.SplitTenantLabel)
 	override(&s.AutoCreateTenants, o.AutoCreateTenants)
 	override(&s.MaxTenants, o.MaxTenants)
+	override(&s.History, o.History)
 	override(&s.Maintenance, o.Maintenance)
 	override(&s.MoveSeriesPerSecond, o.MoveSeriesPerSecond)
 	dead, err := o.DeadAfter.milliseconds("dead_after")

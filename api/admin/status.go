@@ -199,6 +199,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addUnpromoted(st, healths)
 	o.addSenderGroups(st)
 	o.addGateways(healths, now)
+	o.addUnreadableBlocks(healths)
 	o.Bucket = bucketStatusOf(healths, now)
 	o.addUnusedBucketRetention(st, healths)
 	for _, name := range nodesWithoutBucket(healths) {

@@ -39,11 +39,11 @@ type Config struct {
 	Members *fanout.Group
 	// ReadTimeout bounds the wait for the leader's confirmation of the control state.
 	ReadTimeout time.Duration
-	// Bucket, Uploads and Catalogue are nil without a bucket, and Gateway without a Store Gateway.
+	// Bucket, Uploads and Catalogue are nil without a bucket, and History if there is no Store Gateway either.
 	Bucket    *ship.MonitoredBucket
 	Uploads   *ship.Uploads
 	Catalogue *catalogue.Cache
-	Gateway   *history.Client
+	History   *history.Client
 	Cleaner   *cleaner.Cleaner
 	// ConfirmUpload checks with the leader that a tenant may upload.
 	ConfirmUpload func(context.Context, ship.Source) error

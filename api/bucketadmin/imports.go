@@ -137,8 +137,8 @@ func (h *handlers) progress(r *http.Request) (any, error) {
 }
 
 func (h *handlers) localProgress(ctx context.Context, q importCheck) (out admin.ImportProgress, _ error) {
-	if h.Gateway == nil || h.Catalogue == nil {
-		out.Warnings = []string{h.Node + " needs --store-gateway.address and the bucket to query imported samples"}
+	if !h.History.IsEnabled(h.Cluster.State()) || h.Catalogue == nil {
+		out.Warnings = []string{h.Node + " needs " + history.EnableAdvice + ", and the bucket, to query imported samples"}
 		return out, nil
 	}
 	isBehind := func() bool { c := h.Catalogue.Latest(); return c == nil || c.ListedMs < q.ListedMs }
@@ -151,8 +151,11 @@ func (h *handlers) localProgress(ctx context.Context, q importCheck) (out admin.
 	if isBehind() || st.Tenant(q.Tenant) == nil {
 		return admin.ImportProgress{Waiting: h.Node + " does not have the new catalogue yet"}, nil
 	}
-	plan := h.Gateway.Plan(st, st.Tenant(q.Tenant), coverage.Always, h.Now().UnixMilli(), func() int64 { return math.MinInt64 })
-	unserved, err := h.Gateway.Audit(ctx, plan)
+	if !h.History.HasGateways() {
+		return out, nil
+	}
+	plan := h.History.Plan(st, st.Tenant(q.Tenant), coverage.Always, h.Now().UnixMilli(), func() int64 { return math.MinInt64 })
+	unserved, err := h.History.Audit(ctx, plan)
 	// A block has no owner once it is compacted with another system's blocks.
 	unserved = slices.DeleteFunc(unserved, func(b history.Unserved) bool { return !b.Imported && (b.Owner != 0 || !b.Compacted) })
 	if len(unserved) > 0 {

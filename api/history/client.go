@@ -14,8 +14,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/reader"
 )
 
 // DefaultTimeout is half of the default query timeout, so that a query can still return a partial
@@ -24,7 +26,8 @@ const DefaultTimeout = time.Minute
 
 // Config configures a Client.
 type Config struct {
-	// Shards holds the HOST:PORT addresses of the Store Gateways; see ParseAddresses.
+	// Shards holds the HOST:PORT addresses of the Store Gateways; see ParseAddresses. If it is empty, the
+	// client reads the bucket directly, and needs Cache and Catalogue.
 	Shards [][]string
 	// TLS configures the connections. If it is nil, they are not encrypted.
 	TLS *tls.Config
@@ -34,6 +37,8 @@ type Config struct {
 	AllClusters bool
 	// Catalogue is nil if this node has no bucket.
 	Catalogue *catalogue.Cache
+	// Cache holds the pages of direct reads.
+	Cache *reader.Cache
 	// Busy reports whether queries are queued on this node. Reads then give up early on a gateway
 	// that responds to no read, and so free their places. It may be nil.
 	Busy   func() bool
@@ -42,18 +47,24 @@ type Config struct {
 	Reg    prometheus.Registerer
 }
 
-// Client reads from Store Gateways. It is safe for concurrent use.
+// Client reads the bucket, directly or through Store Gateways. It is safe for concurrent use.
 type Client struct {
 	shards      [][]*endpoint
 	allClusters bool
 	catalogue   *catalogue.Cache
+	direct      *direct // nil if there are gateways
 }
 
 // New returns a client, which connects on first use. The caller must close it.
 func New(cfg Config) (*Client, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	c, m := &Client{shards: make([][]*endpoint, len(cfg.Shards)), allClusters: cfg.AllClusters, catalogue: cfg.Catalogue}, newMetrics(cfg.Reg)
+	c := &Client{shards: make([][]*endpoint, len(cfg.Shards)), allClusters: cfg.AllClusters, catalogue: cfg.Catalogue}
+	if len(cfg.Shards) == 0 {
+		c.direct = newDirect(cfg)
+		return c, nil
+	}
+	m := newMetrics(cfg.Reg)
 	for i, addresses := range cfg.Shards {
 		for _, address := range addresses {
 			e, err := newEndpoint(address, cfg, m)
@@ -64,6 +75,14 @@ func New(cfg Config) (*Client, error) {
 		}
 	}
 	return c, nil
+}
+
+// HasGateways reports whether the client reads through Store Gateways. The client may be nil.
+func (c *Client) HasGateways() bool { return c != nil && c.direct == nil }
+
+// IsEnabled reports whether queries read the bucket. The client may be nil.
+func (c *Client) IsEnabled(st *state.State) bool {
+	return c.HasGateways() || c != nil && state.HistoryOf(st.Settings()) != state.HistoryOff
 }
 
 // Run polls the gateways until ctx is canceled.
@@ -114,6 +133,14 @@ func (c *Client) Statuses() (all []Status) {
 type abortError struct{ error }
 
 func (e abortError) Unwrap() error { return e.error }
+
+// abortOn wraps an error in an abortError, unless it is nil.
+func abortOn(err error) error {
+	if err == nil {
+		return nil
+	}
+	return abortError{err}
+}
 
 // read is one request to a gateway. It calls received with the size in bytes of each message.
 type read func(ctx context.Context, received func(bytes int)) error

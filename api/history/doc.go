@@ -1,7 +1,7 @@
-// Package history reads one tenant's blocks in the bucket through Thanos Store Gateways, and proves that
-// it has read all of them.
+// Package history reads one tenant's blocks in the bucket, and proves that it has read all of them. It reads
+// them directly (direct.go), unless the node has Thanos Store Gateways. Both ways share the plan and the filters.
 //
-// A gateway omits the blocks that it has not loaded without an error. A read therefore has these steps:
+// A gateway omits the blocks that it has not loaded without an error. A read through gateways has these steps:
 //
 //  1. Select the blocks that the catalogue requires (plan.go). If there are none, stop.
 //  2. Ask the gateways for their blocks and their time range (view.go).
@@ -13,6 +13,6 @@
 // responses may overlap and may be in any order. Uploads rename a series' own tenant and replica labels,
 // and reads restore them (renamed.go).
 //
-// The client polls each gateway's health for the cluster status, and cancels the reads of a gateway that
-// hangs (endpoint.go). Package prom merges the result with the members' series.
+// The client polls each gateway's health for the cluster status (endpoint.go), and cancels the reads of a
+// gateway or bucket that hangs (watchdog.go). Package prom merges the result with the members' series.
 package history

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,12 +30,6 @@ const (
 	retryInterval = time.Second // between polls, and between connection attempts, while a gateway fails
 	infoInterval  = 5 * time.Minute
 	pollTimeout   = 10 * time.Second
-	// stallTimeout is how long a gateway may respond to no read at all before it counts as stalled.
-	stallTimeout = 10 * time.Second
-	// stallMemory is how long a gateway that gets no reads stays stalled.
-	stallMemory = 30 * time.Second
-	// watchInterval is how often a running read checks whether to give up.
-	watchInterval = time.Second
 	// freeMessageBytes is the size up to which a message needs no reservation. It fits a series with ten
 	// years of samples at an interval of 15s.
 	freeMessageBytes = 64 << 20
@@ -46,8 +39,8 @@ var errPollTimeout = fmt.Errorf("no response for %s", pollTimeout)
 
 // endpoint is one Store Gateway.
 type endpoint struct {
+	watchdog
 	address string
-	cfg     Config
 	conn    *grpc.ClientConn
 	store   storepb.StoreClient
 	metrics *metrics
@@ -58,8 +51,6 @@ type endpoint struct {
 	mu           sync.Mutex
 	pollErr      error
 	failingSince time.Time
-	silentSince  time.Time // start of the first read since the gateway's last response; zero if there is none
-	lastWait     time.Time // latest time at which a read was waiting for a response
 }
 
 func newEndpoint(address string, cfg Config, m *metrics) (*endpoint, error) {
@@ -67,7 +58,8 @@ func newEndpoint(address string, cfg Config, m *metrics) (*endpoint, error) {
 	if cfg.TLS != nil {
 		security = credentials.NewTLS(cfg.TLS)
 	}
-	e, retry := &endpoint{address: address, cfg: cfg, metrics: m}, cfg.Timing.Interval(retryInterval)
+	e, retry := &endpoint{address: address, watchdog: watchdog{cfg: cfg}, metrics: m}, cfg.Timing.Interval(retryInterval)
+	e.isDown = func() bool { return errors.Is(e.status().Err, errPollTimeout) }
 	conn, err := grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(security), grpc.WithNoProxy(),
 		grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
@@ -173,37 +165,18 @@ func (e *endpoint) status() Status {
 // suspect reports whether the gateway's latest poll failed or its reads have stalled.
 func (e *endpoint) suspect() bool { return e.status().Err != nil || e.stalled() }
 
-// stalled reports whether reads have recently waited for stallTimeout without any response.
-func (e *endpoint) stalled() bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return !e.silentSince.IsZero() && e.lastWait.Sub(e.silentSince) >= min(stallTimeout, e.cfg.Timeout) && time.Since(e.lastWait) < stallMemory
-}
-
-// noteWaiting records that a read is waiting for a response.
-func (e *endpoint) noteWaiting() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	now := time.Now()
-	if e.silentSince.IsZero() || now.Sub(e.lastWait) >= stallMemory {
-		e.silentSince = now
-	}
-	e.lastWait = now
-}
-
-// noteResponse records that the gateway has responded to a read.
-func (e *endpoint) noteResponse() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.silentSince = time.Time{}
-}
-
 // call runs a read on the gateway, and cancels it if the gateway hangs.
 func (e *endpoint) call(parent context.Context, method string, r read) error {
 	start := time.Now()
 	err := e.status().Err
 	if !errors.Is(err, errNotGateway) {
-		err = e.watched(parent, method != methodBlocks, r)
+		bytes := e.metrics.bytes.WithLabelValues(e.address)
+		err = e.watched(parent, method != methodBlocks, func(ctx context.Context, received func(int)) error {
+			return r(ctx, func(n int) {
+				bytes.Add(float64(n))
+				received(n)
+			})
+		})
 	}
 	result := resultSuccess
 	switch {
@@ -219,65 +192,4 @@ func (e *endpoint) call(parent context.Context, method string, r read) error {
 		return errors.New(s.Message())
 	}
 	return err
-}
-
-// watched runs a read while a goroutine watches for how long the gateway has sent nothing. A gateway
-// whose bucket hangs still lists its blocks, so only a response with data ends a stall.
-func (e *endpoint) watched(parent context.Context, readsData bool, r read) error {
-	limit := e.cfg.Timeout
-	if deadline, ok := parent.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/4*3) // leave time for a partial result
-	}
-	ctx, cancel := context.WithCancel(parent)
-	var (
-		start, bytes = time.Now(), e.metrics.bytes.WithLabelValues(e.address)
-		lastMessage  atomic.Int64 // time since start
-		watching     sync.WaitGroup
-		hung         error
-	)
-	responded := func() {}
-	if readsData {
-		responded = e.noteResponse
-		e.noteWaiting()
-	}
-	watching.Go(func() {
-		defer cancel()
-		hung = e.watch(ctx, limit, func() time.Duration { return time.Since(start) - time.Duration(lastMessage.Load()) })
-	})
-	err := r(ctx, func(n int) {
-		lastMessage.Store(int64(time.Since(start)))
-		bytes.Add(float64(n))
-		responded()
-	})
-	if ctx.Err() == nil {
-		responded()
-	}
-	cancel()
-	watching.Wait()
-	if err == nil || errors.As(err, new(abortError)) {
-		return err
-	}
-	return cmp.Or(hung, err)
-}
-
-// watch returns nil when ctx is canceled, or an error when the read should give up. A gateway sends
-// nothing until it has loaded a request's data, so a long silence is normal. The read therefore
-// gives up before the limit only if the gateway does not respond to polls either, or if it has
-// stalled and other queries need the read's place.
-func (e *endpoint) watch(ctx context.Context, limit time.Duration, silence func() time.Duration) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(min(watchInterval, limit-silence())):
-		}
-		silent := silence()
-		if silent < min(watchInterval, limit) {
-			continue
-		}
-		e.noteWaiting()
-		if silent >= limit || errors.Is(e.status().Err, errPollTimeout) || e.stalled() && e.cfg.Busy != nil && e.cfg.Busy() {
-			return fmt.Errorf("no response for %s", silent.Round(100*time.Millisecond))
-		}
-	}
 }

@@ -69,10 +69,16 @@ func (r request) collect(ctx context.Context, name string, w *stringSet) error {
 	if slices.ContainsFunc(r.Matchers, func(m *labels.Matcher) bool { return r.Tenant.mayBeRenamed(m.Name) }) {
 		return fromSeries()
 	}
+	if r.direct != nil && r.hides { // postings have no times
+		return fromSeries()
+	}
 	if some, err := r.selectsDeleted(ctx); err != nil {
 		return err
 	} else if some {
 		return fromSeries()
+	}
+	if r.direct != nil && name != "" {
+		return r.direct.labels(ctx, r.Matchers, name, w)
 	}
 	found, err := r.list(ctx, name)
 	if name == "" {
@@ -89,8 +95,11 @@ func (r request) collect(ctx context.Context, name string, w *stringSet) error {
 	return err
 }
 
-// list returns the label names or values that the gateway lists. A warning is an error.
+// list returns the label names or values in the blocks. A gateway's warning is an error.
 func (r request) list(ctx context.Context, name string) (found []string, _ error) {
+	if r.direct != nil {
+		return r.direct.list(ctx, r.Matchers, name)
+	}
 	ms, limit := r.Matchers, grpc.MaxCallRecvMsgSize(r.maxBytes)
 	if len(ms) > 0 || r.hides || len(r.Deleted) > 0 {
 		ms = withName(ms)

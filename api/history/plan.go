@@ -45,6 +45,8 @@ type Plan struct {
 	unchecked error
 	// essential is true if the read fails without the gateways. Otherwise their failure is a warning.
 	essential bool
+	// again plans the same read with the latest catalogue.
+	again func() *Plan
 }
 
 // need is a block that must be read for a period.
@@ -56,7 +58,7 @@ type need struct {
 	salvage bool
 }
 
-// IsEmpty reports whether the read needs no gateway.
+// IsEmpty reports whether the read needs no block.
 func (p *Plan) IsEmpty() bool { return len(p.needs) == 0 && p.unchecked == nil }
 
 func (p *Plan) warn(kind, format string, args ...any) {
@@ -73,6 +75,7 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 		removed: removedUntil(st, t, period, now), Until: period.Begin,
 		Warnings: map[string]string{}, Infos: map[string]string{}, period: period, now: now, created: t.GetCreatedMs(),
 	}
+	p.again = func() *Plan { return c.Plan(st, t, period, now, oldest) }
 	p.Border = max(st.ExpiredBefore(t, now), p.removed)
 	if st.IsNameReused(t) {
 		p.Tenant.NotBefore = max(p.created, 1)
@@ -98,12 +101,23 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 	case old, len(p.needs) > 0, len(lost) > 0, errors.Is(doubt, catalogue.ErrMissedImport),
 		period.Begin < recent && (!errors.Is(doubt, catalogue.ErrStale) || slices.ContainsFunc(blocks, p.isRecentlyForeign)),
 		p.catalogue == nil && period.Begin < p.created && c.mayHave(period):
+		if c.direct != nil {
+			p.warn("catalogue", "samples may be missing: the bucket may have unknown blocks: %v; see `muster cluster status`", doubt)
+			break
+		}
 		// A stale catalogue still shows whether there are blocks from before the tenant's creation.
 		p.essential = p.essential || period.Begin < p.Border || old && !errors.Is(doubt, catalogue.ErrStale)
 		p.needs, p.unchecked, p.Until = nil, doubt, min(period.End, now)
 		p.warn("catalogue", "samples may be missing: the Store Gateways' blocks were not checked: %v; see `muster cluster status`", doubt)
 	}
 	return p
+}
+
+// HasImports reports whether the bucket has imported blocks of a tenant's period. The client may be nil.
+func (c *Client) HasImports(t *clusterpb.Tenant, period ring.Period) bool {
+	return c != nil && slices.ContainsFunc(c.catalogue.Latest().Of(t.GetId()), func(b catalogue.Block) bool {
+		return b.Imported && b.Owner == t.GetIncarnation() && b.IsLive() && b.Period().Touches(period)
+	})
 }
 
 // isRecentlyForeign reports whether a block shows that another system was still uploading for the tenant

@@ -21,10 +21,11 @@ import (
 // blockCost is the memory in bytes that a read needs to check one block.
 const blockCost = 512
 
-// Failures remembers the gateways that have failed during a query, so that it waits for each only once.
+// Failures remembers the sources that have failed during a query, so that it waits for each only once.
 type Failures struct {
-	mu  sync.Mutex
-	all map[*endpoint]error
+	mu     sync.Mutex
+	all    map[*endpoint]error
+	bucket error // of direct reads
 }
 
 // exchange adds a survey's failures to f, and the others to the survey.
@@ -136,6 +137,9 @@ func (c *Client) read(ctx context.Context, sel Selection, method string, send fu
 		return err
 	}
 	defer func() { _ = sel.Charge(-cost) }()
+	if c.direct != nil {
+		return c.direct.read(ctx, sel, send)
+	}
 	s := c.newSurvey(p)
 	sel.Failures.exchange(s)
 	for retried := false; ; {

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-// request is the part of a selection that reads some blocks from one gateway.
+// request is the part of a selection that reads some blocks from one gateway, or one block from the bucket.
 type request struct {
 	Selection
 	blocks map[ulid.ULID]bool
@@ -32,6 +32,8 @@ type request struct {
 	// form restores the written labels of all blocks.
 	form exported.Form
 
+	// direct is set for a read from the bucket, and the remaining fields for a read from a gateway.
+	direct   *blockRead
 	store    storepb.StoreClient
 	received func(bytes int) // must be called for each message
 	maxBytes int             // limit on the size of a message

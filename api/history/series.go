@@ -2,7 +2,6 @@ package history
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,12 +13,14 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"google.golang.org/grpc"
 
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/ship/reader"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
@@ -95,39 +96,36 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skipChunks bool, take func(labels.Labels, []Chunk) error) error {
 	parts, later := r.Tenant.split(r.Matchers)
 	hidden, needsChunks := r.Deleted.For(r.certain(r.Matchers)), false
-	for _, ms := range parts {
-		req := r.seriesRequest(withName(slices.Concat(ms, inBlock)), skipChunks)
-		err := r.stream(ctx, req, func(resp *storepb.SeriesResponse) error {
-			batch := resp.GetBatch().GetSeries()
-			if one := resp.GetSeries(); one != nil {
-				batch = []*storepb.Series{one}
+	filter := func(stored labels.Labels, all []Chunk) (err error) {
+		if r.hides {
+			if all, err = r.withoutTimes(all, tombstones.Intervals{{Mint: math.MinInt64, Maxt: r.Tenant.NotBefore - 1}}); err != nil {
+				return err
 			}
-			for _, one := range batch {
-				stored, all, err := r.decode(one)
-				if times := r.hiddenTimes(hidden, stored); times != nil && err == nil {
-					if skipChunks {
-						needsChunks = needsChunks || !deleted.Covers(times, r.period.Begin, r.period.End)
-						continue
-					}
-					all, err = r.withoutTimes(all, times)
-				}
-				if err != nil {
-					return err
-				}
-				if len(all) == 0 && !skipChunks {
-					continue
-				}
-				ls := r.restore(stored)
-				if slices.ContainsFunc(later, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) }) {
-					continue
-				}
-				if err := take(ls, all); err != nil {
-					return abortError{err}
-				}
+		}
+		if times := r.hiddenTimes(hidden, stored); times != nil {
+			if skipChunks {
+				needsChunks = needsChunks || !deleted.Covers(times, r.period.Begin, r.period.End)
+				return nil
 			}
+			if all, err = r.withoutTimes(all, times); err != nil {
+				return err
+			}
+		}
+		if len(all) == 0 && !skipChunks {
 			return nil
-		})
-		if err != nil {
+		}
+		ls := r.restore(stored)
+		if slices.ContainsFunc(later, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) }) {
+			return nil
+		}
+		return abortOn(take(ls, all))
+	}
+	source := r.gatewaySeries
+	if r.direct != nil {
+		source = r.direct.series
+	}
+	for _, ms := range parts {
+		if err := source(ctx, slices.Concat(ms, inBlock), skipChunks, filter); err != nil {
 			return err
 		}
 	}
@@ -135,6 +133,26 @@ func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skip
 		return r.eachPartlyDeleted(ctx, inBlock, take)
 	}
 	return nil
+}
+
+// gatewaySeries calls visit for each series that a gateway returns, with its labels in the block.
+func (r request) gatewaySeries(ctx context.Context, ms []*labels.Matcher, skipChunks bool, visit func(labels.Labels, []Chunk) error) error {
+	return r.stream(ctx, r.seriesRequest(withName(ms), skipChunks), func(resp *storepb.SeriesResponse) error {
+		batch := resp.GetBatch().GetSeries()
+		if one := resp.GetSeries(); one != nil {
+			batch = []*storepb.Series{one}
+		}
+		for _, one := range batch {
+			stored, all, err := r.decode(one)
+			if err != nil {
+				return err
+			}
+			if err := visit(stored, all); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 func (r request) seriesRequest(ms []*labels.Matcher, skipChunks bool) *storepb.SeriesRequest {
@@ -189,16 +207,10 @@ func (r request) decode(in *storepb.Series) (labels.Labels, []Chunk, error) {
 	ls, out := b.Labels(), make([]Chunk, 0, len(in.GetChunks()))
 	for _, c := range in.GetChunks() {
 		one, err := chunkOf(c)
-		switch {
-		case err != nil:
-		case r.hides && one.MinTime < r.Tenant.NotBefore:
-			out, err = appendKept(out, one, tombstones.Intervals{{Mint: math.MinInt64, Maxt: r.Tenant.NotBefore - 1}})
-		default:
-			out = append(out, one)
-		}
 		if err != nil {
 			return ls, nil, fmt.Errorf("series %s: %w", ls, err)
 		}
+		out = append(out, one)
 	}
 	return ls, out, nil
 }
@@ -227,23 +239,12 @@ func chunkOf(c *storepb.AggrChunk) (Chunk, error) {
 		return Chunk{}, fmt.Errorf("malformed chunk: encoding %d, %d bytes", raw.GetType(), len(raw.GetData()))
 	}
 	out := Chunk{c.GetMinTime(), c.GetMaxTime(), e.Encoding, raw.GetData()}
-	if first, ok := out.firstTime(); !ok || first < out.MinTime || first > out.MaxTime { // for a truncated file, Thanos sends a buffer's former content
+	data, err := chunkenc.FromData(out.Encoding, out.Data)
+	if err != nil {
+		return Chunk{}, err
+	}
+	if !reader.StartsInRange(chunks.Meta{MinTime: out.MinTime, MaxTime: out.MaxTime, Chunk: data}) { // for a truncated file, Thanos sends a buffer's former content
 		return Chunk{}, fmt.Errorf("the chunk of %s has other samples: a block in the bucket is damaged", state.TimeText(out.MinTime))
 	}
 	return out, nil
-}
-
-// firstTime returns the timestamp of the chunk's first sample, and whether it has one.
-func (c Chunk) firstTime() (int64, bool) {
-	if c.Encoding == chunkenc.EncXOR { // avoid allocating an iterator
-		t, n := binary.Varint(c.Data[2:])
-		return t, n > 0
-	}
-	data, err := chunkenc.FromData(c.Encoding, c.Data)
-	if err != nil {
-		return 0, false
-	}
-	it := data.Iterator(nil)
-	ok := it.Next() != chunkenc.ValNone
-	return it.AtT(), ok
 }

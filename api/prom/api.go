@@ -35,8 +35,8 @@ type Config struct {
 	State func() *state.State
 	// Dial connects to the other members' Read service.
 	Dial read.Dial
-	// Gateway reads the times that the members lack from the bucket. It may be nil.
-	Gateway *history.Client
+	// History reads the times that the members lack from the bucket. It may be nil.
+	History *history.Client
 	// ReadPoint returns a control state revision that includes every change committed before the
 	// call, and blocks until this node has applied it. If it fails, no query result counts as
 	// complete. If ReadPoint is nil, State is assumed to be current.

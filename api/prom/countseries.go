@@ -98,7 +98,7 @@ func (c *seriesCounter) count(ctx context.Context, t *clusterpb.Tenant, ms []*la
 		return c.countMember(ctx, node, req)
 	})
 	if s, ok := q.bucketSelection(ctx, t, tracked); ok {
-		q.readBucket(ctx, tracked, s, req.Matchers, func(s history.Selection) error { return q.api.cfg.Gateway.WalkSeries(ctx, s, c.add) })
+		q.readBucket(ctx, tracked, s, req.Matchers, func(s history.Selection) error { return q.api.cfg.History.WalkSeries(ctx, s, c.add) })
 	}
 }
 

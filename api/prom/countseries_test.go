@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
 
@@ -21,8 +20,8 @@ func (m *member) countSeries(t testing.TB, selectors ...string) (map[string]int6
 }
 
 func TestCountSeriesCountsEachSeriesOnceOrFails(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
-		b := gatewayCluster(t, 5, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("job 0", 20*oneDay), seriesAt("gone y", 20*oneDay))))
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
+		b := newCluster(t, 5, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("job 0", 20*oneDay), seriesAt("gone y", 20*oneDay))))
 		key := b.AddTenant("a")
 		for i := range 30 {
 			b.write(key, labels.FromStrings("__name__", []string{"m", "n", "other"}[i%3], "job", fmt.Sprint(i)), sample{ms(0), 1})

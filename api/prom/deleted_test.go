@@ -20,11 +20,11 @@ func (b *testCluster) deleteSeries(name, value string, from, to time.Duration) {
 }
 
 func TestDeletedSeriesAreHiddenInTheBucket(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 		g := apitest.NewGateway(t, blockOf("a", ownCluster,
 			seriesAt("job kept", 23*oneDay, 20*oneDay), seriesAt("job partly", 22*oneDay, 21*oneDay),
 			seriesAt("job gone password x", 22*oneDay, 21*oneDay), seriesAt("job renamed exported_tenant_id x", 21*oneDay)))
-		b := gatewayCluster(t, 3, g)
+		b := newCluster(t, 3, g)
 		b.bucket.record(b.AddTenant("a"), g.Blocks()...)
 		b.deleteSeries("job", "partly", 22*oneDay, 22*oneDay)
 		b.deleteSeries("password", "x", 22*oneDay, 22*oneDay)

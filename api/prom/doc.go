@@ -42,7 +42,7 @@
 // series fails before it reads chunks (precheck.go). If it is an instant aggregation, it runs again and
 // keeps only the labels and samples that it needs (reducer.go).
 //
-// Samples older than the tenant's retention exist only in the bucket. If Store Gateways are
-// configured, they are one more source of the merge (gateway.go); otherwise a response to a query that
+// Samples older than the tenant's retention exist only in the bucket. If the node reads the
+// bucket, it is one more source of the merge (bucket.go); otherwise a response to a query that
 // reaches further back includes an info message about this.
 package prom

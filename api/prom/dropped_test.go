@@ -68,9 +68,9 @@ func TestADropCountsOnlyWithinTheRetention(t *testing.T) {
 }
 
 func TestDroppedTimesAreReadFromTheBucket(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 		g := apitest.NewGateway(t, blockOf("a", ownCluster, seriesAt("", 5*oneDay)))
-		b := gatewayCluster(t, 3, g)
+		b := newCluster(t, 3, g)
 		b.bucket.record(b.AddTenant("a"), g.Blocks()...)
 		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m"), sample{ms(10 * oneDay), 1}, sample{ms(time.Minute), 1})
 		m, count := b.members[0], "sum(count_over_time(m[7d]))"

@@ -265,18 +265,15 @@ func truncate[T any](all []T, limit int) *response {
 	return &response{data: all}
 }
 
-// addRetentionInfo adds info messages that state which times were read from the bucket or, without a
-// Store Gateway, that the query reaches further back than the tenant's local retention.
+// addRetentionInfo adds info messages that state which times were read from the bucket or, if the
+// node does not read it, that the query reaches further back than the tenant's local retention.
 func (a *API) addRetentionInfo(q *query, out *response) {
-	if q.readsBucket() {
-		out.infos = append(out.infos, q.bucket.infos()...)
-		return
-	}
-	if q.scope.all || q.oldest <= minTime.UnixMilli() {
+	out.infos = append(out.infos, q.bucket.infos(a.cfg.History.HasGateways())...)
+	if q.readsBucket() || q.scope.all || q.oldest <= minTime.UnixMilli() {
 		return
 	}
 	retention := q.state.TenantConfig(q.state.Tenant(q.scope.tenant)).Retention
 	if since := a.cfg.Now().UnixMilli() - retention; retention > 0 && q.oldest < since {
-		out.infos = append(out.infos, "samples before "+timeText(since)+" are beyond the local retention: if they were uploaded to the bucket, query them through a Store Gateway")
+		out.infos = append(out.infos, "samples before "+timeText(since)+" are beyond the local retention: if they were uploaded to the bucket, query them through a Store Gateway or with the setting history=read")
 	}
 }

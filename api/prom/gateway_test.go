@@ -41,7 +41,7 @@ const countAll = "sum(count_over_time(m[200d]))"
 
 func TestTheBucketAndTheMembersGiveEachSampleOnce(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
-		testkit.Bubble(t, func(t *testing.T) {
+		inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 			c := chunkenc.NewHistogramChunk()
 			app, _ := c.Appender()
 			_, _, _, err := app.AppendHistogram(nil, 0, ms(30*oneDay), tsdbutil.GenerateTestHistogram(0), true)
@@ -51,7 +51,7 @@ func TestTheBucketAndTheMembersGiveEachSampleOnce(t *testing.T) {
 				blockOf("a", "n1", seriesAt("job x", 20*oneDay, 16*oneDay, 14*oneDay), seriesAt("gone y", 20*oneDay), histogram),
 				blockOf("a", "n2", seriesAt("job x", 20*oneDay, 18*oneDay, 14*oneDay)),
 				blockOf("a", "imported", seriesAt("job x", 150*oneDay)))
-			b := gatewayCluster(t, nodes, g)
+			b := newCluster(t, nodes, g)
 			// The sample of 17 days ago is late, and not in the bucket yet.
 			b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m", "job", "x"), sample{ms(17 * oneDay), 1}, sample{ms(14 * oneDay), 1}, sample{ms(time.Minute), 1})
 			for _, m := range b.members {
@@ -62,7 +62,9 @@ func TestTheBucketAndTheMembersGiveEachSampleOnce(t *testing.T) {
 			require.JSONEq(t, `["__name__","gone","job"]`, listed(t, m, "a", "labels", ""))
 			require.JSONEq(t, `["h","m"]`, listed(t, m, "a", "label/__name__/values", ""))
 			require.JSONEq(t, `[{"__name__":"m","gone":"y"},{"__name__":"m","job":"x"}]`, listed(t, m, "a", "series", "m"))
-			require.Contains(t, m.query("a", countAll).Infos[0], "through a Store Gateway")
+			info := m.query("a", countAll).Infos[0]
+			require.Contains(t, info, "also read from the bucket")
+			require.Equal(t, m.api.cfg.History.HasGateways(), strings.Contains(info, "through a Store Gateway"))
 
 			for _, other := range b.members[1:] {
 				other.Stop()
@@ -73,13 +75,13 @@ func TestTheBucketAndTheMembersGiveEachSampleOnce(t *testing.T) {
 }
 
 func TestNoMatcherReachesAnotherTenant(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 		old := 20 * oneDay
 		g := apitest.NewGateway(t,
 			blockOf("a", "n1", seriesAt("job x", old), seriesAt("exported_tenant_id b", old), seriesAt("exported_tenant_id own", old), seriesAt("exported_exported_tenant_id c exported_tenant_id d", old)),
 			blockOf("b", "n1", seriesAt("secret 1", old)),
 			blockOf("", "n1", seriesAt("secret 2 tenant_id a", old)))
-		b := gatewayCluster(t, 3, g)
+		b := newCluster(t, 3, g)
 		key := b.AddTenant("a")
 		b.write(key, labels.FromStrings("__name__", "m", "exported_tenant_id", "own"), sample{ms(time.Minute), 1})
 		b.write(key, labels.FromStrings("__name__", "m", "tenant_id", "b"), sample{ms(time.Minute), 1})
@@ -102,11 +104,11 @@ func TestNoMatcherReachesAnotherTenant(t *testing.T) {
 
 func TestANewTenantDoesNotReadADeletedTenantOfItsName(t *testing.T) {
 	for _, tombstoneExpires := range []bool{false, true} {
-		testkit.Bubble(t, func(t *testing.T) {
+		inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 			ahead := blockOf("a", "n1", seriesAt("secret future", 39*oneDay))
 			ahead.ID = idOfAge(40*oneDay + time.Millisecond)
 			g := apitest.NewGateway(t, ahead, blockOf("a", "", seriesAt("secret merged", 90*oneDay), seriesAt("job x", 90*oneDay, 30*oneDay)))
-			b := gatewayCluster(t, 3, g)
+			b := newCluster(t, 3, g)
 			first := b.PutTenant("a")
 			end := &clusterpb.ReportPurge{Tenant: "a", Through: first, Done: true, Over: true, Others: []*clusterpb.OtherBlocks{{Blocks: 1}}}
 			if !tombstoneExpires {
@@ -135,9 +137,9 @@ func TestANewTenantDoesNotReadADeletedTenantOfItsName(t *testing.T) {
 }
 
 func TestSamplesThatExpiredBeforeTheRetentionWasRaisedAreRead(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 		g := apitest.NewGateway(t, blockOf("own", "n1", seriesAt("", 20*oneDay)), blockOf("default", "n1", seriesAt("", 20*oneDay)), blockOf("unrecorded", "n1", seriesAt("", 10*oneDay)))
-		b := gatewayCluster(t, 3, g)
+		b := newCluster(t, 3, g)
 		m := labels.FromStrings("__name__", "m")
 		b.write(b.AddTenant("own"), m, sample{ms(25 * oneDay), 1}) // older than the expired sample
 		b.write(b.AddTenant("default"), m, sample{ms(25 * oneDay), 1})
@@ -197,10 +199,10 @@ func TestOneGatewayOfEachShardMustRespond(t *testing.T) {
 }
 
 func TestTimesWithOnlyDownsampledBlocksGetAWarning(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 		raw, both, only := blockOf("a", "", seriesAt("", 20*oneDay)), blockOf("a", "", seriesAt("", 20*oneDay)), blockOf("a", "", seriesAt("", 50*oneDay))
 		both.Downsampled, both.Sources, only.Downsampled = true, []ulid.ULID{raw.ID}, true
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, raw, both, only))
+		b := newCluster(t, 3, apitest.NewGateway(t, raw, both, only))
 		b.AddTenant("a")
 		requireValue(t, b.members[0], "a", "sum(count_over_time(m[30d]))", 1)
 		got := b.members[0].query("a", countAll)
@@ -210,12 +212,12 @@ func TestTimesWithOnlyDownsampledBlocksGetAWarning(t *testing.T) {
 }
 
 func TestReadsFromTheBucketAreCharged(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 		block := blockOf("a", "n1")
 		for i := range 300 {
 			block.Series = append(block.Series, seriesAt(fmt.Sprintf("i %01000d", i), 20*oneDay))
 		}
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, block), func(c *Config) { c.Memory = fixedMemory(1 << 20) })
+		b := newCluster(t, 3, apitest.NewGateway(t, block), func(c *Config) { c.Memory = fixedMemory(1 << 20) })
 		b.AddTenant("a")
 		require.Contains(t, b.members[0].query("a", countAll).Error, "one query may use")
 		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "").Error, "one query may use")
@@ -256,7 +258,7 @@ func TestBlocksOfAnotherClusterAreReadOnlyOnRequest(t *testing.T) {
 		all, err := history.New(history.Config{Shards: [][]string{{g.Address}}, AllClusters: true, Catalogue: b.bucket.Cache})
 		require.NoError(t, err)
 		defer all.Close()
-		b = newTestClusterAt(t, base.Add(-100*oneDay), 3, 3, func(c *Config) { c.Gateway = all })
+		b = newTestClusterAt(t, base.Add(-100*oneDay), 3, 3, func(c *Config) { c.History = all })
 		b.AddTenant("a")
 		requireValue(t, b.members[0], "a", countAll, 5)
 	})
@@ -328,8 +330,8 @@ func TestAnExpiredLabelValueGetsTheNameThatTheTenantWrites(t *testing.T) {
 		{nil, "tenant_id"},
 	} {
 		t.Run(fmt.Sprint(c.writes), func(t *testing.T) {
-			testkit.Bubble(t, func(t *testing.T) {
-				b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("exported_tenant_id gone", 20*oneDay))))
+			inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
+				b := newCluster(t, 3, apitest.NewGateway(t, blockOf("a", "n1", seriesAt("exported_tenant_id gone", 20*oneDay))))
 				key := b.AddTenant("a")
 				for _, name := range c.writes {
 					b.write(key, labels.FromStrings("__name__", "m", name, "current"), sample{ms(time.Minute), 1})

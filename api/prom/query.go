@@ -192,7 +192,7 @@ type completeness struct {
 	tiedSeries    []string // some of the series that have such a value
 	lostVotes     int      // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
 	lostTenant    bool     // whether the tenant does not exist, and a cluster recovery may have lost it
-	bucketFailed  bool     // whether a read from the Store Gateways failed
+	bucketFailed  bool     // whether a read from the bucket failed
 	uploadsUnread bool     // whether neither the members nor the gateways are known to have some recent uploads
 	bucketNotes   []string // warnings about samples that may be missing from the bucket's part of the result
 	state         *state.State

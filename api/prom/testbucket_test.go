@@ -105,7 +105,11 @@ func (k *testBucket) cluster(nodes int, addresses string, change ...func(*Config
 	done := make(chan error)
 	go func() { done <- client.Run(t.Context()) }()
 	t.Cleanup(func() { require.NoError(t, errors.Join(<-done, client.Close())) })
-	b := newTestClusterAt(t, base.Add(-100*oneDay), nodes, 3, append(change, func(c *Config) { c.Gateway = client })...)
+	return k.clusterWith(nodes, client, change...)
+}
+
+func (k *testBucket) clusterWith(nodes int, client *history.Client, change ...func(*Config)) *testCluster {
+	b := newTestClusterAt(k.t, base.Add(-100*oneDay), nodes, 3, append(change, func(c *Config) { c.History = client })...)
 	b.bucket = k
 	if b.State().Version() < state.NewestVersion {
 		b.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion})

@@ -54,8 +54,8 @@ const (
 )
 
 var dropTexts = [...]string{
-	notRead:   "a node has dropped their blocks for disk space, and they were not read from the bucket; see --store-gateway.address",
-	notLoaded: "a node has dropped their blocks for disk space within the last hour, and the Store Gateway may not have loaded them yet",
+	notRead:   "a node has dropped their blocks for disk space, and they were not read from the bucket; see --store-gateway.address or the setting history",
+	notLoaded: "a node has dropped their blocks for disk space within the last hour, and the catalogue or the Store Gateway may not have loaded them yet",
 	discarded: "a node without a bucket has deleted their blocks to stay below --tsdb.retention.size",
 }
 
@@ -108,7 +108,7 @@ func (v completeness) warnings() (texts []string) {
 		texts = append(texts, undecidedText(v.tiedSeries...))
 	}
 	if v.uploadsUnread {
-		texts = append(texts, "samples may be missing: a node has left or lost samples, and the Store Gateway may not have loaded its last blocks yet")
+		texts = append(texts, "samples may be missing: a node has left or lost samples, and the catalogue or the Store Gateway may not have loaded its last blocks yet")
 	}
 	if v.lostTenant {
 		texts = append(texts, "the tenant does not exist, but may have been lost when the cluster was recovered: too few of its former nodes have rejoined")

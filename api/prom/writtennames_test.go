@@ -8,14 +8,13 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 func TestABlockWithExactNamesIsReadAsWritten(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 		block := blockOf("a", "n1")
 		block.ID = catalogue.WithForm(block.ID, exported.Marked)
 		for _, pairs := range []string{"tenant_id x", "exported_tenant_id x", "tenant_id y exported_exported_tenant_id z", "exported_receive_replica r", "tenant_id w __written_names__ 0,0"} {
@@ -25,7 +24,7 @@ func TestABlockWithExactNamesIsReadAsWritten(t *testing.T) {
 			s.Labels = renamed.Labels()
 			block.Series = append(block.Series, s)
 		}
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, block))
+		b := newCluster(t, 3, apitest.NewGateway(t, block))
 		b.AddTenant("a")
 		m := b.members[0]
 		for selector, want := range map[string]int{
@@ -44,14 +43,14 @@ func TestABlockWithExactNamesIsReadAsWritten(t *testing.T) {
 }
 
 func TestTheFormOfABlockNeedsNoGuess(t *testing.T) {
-	testkit.Bubble(t, func(t *testing.T) {
+	inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 		inForm := func(o exported.Origin, ages ...time.Duration) apitest.Block {
 			f := exported.Form{Origins: [2]exported.Origin{exported.Absent, o}, Unmarked: true}
 			block := blockOf("a", catalogue.ReplicaFor(ownCluster, f), seriesAt("exported_tenant_id x", ages...))
 			block.ID = catalogue.WithForm(block.ID, f)
 			return block
 		}
-		b := gatewayCluster(t, 3, apitest.NewGateway(t, inForm(exported.Last, 20*oneDay), inForm(exported.Kept, 21*oneDay, 20*oneDay)))
+		b := newCluster(t, 3, apitest.NewGateway(t, inForm(exported.Last, 20*oneDay), inForm(exported.Kept, 21*oneDay, 20*oneDay)))
 		b.AddTenant("a")
 		m := b.members[0]
 		requireValue(t, m, "a", `sum(count_over_time({tenant_id="x"}[30d]))`, 1)
@@ -64,8 +63,8 @@ func TestTheFormOfABlockNeedsNoGuess(t *testing.T) {
 
 func TestADeletionHidesBothFormsOfAGuessedName(t *testing.T) {
 	for _, name := range []string{"tenant_id", "exported_tenant_id"} {
-		testkit.Bubble(t, func(t *testing.T) {
-			b := gatewayCluster(t, 3, apitest.NewGateway(t, blockOf("a", "receive-0",
+		inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
+			b := newCluster(t, 3, apitest.NewGateway(t, blockOf("a", "receive-0",
 				seriesAt("exported_tenant_id gone", 21*oneDay), seriesAt("exported_tenant_id partly", 22*oneDay, 21*oneDay))))
 			b.AddTenant("a")
 			b.deleteSeries(name, "gone", 100*oneDay, 0)

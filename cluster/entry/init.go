@@ -144,6 +144,9 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 	if r.Settings == nil {
 		r.Settings = state.DefaultSettings()
 	}
+	if f.Raft.FSM.Versions.Newest >= uint32(state.History) {
+		r.Settings.History = cmp.Or(r.Settings.GetHistory(), state.HistoryRead)
+	}
 	if r.JoinTokens == 0 {
 		r.JoinTokens = max(int(r.ReplicationFactor)-1, 2)
 	}

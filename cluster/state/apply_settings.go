@@ -11,7 +11,7 @@ import (
 const maxMaxTenants = 1_000_000
 
 // putSettings replaces the cluster settings. The tenant and replica labels are immutable, because
-// blocks in the bucket carry them; if omitted, they keep their values.
+// blocks in the bucket carry them; if omitted, they keep their values, and so does history.
 func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal) {
 	old := e.next.settings
 	if c.GetSettings() == nil {
@@ -26,6 +26,9 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	}
 	if next.GetReplicaLabel() == "" {
 		next.ReplicaLabel = old.GetReplicaLabel()
+	}
+	if next.GetHistory() == "" {
+		next.History = old.GetHistory()
 	}
 	if r := firstRefusal(checkUnchanged("tenant_label", old.GetTenantLabel(), next.GetTenantLabel()),
 		checkUnchanged("replica_label", old.GetReplicaLabel(), next.GetReplicaLabel()), checkSettings(next),
@@ -88,6 +91,8 @@ func checkSettings(s *clusterpb.Settings) *clusterpb.Refusal {
 		return Invalid("move_series_per_second", "move_series_per_second %d: want at least 1", s.GetMoveSeriesPerSecond())
 	case s.GetDeletionDelayMs() < 0 || s.GetDeletionDelayMs() > 365*Day:
 		return Invalid("deletion_delay", "deletion_delay of %d ms: want 0 to a year", s.GetDeletionDelayMs())
+	case HistoryOf(s) != HistoryOff && HistoryOf(s) != HistoryRead:
+		return Invalid("history", "history %s: want off or read", Quote(s.GetHistory()))
 	case s.GetTenantLabel() == s.GetReplicaLabel():
 		return Invalid("replica_label", "the tenant's and the replica's label are both %s", Quote(s.GetTenantLabel()))
 	}

@@ -68,6 +68,9 @@ func (d *Difference) settings(live, file *State) {
 		d.notef("the labels %s and %s stay: blocks in the bucket carry them", was.GetTenantLabel(), was.GetReplicaLabel())
 	}
 	is.TenantLabel, is.ReplicaLabel = was.GetTenantLabel(), was.GetReplicaLabel()
+	if is.GetHistory() == "" {
+		is.History = was.GetHistory()
+	}
 	is.FormerRetention, is.FormerBucketRetention = nil, nil // State.Apply computes these fields itself, and older nodes do not support them
 	detail := describeChanges(settingsEventFields(was), settingsEventFields(is)).String()
 	if detail == "" {

@@ -116,6 +116,7 @@ func settingsEventFields(s *clusterpb.Settings) []eventField {
 		{field: "query_timeout", value: textIfSet(s.QueryTimeoutMs, durationText)},
 		{field: "query_samples", value: textIfSet(s.QuerySamples, numberText)},
 		{field: "query_concurrency", value: textIfSet(s.QueryConcurrency, numberText)},
+		{field: "history", value: HistoryOf(s)},
 	})
 }
 

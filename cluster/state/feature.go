@@ -103,6 +103,8 @@ const (
 	// BlockForms records the written names of renamed labels in block IDs instead of the reserved label of
 	// ExactNames. An older node would have to guess these names.
 	BlockForms Feature = 7
+	// History enables the setting that makes nodes read the bucket without a Store Gateway.
+	History Feature = 7
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -154,6 +156,7 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(QueryLimits, "query_samples", s.QuerySamples != nil)
 		needs(QueryLimits, "query_concurrency", s.QueryConcurrency != nil)
 		needs(DelayedDeletion, "deletion_delay", s.DeletionDelayMs != nil)
+		needs(History, "history", s.GetHistory() != "")
 		needs(Relabelling, "split_tenant_label", s.GetSplitTenantLabel() != "")
 		spec("tenant_defaults.", s.GetTenantDefaults())
 	}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -43,6 +44,16 @@ func DefaultSettings() *clusterpb.Settings {
 		MoveSeriesPerSecond: 20_000,
 	}
 }
+
+// Values of the setting history. Apply does not know that new clusters get HistoryRead, because it must give
+// the same result for the commands of older releases.
+const (
+	HistoryOff  = "off"
+	HistoryRead = "read"
+)
+
+// HistoryOf returns the setting history.
+func HistoryOf(s *clusterpb.Settings) string { return cmp.Or(s.GetHistory(), HistoryOff) }
 
 // QuerySettings limit the queries of each node.
 type QuerySettings struct {

@@ -127,6 +127,11 @@ groups:
         for: 2h
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot mark expired blocks in the bucket: check its log"}
+      - alert: MusterBucketBlocksUnreadable
+        expr: muster_bucket_unserved_blocks{age="old"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot read {{ $value }} of the bucket's blocks: muster cluster status"}
       - alert: MusterBlockNotWritten
         expr: increase(muster_tsdb_cut_failures_total[1h]) > 0
         labels: {severity: warning}

@@ -3738,8 +3738,10 @@ type Settings struct {
 	FormerRetention *FormerRetention `protobuf:"bytes,51,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
 	// Like former_retention, for the default bucket retention.
 	FormerBucketRetention *FormerRetention `protobuf:"bytes,52,opt,name=former_bucket_retention,json=formerBucketRetention,proto3" json:"former_bucket_retention,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// Whether nodes read the bucket themselves: "off" or "read". Empty means off, and unchanged in a command.
+	History       string `protobuf:"bytes,53,opt,name=history,proto3" json:"history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -3917,6 +3919,13 @@ func (x *Settings) GetFormerBucketRetention() *FormerRetention {
 		return x.FormerBucketRetention
 	}
 	return nil
+}
+
+func (x *Settings) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
 }
 
 // Token authenticates a joining node or an operator.
@@ -5894,7 +5903,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\"?\n" +
 	"\vOtherBlocks\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xc7\b\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xe1\b\n" +
 	"\bSettings\x12%\n" +
 	"\x0edefault_tenant\x18\x01 \x01(\tR\rdefaultTenant\x12!\n" +
 	"\ftenant_label\x18\x02 \x01(\tR\vtenantLabel\x12#\n" +
@@ -5921,7 +5930,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\rquery_samples\x180 \x01(\x03H\x02R\fquerySamples\x88\x01\x01\x120\n" +
 	"\x11query_concurrency\x181 \x01(\x03H\x03R\x10queryConcurrency\x88\x01\x01\x12M\n" +
 	"\x10former_retention\x183 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
-	"\x17former_bucket_retention\x184 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetentionB\x14\n" +
+	"\x17former_bucket_retention\x184 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\x12\x18\n" +
+	"\ahistory\x185 \x01(\tR\ahistoryB\x14\n" +
 	"\x12_deletion_delay_msB\x13\n" +
 	"\x11_query_timeout_msB\x10\n" +
 	"\x0e_query_samplesB\x14\n" +

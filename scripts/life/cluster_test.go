@@ -128,7 +128,7 @@ func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 		for range size - 1 {
 			c.join()
 		}
-		c.operate("settings", "set", "deletion_delay="+deletionDelay.String(), "tenant_defaults.retention="+longestRetention.String())
+		c.operate("settings", "set", "history="+*historyFlag, "deletion_delay="+deletionDelay.String(), "tenant_defaults.retention="+longestRetention.String())
 		c.await("the cluster is healthy", 2*time.Hour, c.checkHealthy)
 		test(c)
 	})

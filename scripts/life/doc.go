@@ -13,7 +13,8 @@
 //
 // A simulated Compactor merges adjacent and overlapping blocks in the bucket, marks them and deletes
 // them later. Up to half of the nodes read the bucket through the test kit's Store Gateway. The others
-// have no gateway, so that the bucket cannot hide samples that the members fail to return.
+// have no gateway, so that the bucket cannot hide samples that the members fail to return. With
+// -history read, they read the bucket themselves.
 //
 // # Actions
 //

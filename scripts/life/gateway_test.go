@@ -66,6 +66,9 @@ func (c *cluster) restartGateway(flags apitest.Flags) {
 	c.syncGateway()
 }
 
+// readsBucket reports whether the node's queries read the bucket in either way.
+func (n *node) readsBucket() bool { return n.hasGateway.Load() || *historyFlag != "off" }
+
 // withGateway returns the given nodes that have a Store Gateway.
 func withGateway(nodes []*node) []*node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !n.hasGateway.Load() })
@@ -153,9 +156,12 @@ func (c *cluster) readHistory(n *node) {
 // historyTimeout is how long old samples may be incomplete without a fault. A drop causes warnings for an hour.
 const historyTimeout = 90 * time.Minute
 
-// awaitHistory waits until each node with the gateway returns all samples of the tenants.
+// awaitHistory waits until each node that reads the bucket returns all samples of the tenants.
 func (c *cluster) awaitHistory(tenants ...*tenant) {
-	for _, n := range withGateway(c.nodes) {
+	for _, n := range c.nodes {
+		if !n.readsBucket() {
+			continue
+		}
 		for _, t := range tenants {
 			c.await("expired and imported samples are complete", historyTimeout, func() error { return t.checkHistory(n) })
 		}

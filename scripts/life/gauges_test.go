@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"runtime"
 	"runtime/pprof"
+	"strings"
 	"time"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -70,12 +71,32 @@ func (c *cluster) read() gauges {
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
 	descriptors, _ := os.ReadDir("/dev/fd")
-	g := gauges{goroutines: runtime.NumGoroutine(), heapKiB: int(memory.HeapAlloc >> 10), descriptors: len(descriptors), connections: c.Open()}
+	g := gauges{goroutines: runtime.NumGoroutine(), heapKiB: int(memory.HeapAlloc >> 10), descriptors: len(descriptors) - c.checkCaches(descriptors), connections: c.Open()}
 	for _, n := range c.nodes {
 		_ = filepath.WalkDir(n.cfg.DataDir, func(string, fs.DirEntry, error) error { g.files++; return nil })
 		g.epochKiB += c.checkEpochs(n) * int(reflect.TypeFor[ring.Epoch]().Size()) >> 10
 	}
 	return g
+}
+
+// checkCaches counts the descriptors of the bucket caches, which grow with the history up to their limit. It checks
+// that they do not exceed one copy of each block's index and chunk file per node.
+func (c *cluster) checkCaches(descriptors []os.DirEntry) (count int) {
+	for _, d := range descriptors {
+		if path, _ := os.Readlink("/dev/fd/" + d.Name()); strings.HasPrefix(filepath.Base(path), "bucket-") {
+			count++
+		}
+	}
+	limit := 0
+	for _, n := range c.nodes {
+		if listed := n.run.Catalogue.Latest(); listed != nil && !n.hasGateway.Load() {
+			limit += 2 * len(listed.Blocks)
+		}
+	}
+	if count > limit {
+		c.fail("the bucket caches have %d open files for %d objects", count, limit)
+	}
+	return count
 }
 
 // checkEpochs counts the past epochs that a node remembers, and checks that each is dropped a day

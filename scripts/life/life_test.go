@@ -22,6 +22,7 @@ var (
 	daysFlag       = flag.Int("days", 0, "number of simulated days; 0 runs each action once")
 	nodesFlag      = flag.Int("nodes", 0, "cluster size from 3 to 5; 0 derives it from the seed")
 	productionFlag = flag.Bool("production", false, "use the timing of a real cluster instead of stretched heartbeats")
+	historyFlag    = flag.String("history", "off", "the setting history; with read, the nodes without the gateway read the bucket themselves")
 	actionsFlag    = flag.String("actions", "", "actions to run, such as kill,partition; none disables faults")
 )
 

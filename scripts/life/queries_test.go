@@ -79,24 +79,24 @@ func (c *cluster) readAll(n *node) {
 	c.stopIfFailed()
 }
 
-// query is queryPeriod for the given duration up to now. It leaves out the expired times on a node with
-// the gateway, because they need more than a quorum of the current replicas.
+// query is queryPeriod for the given duration up to now. It leaves out the expired times on a node that
+// reads the bucket, because they need more than a quorum of the current replicas.
 func (t *tenant) query(n *node, span time.Duration) error {
-	if n.hasGateway.Load() {
+	if n.readsBucket() {
 		span = min(span, time.Since(time.UnixMilli(t.horizon())))
 	}
 	return t.queryPeriod(n, time.Now().Add(-span), time.Now())
 }
 
 // bucketWarning matches the warnings that excuse only samples that the members do not have.
-var bucketWarning = regexp.MustCompile(`Store Gateway(s' blocks| serves| may not have loaded)|because a deleted tenant was also named`)
+var bucketWarning = regexp.MustCompile(`Store Gateway(s' blocks| serves| may not have loaded)|the bucket may have unknown blocks|because a deleted tenant was also named`)
 
 // queryPeriod reads the tenant's raw samples through a node. It returns an error if the result is not
 // marked complete, and fails the test if a result marked complete is wrong. A result that warns only of
-// dropped blocks must be complete from the time that it names. A node with the gateway must also return
+// dropped blocks must be complete from the time that it names. A node that reads the bucket must also return
 // the expired and the imported samples, unless it warns about the bucket.
 func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
-	now, readsBucket := time.Now().Truncate(time.Second), n.hasGateway.Load()
+	now, readsBucket := time.Now().Truncate(time.Second), n.readsBucket()
 	begin, end = begin.Truncate(time.Second), end.Truncate(time.Second)
 	form := url.Values{"query": {fmt.Sprintf("m[%ds]", end.Sub(begin)/time.Second)}, "time": {strconv.FormatInt(end.Unix(), 10)}}
 	a, err := fleet.Ask(context.Background(), t.cluster.Client, http.MethodGet, "http://"+n.cfg.Write+"/api/v1/query?"+form.Encode(), map[string]string{"THANOS-TENANT": t.name}, nil)
@@ -114,7 +114,7 @@ func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
 		return incomplete
 	}
 	want, expired := expectation{from: begin.UnixMilli(), to: end.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true, hidden: true}, t.horizon()
-	if want.imported = readsBucket && n.hasGateway.Load(); !want.imported { // The node may have restarted.
+	if want.imported = readsBucket && n.readsBucket(); !want.imported { // The node may have restarted.
 		want.from = max(want.from, expired)
 	}
 	var unproven error

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/tsdb/durable"
@@ -48,6 +49,10 @@ type Cache struct {
 
 	latest atomic.Pointer[Catalogue]
 	saving sync.Mutex // orders changes of latest and of the file
+
+	prepare    sync.Once
+	refreshing *semaphore.Weighted // guards loaded
+	loaded     string              // stamp at the last load of Refresh
 
 	mu      sync.Mutex
 	metas   map[ulid.ULID]Meta
@@ -105,15 +110,12 @@ func (c *Cache) Open() {
 
 // Run polls the bucket for new catalogues until ctx is canceled.
 func (c *Cache) Run(ctx context.Context) error {
-	var loaded string
 	for wait := minPollInterval; ; {
 		if c.Cluster() != "" {
-			if stamp := c.stamp(ctx); stamp != "" && stamp != loaded {
-				if err := c.Load(ctx); err == nil {
-					loaded, wait = stamp, pollInterval
-				} else if ctx.Err() == nil {
-					c.Log.Warn("failed to load the catalogue", "err", err)
-				}
+			if loaded, err := c.Refresh(ctx); loaded {
+				wait = pollInterval
+			} else if err != nil && ctx.Err() == nil {
+				c.Log.Warn("failed to load the catalogue", "err", err)
 			}
 			wait = min(wait*3/2, pollInterval)
 		}
@@ -123,6 +125,24 @@ func (c *Cache) Run(ctx context.Context) error {
 		case <-time.After(c.Timing.Interval(wait)):
 		}
 	}
+}
+
+// Refresh loads the catalogue if it has changed in the bucket, and reports whether it did.
+func (c *Cache) Refresh(ctx context.Context) (bool, error) {
+	c.prepare.Do(func() { c.refreshing = semaphore.NewWeighted(1) })
+	if err := c.refreshing.Acquire(ctx, 1); err != nil {
+		return false, err
+	}
+	defer c.refreshing.Release(1)
+	stamp := c.stamp(ctx)
+	if stamp == "" || stamp == c.loaded {
+		return false, nil
+	}
+	if err := c.Load(ctx); err != nil {
+		return false, err
+	}
+	c.loaded = stamp
+	return true, nil
 }
 
 // Publish keeps a catalogue and writes it to the bucket, unless the cache has a newer one. The object is

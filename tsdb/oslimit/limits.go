@@ -126,6 +126,15 @@ func (l *Limits) hasSpace(dir string, reserve int64) bool {
 	return free > reserve
 }
 
+// DiskBytes returns the size of the filesystem of dir, or math.MaxInt64 if it cannot be determined.
+func DiskBytes(dir string) int64 {
+	var st unix.Statfs_t
+	if err := unix.Statfs(dir, &st); err != nil || st.Blocks == 0 {
+		return math.MaxInt64
+	}
+	return int64(min(st.Blocks*uint64(st.Bsize), math.MaxInt64))
+}
+
 // FreeBytes returns the free disk space in dir, or math.MaxInt64 if it cannot be determined.
 func (l *Limits) FreeBytes(dir string) int64 {
 	if l.FakeFree != nil {

@@ -12,7 +12,7 @@ var (
 	bytesDesc = prometheus.NewDesc("muster_bucket_tenant_bytes",
 		"Size of a tenant's blocks in the bucket, without marked and superseded blocks. Only the node that lists the bucket exports it.", []string{"tenant"}, nil)
 	unservedDesc = prometheus.NewDesc("muster_bucket_unserved_blocks",
-		"Blocks that queries need and no Store Gateway serves, by age: young (queries warn) or old (queries fail). Only the node that lists the bucket exports it.", []string{"age"}, nil)
+		"Blocks that queries need and no Store Gateway serves, by age: young (queries warn) or old (queries fail). Of the nodes with gateways, only the node that lists the bucket exports it. A node that reads the bucket itself exports the blocks that it has found damaged in the last hour, as old.", []string{"age"}, nil)
 )
 
 // Describe implements prometheus.Collector.
@@ -29,6 +29,9 @@ func (w *Watcher) Collect(out chan<- prometheus.Metric) {
 		age = w.Catalogue.Age(c).Seconds()
 	}
 	out <- prometheus.MustNewConstMetric(ageDesc, prometheus.GaugeValue, age)
+	if direct := w.directReads(); direct != nil {
+		out <- prometheus.MustNewConstMetric(unservedDesc, prometheus.GaugeValue, float64(direct.GetUnreadable().GetCount()), "old")
+	}
 	s := w.last.Load()
 	if s == nil {
 		return

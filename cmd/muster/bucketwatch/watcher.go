@@ -30,11 +30,11 @@ const (
 	largestTenants = 10
 )
 
-// Watcher summarizes the catalogue. All exported fields but Gateway and Timing are required.
+// Watcher summarizes the catalogue. All exported fields but Timing are required.
 type Watcher struct {
 	Catalogue *catalogue.Cache
 	Cleaner   *cleaner.Cleaner
-	Gateway   *history.Client
+	History   *history.Client
 	State     func() *state.State
 	Timing    timing.Timing
 
@@ -65,10 +65,10 @@ func (w *Watcher) Run(ctx context.Context) error {
 			seen = inputs{}
 			return
 		}
-		if w.Gateway != nil {
+		if w.History.HasGateways() {
 			now.connections = seen.connections
-			if !slices.ContainsFunc(w.Gateway.Statuses(), func(s history.Status) bool { return s.Err != nil }) { // failed attempts count too
-				now.connections = w.Gateway.Connections()
+			if !slices.ContainsFunc(w.History.Statuses(), func(s history.Status) bool { return s.Err != nil }) { // failed attempts count too
+				now.connections = w.History.Connections()
 			}
 		}
 		if now != seen {
@@ -89,8 +89,8 @@ func (w *Watcher) update(ctx context.Context, st *state.State, c *catalogue.Cata
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		if blocks, bytes := c.Size(t.GetId(), math.MaxInt64); blocks > 0 {
 			s.Blocks, s.Bytes, s.bytes[t.GetId()] = s.Blocks+blocks, s.Bytes+bytes, bytes
-			if w.Gateway != nil {
-				plans = append(plans, w.Gateway.Plan(st, t, coverage.Always, w.Catalogue.Now().UnixMilli(), func() int64 { return -coverage.FarTime }))
+			if w.History.HasGateways() {
+				plans = append(plans, w.History.Plan(st, t, coverage.Always, w.Catalogue.Now().UnixMilli(), func() int64 { return -coverage.FarTime }))
 			}
 		}
 		return true
@@ -102,10 +102,10 @@ func (w *Watcher) update(ctx context.Context, st *state.State, c *catalogue.Cata
 	for _, id := range c.Damaged {
 		count(&s.Damaged, id.String())
 	}
-	if w.Gateway == nil {
+	if !w.History.HasGateways() {
 		return true
 	}
-	unserved, err := w.Gateway.Audit(ctx, plans...) // the status reports failing gateways and stale catalogues
+	unserved, err := w.History.Audit(ctx, plans...) // the status reports failing gateways and stale catalogues
 	for _, b := range unserved {
 		into := &s.Unserved
 		if b.Young {
@@ -124,7 +124,7 @@ func count(blocks **clusterpb.SomeBlocks, example string) {
 
 // Status describes this node's catalogue for a heartbeat.
 func (w *Watcher) Status() *clusterpb.CatalogueStatus {
-	out := &clusterpb.CatalogueStatus{}
+	out := &clusterpb.CatalogueStatus{DirectReads: w.directReads()}
 	if c := w.Catalogue.Latest(); c != nil {
 		out.ListedMs, out.Imports = c.ListedMs, c.Imports
 	}
@@ -133,6 +133,19 @@ func (w *Watcher) Status() *clusterpb.CatalogueStatus {
 	}
 	if s := w.last.Load(); s != nil {
 		out.Summary = s.BucketSummary
+	}
+	return out
+}
+
+// directReads returns nil unless this node reads the bucket without a Store Gateway.
+func (w *Watcher) directReads() *clusterpb.DirectReads {
+	if w.History.HasGateways() || !w.History.IsEnabled(w.State()) {
+		return nil
+	}
+	s := w.History.DirectStatus()
+	out := &clusterpb.DirectReads{CacheBytes: s.CacheBytes, CacheLimitBytes: s.CacheLimitBytes}
+	for _, err := range s.Damage {
+		count(&out.Unreadable, reports.Excerpt(err))
 	}
 	return out
 }

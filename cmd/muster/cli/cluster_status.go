@@ -201,5 +201,11 @@ func bucketLine(b *admin.BucketStatus) string {
 	if len(tenants) > 0 {
 		line += " (" + strings.Join(tenants, ", ") + ")"
 	}
+	if b.CacheBytes > 0 {
+		line += ", " + size(b.CacheBytes) + " cached"
+	}
+	if b.Unread {
+		line += "; to query it, run `muster settings set history=read`"
+	}
 	return line
 }

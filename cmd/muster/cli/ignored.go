@@ -100,7 +100,11 @@ func ignoredFlags(c *cli.Context) (lines []string) {
 	switch command {
 	case "server":
 		ignore(wantsJSON(c), "by muster server: use --log.format", "output")
-		ignore(len(c.StringSlice("store-gateway.address")) == 0, "without --store-gateway.address", "store-gateway.timeout", "store-gateway.all-clusters")
+		hasGateway := len(c.StringSlice("store-gateway.address")) > 0
+		hasBucket := c.String("objstore.config") != "" || c.String("objstore.config-file") != ""
+		ignore(!hasGateway, "without --store-gateway.address", "store-gateway.timeout")
+		ignore(!hasGateway && !hasBucket, "without a bucket", "store-gateway.all-clusters", "bucket.cache-size")
+		ignore(hasGateway, "with --store-gateway.address", "bucket.cache-size")
 		ignore(flagText(c, "join") == "", "without --join", "join-token-file")
 		compressed, _ := bytesOf(c, "max-request-bytes") // ServerConfig reports invalid sizes
 		decoded, _ := bytesOf(c, "max-decoded-bytes")

@@ -43,6 +43,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "zone", Usage: "failure zone of this node"},
 		&cli.StringFlag{Name: "objstore.config", Usage: "object storage configuration, in Thanos' YAML format", DefaultText: "blocks are not uploaded"},
 		&cli.StringFlag{Name: "objstore.config-file", Usage: "file containing --objstore.config"},
+		&cli.StringFlag{Name: "bucket.cache-size", Usage: "disk space for the parts of blocks that queries read from the bucket, such as 50GiB", DefaultText: "10GiB, at most a tenth of the disk"},
 		&cli.StringSliceFlag{Name: "store-gateway.address", Usage: "HOST:PORT of the Thanos Store Gateways through which queries read the bucket; comma-separated gateways serve parts of the bucket, and A|B the same blocks", DefaultText: "queries read only the nodes"},
 		&cli.DurationFlag{Name: "store-gateway.timeout", Value: history.DefaultTimeout, Usage: "how long a query waits for a Store Gateway's next message"},
 		&cli.BoolFlag{Name: "store-gateway.all-clusters", Usage: "also read the blocks that other muster clusters uploaded for a tenant of the same name"},
@@ -162,6 +163,9 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if cfg.RetentionBytes, err = retentionBytes(c); err != nil {
 		return cfg, err
 	}
+	if cfg.BucketCacheBytes, err = bucketCacheBytes(c); err != nil {
+		return cfg, err
+	}
 	if cfg.MemoryBudget, err = memoryBudget(c); err != nil {
 		return cfg, err
 	}
@@ -255,6 +259,19 @@ func bytesOf(c *cli.Context, flag string) (int64, error) {
 	n, err := usertext.Size(c.String(flag))
 	if err != nil || n <= 0 {
 		return 0, fmt.Errorf("--%s %q: want a size such as 32MiB", flag, c.String(flag))
+	}
+	return n, nil
+}
+
+// bucketCacheBytes returns the value of --bucket.cache-size in bytes, or 0 for the default.
+func bucketCacheBytes(c *cli.Context) (int64, error) {
+	text := c.String("bucket.cache-size")
+	if text == "" {
+		return 0, nil
+	}
+	n, err := usertext.Size(text)
+	if err != nil || n < 1<<20 {
+		return 0, fmt.Errorf("--bucket.cache-size %q: want a size of at least 1MiB, such as 50GiB", text)
 	}
 	return n, nil
 }

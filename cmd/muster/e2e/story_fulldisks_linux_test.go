@@ -88,6 +88,7 @@ func TestANodeStartsOnAFullDiskAndDropsUploadedBlocks(t *testing.T) {
 		cfg.DataDir, cfg.Bucket = filepath.Join(disk, "n1"), fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
 	})
 	b.dir = disk
+	b.cli(0, "settings", "set", "history=off")
 	b.write(0, "a", batch("m", 1, time.Now().UnixMilli())...)
 	b.write(0, "a", batch("m", 1, time.Now().Add(-time.Hour).UnixMilli())...)
 	b.cutAndShip("a")

@@ -21,6 +21,7 @@ func TestAStoreInTheBucketOnlyIsReadThroughTheGateway(t *testing.T) {
 		l := beginLeaving(t, 5, func(c *server.Config) {
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
 		})
+		l.cli(0, "settings", "set", "history=off")
 		l.remove(true)
 		l.gone()
 		l.stop(l.last)

@@ -17,6 +17,7 @@ func TestBucketImportWithoutAGatewayWarnsAndEnds(t *testing.T) {
 		b := slottedBed(t, 2, 1, fewSlots, func(c *server.Config) {
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
 		})
+		b.cli(0, "settings", "set", "history=off")
 		b.cli(0, "tenant", "create", "a")
 		blockToImport(t, dir, 1, time.Hour, ship.Thanos{})
 		out, msg, code := b.try(1, "bucket", "import", "-t", "a", "--timeout", "1m", dir)

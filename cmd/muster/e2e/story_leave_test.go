@@ -255,6 +255,7 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 		}
 
 		l.last--
+		l.cli(0, "settings", "set", "history=off")
 		l.cli(0, "ring", "set", "single", "--nodes", "n1,n4", "--replication-factor", "1")
 		l.remove(true)
 		l.gone()
@@ -265,6 +266,10 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 		l.lacks("solo", "n4 (its former store 4 is in the bucket only: ask the Store Gateway)")
 		l.all("a")
 		require.Greater(t, uploadedSamples(t, bucket), uploaded)
+
+		l.cli(0, "settings", "set", "history=read")
+		time.Sleep(time.Minute) // each node loads the new catalogue
+		l.all("solo")
 	})
 }
 

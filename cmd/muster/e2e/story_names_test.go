@@ -30,6 +30,7 @@ func TestOnlyOlderBlocksCauseWarningsAboutWrittenNames(t *testing.T) {
 		b.relist()
 		bucket, err := filesystem.NewBucket(dir)
 		require.NoError(t, err)
+		b.cli(0, "settings", "set", "history=off") // the added blocks have only a meta.json
 		add := func(id ulid.ULID) {
 			apitest.Block{ID: id, External: labels.FromStrings("tenant_id", "a"), MinTime: now, MaxTime: now + 1}.UploadMeta(t, bucket)
 			time.Sleep(time.Second)

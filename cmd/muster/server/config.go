@@ -41,21 +41,22 @@ type Config struct {
 	Write, HTTP, GRPC, Peer string
 	OTLP                    string // listen address for OTLP over gRPC; "" disables it
 
-	Bucket          []byte // Thanos objstore YAML; empty disables uploads
-	BucketSource    string // names the flag and file that supplied the bucket configuration, for error messages
-	BlockDuration   time.Duration
-	RetentionBytes  int64 // size limit of the tenants' directories; 0 means unlimited
-	QuorumTimeout   time.Duration
-	SlowQuery       time.Duration // duration above which a query is logged; 0 disables the log
-	MaxRequestBytes int64
-	MaxDecodedBytes int64
-	MemoryBudget    int64 // the node's memory budget in bytes; 0 means unlimited
-	TenantHeader    string
-	WebConfig       string          // path of the web configuration; "" means plain HTTP on the write port
-	CORSOrigins     tenancy.Origins // web pages that may query the write port
-	StoreTLS        StoreTLS
-	StoreGateway    StoreGatewayConfig // no gateway is used if it has no addresses
-	Tracing         *tracing.Config    // nil disables tracing
+	Bucket           []byte // Thanos objstore YAML; empty disables uploads
+	BucketSource     string // names the flag and file that supplied the bucket configuration, for error messages
+	BlockDuration    time.Duration
+	RetentionBytes   int64 // size limit of the tenants' directories; 0 means unlimited
+	BucketCacheBytes int64 // 0 selects the default
+	QuorumTimeout    time.Duration
+	SlowQuery        time.Duration // duration above which a query is logged; 0 disables the log
+	MaxRequestBytes  int64
+	MaxDecodedBytes  int64
+	MemoryBudget     int64 // the node's memory budget in bytes; 0 means unlimited
+	TenantHeader     string
+	WebConfig        string          // path of the web configuration; "" means plain HTTP on the write port
+	CORSOrigins      tenancy.Origins // web pages that may query the write port
+	StoreTLS         StoreTLS
+	StoreGateway     StoreGatewayConfig // no gateway is used if it has no addresses
+	Tracing          *tracing.Config    // nil disables tracing
 
 	// Init makes the node create a cluster on its first start. Join lists the addresses of members
 	// through which the node joins an existing cluster, using the token in JoinTokenFile or the

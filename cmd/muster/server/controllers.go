@@ -31,7 +31,7 @@ func (n *Node) newControllers() {
 	}
 	n.Cleaner = cleaner.New(purge)
 	if n.bucket != nil {
-		n.bucketWatch = &bucketwatch.Watcher{Catalogue: n.Catalogue, Cleaner: n.Cleaner, Gateway: n.gateway, State: n.Cluster.State, Timing: n.cfg.Timing}
+		n.bucketWatch = &bucketwatch.Watcher{Catalogue: n.Catalogue, Cleaner: n.Cleaner, History: n.bucketReads, State: n.Cluster.State, Timing: n.cfg.Timing}
 		n.Reg.MustRegister(n.bucketWatch)
 	}
 }

@@ -28,11 +28,11 @@ import (
 // localReport provides this node's health report for heartbeats to the leader. On the leader it also
 // divides the tenants' cluster-wide rate limits among the nodes, as tokens that each allow one sample.
 type localReport struct {
-	state   func() *state.State
-	ready   *readiness
-	ingest  *ingest.Ingester
-	tokens  *rate.Pool
-	gateway *history.Client // nil if no Store Gateway is configured
+	state       func() *state.State
+	ready       *readiness
+	ingest      *ingest.Ingester
+	tokens      *rate.Pool
+	bucketReads *history.Client // may be nil
 
 	dir       *datadir.Dir
 	limits    *oslimit.Limits
@@ -59,7 +59,7 @@ type localReport struct {
 // those components exist. It does not use the report until Open.
 func (n *Node) connectReport() {
 	*n.report = localReport{
-		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{}, gateway: n.gateway,
+		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{}, bucketReads: n.bucketReads,
 		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
 		catalogue: n.bucketWatch, custodian: n.Custodian, evacuator: n.Evacuator,
 		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,

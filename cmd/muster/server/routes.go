@@ -149,7 +149,7 @@ func (n *Node) newReports() map[string]admin.Report {
 func (n *Node) newBucketAdmin() map[string]admin.Handler {
 	return bucketadmin.New(bucketadmin.Config{
 		Node: n.cfg.Name, Cluster: n.Cluster, Members: n.members, ReadTimeout: n.cfg.Timing.WithDefaults().Wait,
-		Bucket: n.bucket, Uploads: n.uploads, Catalogue: n.Catalogue, Gateway: n.gateway, Cleaner: n.Cleaner,
+		Bucket: n.bucket, Uploads: n.uploads, Catalogue: n.Catalogue, History: n.bucketReads, Cleaner: n.Cleaner,
 		ConfirmUpload: n.confirmUpload, Now: n.now, Log: n.component("ship"),
 	})
 }

@@ -106,8 +106,11 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		components = append(components, n.Shipper.Run, n.Catalogue.Run, n.bucketWatch.Run)
 		g.Go(func() error { n.bucket.Run(ctx, n.warnBucketFails); return nil })
 	}
-	if n.gateway != nil {
-		components = append(components, n.gateway.Run)
+	if n.bucketCache != nil {
+		components = append(components, n.trimBucketCache)
+	}
+	if n.bucketReads.HasGateways() {
+		components = append(components, n.bucketReads.Run)
 	}
 	for _, run := range components {
 		g.Go(func() error { return run(ctx) })

@@ -28,7 +28,7 @@ func (n *Node) bucketHasMarks(key tsdb.Key, mint, maxt int64) bool {
 
 // guessesNames implements admin.Config.GuessesNames.
 func (n *Node) guessesNames(tenant string, mint, maxt int64) bool {
-	if n.Catalogue == nil && n.gateway == nil {
+	if n.Catalogue == nil && n.bucketReads == nil {
 		return false
 	}
 	current, doubt := n.Catalogue.Current(tenant)

@@ -38,8 +38,9 @@ const Catalogue = ({ of }) => html`
   <section class="kpis">
     <${Figure} name="in the bucket" value=${exact(of.blocks)} note=${bytes(of.bytes) + '; see each tenant'} href=${to('tenants', { sort: 'bucket' })} />
     <${Figure} name="age of the catalogue" value=${exact(Math.floor(of.catalogue_age_seconds / 60))} unit="min" note="listed every 15 minutes" />
-    <${Figure} name="blocks that no gateway serves" value=${of.unserved_blocks == null ? '–' : exact(of.unserved_blocks)}
-      note=${of.unserved_blocks == null ? 'no Store Gateway was checked' : of.unserved_blocks ? 'queries of their times are incomplete' : 'of those that queries need'} />
+    <${Figure} name="unreadable blocks" value=${of.unserved_blocks == null ? '–' : exact(of.unserved_blocks)}
+      note=${of.unread ? 'the setting history is off' : of.unserved_blocks == null ? 'no Store Gateway was checked' : of.unserved_blocks ? 'queries of their times are incomplete' : 'of the blocks that queries need'} />
+    ${of.cache_limit_bytes && html`<${Figure} name="cached on the nodes" value=${bytes(of.cache_bytes ?? 0)} note=${'of ' + bytes(of.cache_limit_bytes)} />`}
   </section>`
 
 const Row = ({ b, most }) => html`

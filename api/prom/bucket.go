@@ -18,12 +18,13 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/ship/reader"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
-// With Store Gateways, the bucket is one more source of a read. The members are still read for the entire
+// The bucket is one more source of a read. The members are still read for the entire
 // time range, because only they have late samples and blocks that await their upload. The merge removes the
 // samples that both have.
 
@@ -57,15 +58,20 @@ func (b *bucketReads) note(warnings, infos map[string]string) {
 	maps.Copy(b.informed, infos)
 }
 
-// readsBucket reports whether the query may read through Store Gateways.
-func (q *query) readsBucket() bool { return q.api.cfg.Gateway != nil && !q.scope.membersOnly }
+// readsBucket reports whether the query may read the bucket.
+func (q *query) readsBucket() bool {
+	return q.api.cfg.History.IsEnabled(q.state) && !q.scope.membersOnly
+}
 
-// bucketSelection returns the part of a read that must go to the gateways, and whether there is one.
+// bucketSelection returns the part of a read that must go to the bucket, and whether there is one.
 func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, tracked *tenantRead) (history.Selection, bool) {
 	if !q.readsBucket() {
+		if !q.scope.membersOnly && q.api.cfg.History.HasImports(t, tracked.period) {
+			q.bucket.note(nil, map[string]string{"imports": "imported samples of this time range were not read from the bucket: they need " + history.EnableAdvice})
+		}
 		return history.Selection{}, false
 	}
-	plan := q.api.cfg.Gateway.Plan(q.state, t, tracked.period, q.api.cfg.Now().UnixMilli(), sync.OnceValue(func() int64 {
+	plan := q.api.cfg.History.Plan(q.state, t, tracked.period, q.api.cfg.Now().UnixMilli(), sync.OnceValue(func() int64 {
 		return q.api.cfg.Local.Status(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}).MinTime
 	}))
 	if plan.IsEmpty() {
@@ -86,14 +92,14 @@ func (q *query) recordBucket(tracked *tenantRead, plan *history.Plan, err error)
 	tracked.bucket = &bucketRead{plan.Border, plan.Until, plan.OnMembers, err}
 }
 
-// readBucket runs a read on the gateways, and records its outcome.
+// readBucket runs a read of the bucket, and records its outcome.
 func (q *query) readBucket(ctx context.Context, tracked *tenantRead, s history.Selection, ms []*peerpb.Matcher, run func(history.Selection) error) {
 	var err error
 	if s.Matchers, err = budget.ParseMatchers(nil, ms, read.MatchTypes); err == nil { // no memory account, as in localSeries.read
 		err = run(s)
 	}
 	q.recordBucket(tracked, s.Plan, err)
-	if isOwnLimit(err) || errors.Is(err, history.ErrLimit) {
+	if isOwnLimit(err) || errors.Is(err, history.ErrLimit) || errors.Is(err, reader.ErrFull) {
 		q.Fail(err)
 		return
 	}
@@ -105,7 +111,7 @@ func (q *query) readBucket(ctx context.Context, tracked *tenantRead, s history.S
 		b.used, b.until = true, s.Until
 	case err != nil && !b.logged && ctx.Err() == nil:
 		b.logged = true
-		q.api.log.Warn("read from Store Gateway failed, continuing query without it", "tenant", s.Tenant.ID, "err", err)
+		q.api.log.Warn("read from the bucket failed, continuing query without it", "tenant", s.Tenant.ID, "err", err)
 	}
 }
 
@@ -126,7 +132,7 @@ func (q *query) startBucket(ctx context.Context, tracked *tenantRead, s history.
 	q.running.Go(func() {
 		defer close(out.done)
 		q.readBucket(ctx, tracked, s, req.Matchers, func(s history.Selection) (err error) {
-			out.remaining, err = q.api.cfg.Gateway.Series(ctx, s, req.SkipChunks)
+			out.remaining, err = q.api.cfg.History.Series(ctx, s, req.SkipChunks)
 			return err
 		})
 	})
@@ -184,7 +190,7 @@ func (q *query) bucketLabels(ctx context.Context, t *clusterpb.Tenant, tracked *
 	if s, ok := q.bucketSelection(ctx, t, tracked); ok {
 		s.Limit = int(req.Limit)
 		q.readBucket(ctx, tracked, s, req.Matchers, func(s history.Selection) (err error) {
-			found, err = q.api.cfg.Gateway.Labels(ctx, s, req.Name)
+			found, err = q.api.cfg.History.Labels(ctx, s, req.Name)
 			return err
 		})
 	}
@@ -200,7 +206,7 @@ func (i *tenantRead) bucketCopy(st *state.State, s ring.Store) []coverage.Copy {
 	return []coverage.Copy{{Node: s, Gaps: []coverage.Gap{{Period: ring.Period{Begin: i.bucket.border, End: coverage.FarTime + 1}}}}}
 }
 
-// checkBucket records in v whether the gateways failed, and which unresponsive members may have
+// checkBucket records in v whether reading the bucket failed, and which unresponsive members may have
 // samples that are past the retention but not in the bucket yet. Stores that are gone or have lost
 // samples cause at most a warning for these times, because they are not repaired.
 func (i *tenantRead) checkBucket(v *completeness, view coverage.View, t *clusterpb.Tenant) {
@@ -275,11 +281,15 @@ func (b *bucketReads) warnings() []string {
 }
 
 // infos returns the info messages that state which times were read from the bucket.
-func (b *bucketReads) infos() (texts []string) {
+func (b *bucketReads) infos(throughGateway bool) (texts []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.used {
-		texts = append(texts, "samples up to "+timeText(b.until)+" were also read from the bucket, through a Store Gateway")
+		text := "samples up to " + timeText(b.until) + " were also read from the bucket"
+		if throughGateway {
+			text += ", through a Store Gateway"
+		}
+		texts = append(texts, text)
 	}
 	return append(texts, slices.Sorted(maps.Values(b.informed))...)
 }
