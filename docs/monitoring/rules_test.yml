@@ -105,6 +105,7 @@ tests:
           - {labels: '{alertname="MusterNoLeader"}', value: 1}
           - {labels: '{alertname="MusterDiskNearlyFull"}', value: 1}
           - {labels: '{alertname="MusterClockOff"}', value: 1}
+          - {labels: '{alertname="MusterBucketBlocksUnreadable"}', value: 1}
           - {labels: '{alertname="MusterBlockNotWritten"}', value: 1}
           - {labels: '{alertname="MusterBlockDamaged"}', value: 1}
           - {labels: '{alertname="MusterBackupFails"}', value: 1}
