@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// stallTimeout is how long a source may respond to no read at all before it counts as stalled.
+	// stallTimeout is how long a gateway or the bucket may respond to no read at all before it counts as stalled.
 	stallTimeout = 10 * time.Second
-	// stallMemory is how long a source that gets no reads stays stalled.
+	// stallMemory is how long a gateway or the bucket stays stalled while it gets no reads.
 	stallMemory = 30 * time.Second
 	// watchInterval is how often a running read checks whether to give up.
 	watchInterval = time.Second
