@@ -55,6 +55,14 @@ func (all Deletions) LastFinal() (revision uint64) {
 	return revision
 }
 
+// HasSameFinal reports whether two lists have the same final deletions.
+func (all Deletions) HasSameFinal(other Deletions) bool {
+	isPending := func(d Deletion) bool { return d.Final == 0 }
+	a := slices.DeleteFunc(slices.Clone(all), isPending)
+	b := slices.DeleteFunc(slices.Clone(other), isPending)
+	return slices.EqualFunc(a, b, func(x, y Deletion) bool { return x.ID == y.ID && x.Final == y.Final })
+}
+
 // Final compiles the deletions that cannot be undone.
 func (all Deletions) Final() (set deleted.Set, _ error) {
 	for _, d := range all {

@@ -32,3 +32,18 @@ func blockOf(name string) (ulid.ULID, bool) {
 	id, err := ulid.ParseStrict(dir)
 	return id, err == nil
 }
+
+// deleteObject deletes an object that may not exist.
+func deleteObject(ctx context.Context, b objstore.Bucket, name string) error {
+	err := b.Delete(ctx, name)
+	if err != nil && b.IsObjNotFoundErr(err) {
+		return nil
+	}
+	return err
+}
+
+// filesOf returns the names of a block's objects.
+func filesOf(ctx context.Context, b objstore.Bucket, id ulid.ULID) (names []string, err error) {
+	err = eachFile(ctx, b, id.String()+objstore.DirDelim, func(name string) { names = append(names, name) })
+	return names, err
+}

@@ -13,25 +13,18 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
-// Eraser removes the samples and label strings of final deletions from the bucket. It runs in a client,
-// because a compacted block may not fit on a node. For each affected block, it
-//
-//  1. writes and verifies a filtered copy in Dir,
-//  2. records the copy's ID, so that a purge of the tenant finds the running upload,
-//  3. uploads the copy with meta.json last, and with the original's sources and its own ID as sources,
-//  4. marks the original, which the Compactor removes after its --delete-delay.
-//
-// A crash before meta.json leaves a partial block, which readers ignore and the Compactor removes. After
-// meta.json, the sources make Thanos and the catalogue prefer the copy, and the next run only marks the
-// original. A block without other samples is only marked.
+// Eraser removes the samples and label strings of final deletions from the bucket. It replaces each affected block
+// with a filtered copy (rewrite.go). It runs on a node, or in a client for blocks that do not fit on a node.
 //
 // A concurrent compaction of the original loses nothing, but brings the deleted samples back in a new block
 // for the next pass. A deletion therefore counts as erased only once no block has its data, not even a marked
-// one. Like Thanos, this assumes that a compaction takes less time than --delete-delay.
+// one. Like Thanos, this assumes that a compaction takes less time than a marked block stays.
 type Eraser struct {
 	Bucket objstore.Bucket
 	// Dir is a directory with room for two copies of the largest block.
@@ -41,8 +34,45 @@ type Eraser struct {
 	Confirm func(context.Context, Erasure) error
 	// Notef reports progress.
 	Notef func(format string, args ...any)
+	// Store names the upload records of the new blocks. Default "erase".
+	Store  string
+	Limits RewriteLimits
+	// Now returns the time for IDs and marks. Default time.Now.
+	Now func() time.Time
 
-	inventory Inventory // shared by all tenants, so that each meta.json is read once
+	inventory Inventory         // shared by all tenants, so that each meta.json is read once
+	searches  map[string]search // by tenant
+}
+
+// search holds the remains of some deletions in a tenant's blocks, so that each index is downloaded once.
+type search struct {
+	deletions Deletions
+	found     map[ulid.ULID]remains
+}
+
+// Resume lets the first listing reuse the entries of a catalogue.
+func (e *Eraser) Resume(from *catalogue.Catalogue) { e.inventory.Resume(from) }
+
+// Retain forgets the searches of the tenants that do not match keep.
+func (e *Eraser) Retain(keep func(tenant string) bool) {
+	maps.DeleteFunc(e.searches, func(tenant string, _ search) bool { return !keep(tenant) })
+	if len(e.searches) == 0 {
+		e.inventory.Clear()
+	}
+}
+
+// searchedFor returns the results of earlier searches that are still valid.
+func (e *Eraser) searchedFor(of Erasure) map[ulid.ULID]remains {
+	last, exists := e.searches[of.Target.Tenant]
+	if !exists || !last.deletions.HasSameFinal(of.Deletions) {
+		last = search{of.Deletions, map[ulid.ULID]remains{}}
+	}
+	maps.DeleteFunc(last.found, func(id ulid.ULID, _ remains) bool { return !e.inventory.listed[id].hasMeta })
+	if e.searches == nil {
+		e.searches = map[string]search{}
+	}
+	e.searches[of.Target.Tenant] = last
+	return last.found
 }
 
 // Erasure describes a tenant with deletions. It must be read before the bucket is listed.
@@ -55,18 +85,33 @@ type Erasure struct {
 	Deletions   Deletions `json:"deletions"`
 }
 
+// ErasureOf returns a tenant's Erasure. The last argument is the ID of the nodes' bucket.
+func ErasureOf(st *state.State, t *clusterpb.Tenant, bucketID string) Erasure {
+	out := Erasure{Target: ImportTargetOf(st, t), Bucket: bucketID, Deletions: DeletionsOf(t)}
+	if st.IsNameReused(t) {
+		out.NotBeforeMs = t.GetCreatedMs()
+	}
+	return out
+}
+
 // Obstacle is the reason why a block may still have deleted data.
 type Obstacle string
 
-// The obstacles. The first three pass with time or with another run, and the others need an operator.
+// NeedsOperator reports whether the obstacle passes neither with time nor with another run.
+func (o Obstacle) NeedsOperator() bool {
+	return o != BlockMarked && o != BlockIncomplete && o != BlockAffected
+}
+
+// The obstacles.
 const (
-	BlockMarked      Obstacle = "marked"     // the Compactor has yet to remove the block
+	BlockMarked      Obstacle = "marked"     // the block is not deleted yet
 	BlockIncomplete  Obstacle = "incomplete" // the block has no meta.json
 	BlockAffected    Obstacle = "affected"   // the block is not rewritten yet, or has changed during the pass
 	BlockDownsampled Obstacle = "downsampled"
 	BlockForeign     Obstacle = "foreign" // the block may have samples of another cluster or system
 	BlockDamaged     Obstacle = "damaged"
 	BlockAmbiguous   Obstacle = "ambiguous" // a series matches only in some of the forms that it may have had
+	BlockOversized   Obstacle = "oversized" // the block exceeds Eraser.Limits
 )
 
 // LeftBlock is a block that may still have data of some deletions.
@@ -100,9 +145,7 @@ const (
 
 // tenantEraser is the state of one call of Erase.
 type tenantEraser struct {
-	*Eraser
-	of       Erasure
-	records  deleted.Set
+	*rewriter
 	searched map[ulid.ULID]remains
 	out      Erased
 	changed  bool // whether the listing of the current pass is out of date
@@ -110,28 +153,19 @@ type tenantEraser struct {
 
 // Erase makes passes over a tenant's blocks until one changes nothing. It is not safe for concurrent use.
 func (e *Eraser) Erase(ctx context.Context, of Erasure) (Erased, error) {
-	records, err := of.Deletions.Final()
-	t := tenantEraser{Eraser: e, of: of, records: records, searched: map[ulid.ULID]remains{}, out: Erased{Left: []LeftBlock{}}}
-	if err != nil || len(records) == 0 {
+	r, err := e.newRewriter(of)
+	t := tenantEraser{rewriter: r, searched: e.searchedFor(of), out: Erased{Left: []LeftBlock{}}}
+	if err != nil || len(r.records) == 0 {
 		return t.out, err
 	}
 	e.inventory.Bucket, e.inventory.Header.Labels = e.Bucket, of.Target.Labels
-	e.inventory.Uploads = &Uploads{Bucket: e.Bucket, Store: "erase", Cluster: func() string { return of.Target.Cluster }}
+	e.inventory.Uploads = r.marker.Uploads
 	for range maxErasePasses {
 		if err = t.pass(ctx); !errors.Is(err, ErrRelist) && (err != nil || !t.changed) {
 			break
 		}
 	}
 	return t.out, err
-}
-
-// checkBucket returns an error for another bucket or an unmounted directory, in which nothing would be found.
-func (t *tenantEraser) checkBucket(ctx context.Context) error {
-	found, err := (&identity{bucket: t.Bucket}).has(ctx, t.of.Bucket)
-	if err == nil && !found {
-		err = fmt.Errorf("the bucket has no %s%s%s, so the nodes use another one: check its configuration", identityPrefix, t.of.Bucket, markerSuffix)
-	}
-	return err
 }
 
 func (t *tenantEraser) pass(ctx context.Context) error {
@@ -203,6 +237,8 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 	reason, near := t.obstacle(b), deletionIDs(t.records.Overlapping(b.MinTime-symbolReachMs, b.MaxTime+symbolReachMs))
 	ids = slices.Concat(found.samples, found.symbols)
 	switch {
+	case errors.Is(err, ErrTooLarge):
+		ids = deletionIDs(t.records)
 	case err != nil:
 		ids = append(ids, near...)
 	case found.isEmpty():
@@ -215,6 +251,10 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 		reason = BlockAffected
 	default:
 		reason, err = t.replace(ctx, local)
+	}
+	if errors.Is(err, ErrTooLarge) {
+		t.Notef("block %s is %v\n", b.ID, err)
+		return cmp.Or(t.obstacle(b), BlockOversized), ids, nil
 	}
 	if !errors.Is(err, errUnreadable) || ctx.Err() != nil {
 		return reason, ids, cmp.Or(ctx.Err(), err)
@@ -238,23 +278,23 @@ func deletionIDs(records deleted.Set) (ids []uint64) {
 
 // replace marks a block, once another block has the samples that are not deleted.
 func (t *tenantEraser) replace(ctx context.Context, b *download) (_ Obstacle, err error) {
-	cover := t.inventory.Catalogue().Find(b.Tenant, b.CoveredBy)
+	replacement := t.inventory.Catalogue().ReplacementOf(&b.Block)
 	switch found, readable := t.searched[b.CoveredBy]; {
-	case cover == nil:
-		err = t.rewrite(ctx, b)
-	case !readable || found.erasable:
-		return BlockAffected, nil // the cover's copy will also cover this block
-	default:
-		local := t.newDownload(*cover)
-		defer local.remove()
-		if err = local.fetchAll(ctx); err != nil {
-			err = fmt.Errorf("superseded by block %s, which is %w", cover.ID, err)
+	case replacement == nil:
+		t.Notef("rewriting %s: %d bytes\n", b.ID, b.Bytes)
+		replacement, err = t.rewrite(ctx, []*download{b}, t.confirm)
+		if replacement != nil {
+			t.out.Rewritten++
 		}
+	case !readable || found.erasable:
+		return BlockAffected, nil // the replacement's copy will also cover this block
+	default:
+		err = t.verifyReplacement(ctx, replacement)
 	}
 	if err != nil {
 		return "", err
 	}
-	_, fresh, err := (&Purger{Bucket: t.Bucket}).mark(ctx, b.ID, "has deleted series of tenant "+b.Tenant, false)
+	fresh, err := t.retire(ctx, &b.Block, replacement)
 	t.changed = true
 	if fresh {
 		t.out.Marked++

@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
@@ -32,6 +34,15 @@ type ImportTarget struct {
 	LastFinal uint64 `json:"last_final,omitzero"`
 	// BlockForms is true if all members read the form of a block's series from its ID.
 	BlockForms bool `json:"block_forms,omitzero"`
+}
+
+// ImportTargetOf returns a tenant's ImportTarget.
+func ImportTargetOf(st *state.State, t *clusterpb.Tenant) ImportTarget {
+	return ImportTarget{
+		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(), ExactNames: st.Supports(state.ExactNames),
+		Labels:    catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
+		LastFinal: DeletionsOf(t).LastFinal(), BlockForms: st.Supports(state.BlockForms),
+	}
 }
 
 // Source returns the tenant with its external labels.

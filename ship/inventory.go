@@ -42,6 +42,7 @@ type Inventory struct {
 type listedBlock struct {
 	modifiedMs      int64 // of meta.json
 	hasMeta, marked bool
+	noCompact       bool
 	read, damaged   bool // whether meta.json needs no further read, and whether it is corrupt
 }
 
@@ -71,6 +72,7 @@ func (n *Inventory) List(ctx context.Context) error {
 		if id, err := ulid.ParseStrict(dir); err == nil && isFile(name) {
 			l := files[id]
 			l.marked = l.marked || file == deletionMark
+			l.noCompact = l.noCompact || file == noCompactMark
 			if file == metaName {
 				l.hasMeta, l.modifiedMs = true, modifiedMs
 			}
@@ -94,6 +96,7 @@ func (n *Inventory) List(ctx context.Context) error {
 		if b, ok := n.blocks[id]; ok && n.header.Labels == n.Header.Labels {
 			// A deleted block's directory can outlast its mark.
 			b.Marked, l.read = l.marked || b.Marked && !l.hasMeta, l.modifiedMs == b.ModifiedMs
+			b.NoCompact = l.noCompact
 			blocks[id], listed[id] = b, l
 			if n.examined[id] && l.read && n.Header.ListedMs-b.UploadedMs > maxUploadAge.Milliseconds() { // a young block's record may be late
 				examined[id] = true
@@ -155,7 +158,7 @@ func (n *Inventory) add(ctx context.Context, id ulid.ULID) error {
 	l := n.listed[id]
 	switch {
 	case err == nil:
-		m.Marked, m.ModifiedMs = l.marked, l.modifiedMs
+		m.Marked, m.NoCompact, m.ModifiedMs = l.marked, l.noCompact, l.modifiedMs
 		n.blocks[id] = m.Block
 	case errors.Is(err, catalogue.ErrBadMeta):
 		l.damaged = true

@@ -85,7 +85,7 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 			b.CoveredBy = ulid.ULID{}
 		}
 		for _, o := range spanning {
-			if !b.CoveredBy.IsZero() || !mayComeFrom(o, b) || o.Sources < b.Sources || o.FirstMs > b.FirstMs || o.LastMs < b.LastMs || o.MaxTime < b.MaxTime {
+			if !b.CoveredBy.IsZero() || !mayContain(o, b) {
 				continue
 			}
 			inner, innerErr := n.sourcesOf(ctx, b)
@@ -93,7 +93,7 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 			if err := cmp.Or(innerErr, outerErr); err != nil {
 				return err
 			}
-			if inner.Sources > 0 && !slices.ContainsFunc(inner.SourceIDs, func(s ulid.ULID) bool { return !outer.Has(s) }) {
+			if outer.Contains(inner) {
 				b.CoveredBy = o.ID
 			}
 		}
@@ -107,6 +107,12 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 		}
 	}
 	return nil
+}
+
+// mayContain reports whether the catalogue's entries allow that the block out has all sources of the block in.
+func mayContain(out, in *catalogue.Block) bool {
+	spansSources := out.Sources >= in.Sources && out.FirstMs <= in.FirstMs && in.LastMs <= out.LastMs
+	return spansSources && out.MinTime <= in.MinTime && in.MaxTime <= out.MaxTime && mayComeFrom(out, in)
 }
 
 // mayComeFrom reports whether a compaction of the block in can give the external labels of the block out. A

@@ -50,6 +50,12 @@ func Monitor(bkt objstore.Bucket, probe string) *MonitoredBucket {
 	return b
 }
 
+// Unmonitored returns the same bucket with timeouts, but without the check of its identity. Its errors do not count
+// as failures of the bucket, which would delay uploads.
+func (b *MonitoredBucket) Unmonitored() *bucket.Timed {
+	return bucket.NewTimed(b.Bucket, func(context.Context, error) {})
+}
+
 // bind makes the bucket verify that it is the bucket whose uploads the given ledger records. It
 // must be called before the bucket is used.
 func (b *MonitoredBucket) bind(l *Ledger) {

@@ -17,8 +17,8 @@ import (
 )
 
 // Purger writes Thanos deletion marks for the blocks of deleted tenants and for expired blocks
-// (retention.go), and the Thanos Compactor removes the blocks later. A purge can be interrupted and restarted on any node, because marked
-// blocks are skipped.
+// (retention.go), and a Sweeper or the Thanos Compactor deletes the blocks later. A purge can be interrupted and
+// restarted on any node, because marked blocks are skipped.
 //
 // A block is marked if this cluster created all of its source blocks, as recorded by Uploads, so
 // blocks compacted from them are marked too. Other blocks with the tenant's label may belong to
@@ -243,7 +243,7 @@ func (p *Purger) mark(ctx context.Context, id ulid.ULID, details string, arrivin
 		mark any
 	}{
 		{path.Join(id.String(), noCompactMark), noCompaction{id, 1, details, p.now().Unix(), "manual"}},
-		{name, deletion{id, 1, details, p.now().Unix()}},
+		{name, deletion{id, 1, details, p.now().Unix(), p.Uploads.Cluster()}},
 	} {
 		text, err := json.Marshal(m.mark)
 		if err != nil {
@@ -262,6 +262,8 @@ type deletion struct {
 	Version      int       `json:"version"`
 	Details      string    `json:"details"`
 	DeletionTime int64     `json:"deletion_time"`
+	// Cluster is the ID of the cluster that wrote the mark. Thanos ignores it, and releases before 0.6.0 omit it.
+	Cluster string `json:"muster_cluster,omitempty"`
 }
 
 // noCompaction is Thanos' no-compact-mark.json; the time is in Unix seconds.

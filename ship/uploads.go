@@ -11,12 +11,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // Uploads records in the bucket which blocks this cluster has created. Labels are not enough,
@@ -145,8 +147,8 @@ func (u *Uploads) write(ctx context.Context, name string, r uploadRecord) error 
 // deleteRecord deletes an upload record. A record without room for a delete marker stays, and PruneRecords
 // deletes it once its old versions have expired.
 func deleteRecord(ctx context.Context, b objstore.Bucket, name string) error {
-	err := b.Delete(ctx, name)
-	if err == nil || b.IsObjNotFoundErr(err) || bucket.IsVersionLimit(err) {
+	err := deleteObject(ctx, b, name)
+	if bucket.IsVersionLimit(err) {
 		return nil
 	}
 	return err
@@ -215,6 +217,39 @@ func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64
 		return nil
 	})
 	return m, cmp.Or(err, corrupt)
+}
+
+// filter returns the blocks that this cluster has recorded for any tenant.
+func (u *Uploads) filter(ctx context.Context, blocks []catalogue.Block) (map[ulid.ULID]bool, error) {
+	recorded, months := map[ulid.ULID]bool{}, map[string]bool{}
+	for _, b := range blocks {
+		recorded[b.ID] = false
+		months[b.ID.Timestamp().UTC().Format(monthLayout)+".json"] = true
+	}
+	var names []string
+	err := eachFile(ctx, u.Bucket, uploadsPrefix+u.Cluster()+"/", func(name string) {
+		if months[path.Base(name)] {
+			names = append(names, name)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	return recorded, each(ctx, names, func(ctx context.Context, name string) error {
+		r, err := u.read(ctx, name)
+		if errors.Is(err, errBadRecord) {
+			return nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, id := range r.Blocks {
+			if _, wanted := recorded[id]; wanted {
+				recorded[id] = true
+			}
+		}
+		return err
+	})
 }
 
 // walk calls f for each object that records a tenant's uploads, with the tenant's incarnation

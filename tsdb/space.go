@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -50,17 +51,20 @@ func (s Space) Shortage() (onDisk, overLimit int64) {
 }
 
 // Missing is like the first result of Shortage, but counts temporary files as used.
-func (s Space) Missing() int64 {
+func (s Space) Missing() int64 { return max(-s.Spare(), 0) }
+
+// Spare returns the number of bytes that can be written before the node drops blocks. It may be negative.
+func (s Space) Spare() int64 {
 	c := &s.d.cfg
 	if c.MinFree <= 0 {
-		return 0
+		return math.MaxInt64
 	}
 	_, largestHead := s.measured()
 	target := 2*c.MinFree + compactionSpace(largestHead)
 	if r := s.d.keptFree.Load(); r != nil && time.Now().Before(r.until) {
 		target += r.bytes
 	}
-	return max(target-c.Limits.FreeBytes(c.Dir), 0)
+	return c.Limits.FreeBytes(c.Dir) - target
 }
 
 // compactionSpace returns the disk space needed to compact a head whose files have the given size. A

@@ -25,6 +25,8 @@ type BucketStatus struct {
 	CacheLimitBytes int64 `json:"cache_limit_bytes,omitempty"`
 	// Unread is true if no node reads the bucket in either way.
 	Unread bool `json:"unread,omitempty"`
+	// Compaction is omitted unless a node compacts the bucket.
+	Compaction *CompactionStatus `json:"compaction,omitempty"`
 }
 
 // listerOf returns the report of the live member that has last summarized the bucket, or nil.
@@ -55,6 +57,7 @@ func bucketStatusOf(healths []*clusterpb.Health, now int64) *BucketStatus {
 	if s.GetAudited() || out.CacheLimitBytes > 0 {
 		out.UnservedBlocks = &unserved
 	}
+	out.Compaction = compactionStatusOf(healths, now)
 	out.Unread = !slices.ContainsFunc(healths, readsBucket)
 	return out
 }

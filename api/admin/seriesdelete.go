@@ -181,11 +181,15 @@ func (a *seriesAPI) forget(r *http.Request) (change, error) {
 		return c, nil
 	}
 	p := refusal(state.Unsafe("deletion", "deletion %d is not erased yet: forgetting it would reveal its remaining samples, and can leave the replicas unequal", d.ID))
+	const wait = "wait until `muster series deletions` shows it as erased, or add --force"
 	p.Next = map[string]string{
 		DeletionPending:       "wait until it is erased, or undo it with `muster series undelete`",
-		DeletionErasing:       "wait until `muster series deletions` shows it as erased, or add --force",
+		DeletionErasing:       wait,
 		DeletionErasedOnNodes: "run `muster bucket erase`, or add --force",
 	}[d.State]
+	if len(d.WaitsFor) > 0 {
+		p.Next = wait
+	}
 	return c, p
 }
 

@@ -73,6 +73,9 @@ func deletionProgress(st *state.State, healths []*clusterpb.Health, t *clusterpb
 	if o.State == DeletionErasedOnNodes && st.Cluster().GetUploads() == nil && lacksBucket(healths) {
 		o.State = DeletionErased
 	}
+	if o.State == DeletionErasedOnNodes {
+		o.WaitsFor = bucketErasureWaitsFor(healths, t.GetId())
+	}
 	return o
 }
 

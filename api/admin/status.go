@@ -200,6 +200,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addSenderGroups(st)
 	o.addGateways(healths, now)
 	o.addUnreadableBlocks(healths)
+	o.addCompaction(healths, now)
 	o.Bucket = bucketStatusOf(healths, now)
 	o.addUnusedBucketRetention(st, healths)
 	for _, name := range nodesWithoutBucket(healths) {

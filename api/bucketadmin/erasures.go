@@ -42,11 +42,7 @@ func (h *handlers) tenants(r *http.Request) (any, error) {
 	isWanted := func(d *clusterpb.SeriesDeletion) bool { return id != "" || d.GetBucketErasedMs() == 0 }
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		if (id == "" || id == t.GetId()) && slices.ContainsFunc(t.GetDeletions().GetRecords(), isWanted) {
-			one := ship.Erasure{Target: importTargetOf(st, t), Bucket: h.Bucket.ID(), Deletions: ship.DeletionsOf(t)}
-			if st.IsNameReused(t) {
-				one.NotBeforeMs = t.GetCreatedMs()
-			}
-			out.Tenants = append(out.Tenants, one)
+			out.Tenants = append(out.Tenants, ship.ErasureOf(st, t, h.Bucket.ID()))
 		}
 	})
 	return out, nil

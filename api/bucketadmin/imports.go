@@ -17,7 +17,6 @@ import (
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
@@ -42,15 +41,7 @@ func (h *handlers) target(ctx context.Context, id string) (none ship.ImportTarge
 	case h.importer == nil:
 		return none, admin.Conflict(h.Node+" has no bucket to import into", "start the nodes with --objstore.config-file")
 	}
-	return importTargetOf(st, st.Tenant(id)), nil
-}
-
-func importTargetOf(st *state.State, t *clusterpb.Tenant) ship.ImportTarget {
-	return ship.ImportTarget{
-		Cluster: st.Cluster().GetId(), Tenant: t.GetId(), Incarnation: t.GetIncarnation(), ExactNames: st.Supports(state.ExactNames),
-		Labels:    catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
-		LastFinal: ship.DeletionsOf(t).LastFinal(), BlockForms: st.Supports(state.BlockForms),
-	}
+	return ship.ImportTargetOf(st, st.Tenant(id)), nil
 }
 
 func (h *handlers) confirm(ctx context.Context, want ship.ImportTarget) error {

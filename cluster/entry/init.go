@@ -145,7 +145,7 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 		r.Settings = state.DefaultSettings()
 	}
 	if f.Raft.FSM.Versions.Newest >= uint32(state.History) {
-		r.Settings.History = cmp.Or(r.Settings.GetHistory(), state.HistoryRead)
+		r.Settings.History = cmp.Or(r.Settings.GetHistory(), state.HistoryManage)
 	}
 	if r.JoinTokens == 0 {
 		r.JoinTokens = max(int(r.ReplicationFactor)-1, 2)

@@ -91,8 +91,8 @@ func checkSettings(s *clusterpb.Settings) *clusterpb.Refusal {
 		return Invalid("move_series_per_second", "move_series_per_second %d: want at least 1", s.GetMoveSeriesPerSecond())
 	case s.GetDeletionDelayMs() < 0 || s.GetDeletionDelayMs() > 365*Day:
 		return Invalid("deletion_delay", "deletion_delay of %d ms: want 0 to a year", s.GetDeletionDelayMs())
-	case HistoryOf(s) != HistoryOff && HistoryOf(s) != HistoryRead:
-		return Invalid("history", "history %s: want off or read", Quote(s.GetHistory()))
+	case HistoryOf(s) != HistoryOff && HistoryOf(s) != HistoryRead && HistoryOf(s) != HistoryManage:
+		return Invalid("history", "history %s: want off, read or manage", Quote(s.GetHistory()))
 	case s.GetTenantLabel() == s.GetReplicaLabel():
 		return Invalid("replica_label", "the tenant's and the replica's label are both %s", Quote(s.GetTenantLabel()))
 	}

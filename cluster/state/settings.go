@@ -45,11 +45,12 @@ func DefaultSettings() *clusterpb.Settings {
 	}
 }
 
-// Values of the setting history. Apply does not know that new clusters get HistoryRead, because it must give
+// Values of the setting history. Apply does not know that new clusters get HistoryManage, because it must give
 // the same result for the commands of older releases.
 const (
-	HistoryOff  = "off"
-	HistoryRead = "read"
+	HistoryOff    = "off"
+	HistoryRead   = "read"
+	HistoryManage = "manage"
 )
 
 // HistoryOf returns the setting history.

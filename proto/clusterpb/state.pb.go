@@ -3738,7 +3738,7 @@ type Settings struct {
 	FormerRetention *FormerRetention `protobuf:"bytes,51,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
 	// Like former_retention, for the default bucket retention.
 	FormerBucketRetention *FormerRetention `protobuf:"bytes,52,opt,name=former_bucket_retention,json=formerBucketRetention,proto3" json:"former_bucket_retention,omitempty"`
-	// Whether nodes read the bucket themselves: "off" or "read". Empty means off, and unchanged in a command.
+	// Whether nodes read the bucket themselves: "off", "read" or "manage". Empty means off, and unchanged in a command.
 	History       string `protobuf:"bytes,53,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

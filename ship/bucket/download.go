@@ -3,10 +3,12 @@ package bucket
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/thanos-io/objstore"
 )
 
@@ -88,6 +90,26 @@ func Download(ctx context.Context, bucket objstore.Bucket, name, path string) er
 		_ = os.Remove(path)
 	}
 	return err
+}
+
+// Compare returns an error unless an object has the same bytes as a file.
+func Compare(ctx context.Context, bucket objstore.Bucket, name, path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	want, got := xxhash.New(), xxhash.New()
+	if _, err := io.Copy(want, reader{ctx, file}); err != nil {
+		return err
+	}
+	if err := copyObject(ctx, bucket, name, got); err != nil {
+		return fmt.Errorf("read %s back: %w", name, err)
+	}
+	if got.Sum64() != want.Sum64() {
+		return fmt.Errorf("%s was read back with other content", name)
+	}
+	return nil
 }
 
 func copyObject(ctx context.Context, bucket objstore.Bucket, name string, to io.Writer) error {

@@ -51,6 +51,8 @@ type Block struct {
 	Compacted bool `json:"compacted,omitzero"`
 	// Marked is true if the block has a deletion mark.
 	Marked bool `json:"marked,omitzero"`
+	// NoCompact is true if the block has a no-compact mark.
+	NoCompact bool `json:"no_compact,omitzero"`
 	// External is true if neither a receiver nor the Compactor uploaded the block.
 	External bool `json:"external,omitzero"`
 	// Form is the result of FormOf.
@@ -65,12 +67,18 @@ func (b *Block) Period() ring.Period { return ring.Period{Begin: b.MinTime, End:
 // IsLive reports whether the block is neither marked nor superseded by a compaction.
 func (b *Block) IsLive() bool { return !b.Marked && (b.CoveredBy.IsZero() || b.Resolution > 0) }
 
-// rewriteTag follows the time in the ID of a block's copy without deleted series.
+// Precedes reports whether b comes before another block in Thanos' order: more sources, then the lower ID. Thanos
+// and muster mark a superseded block only in favor of a block that precedes it, so their marks form no cycle.
+func (b *Block) Precedes(other *Block) bool {
+	return cmp.Or(cmp.Compare(other.Sources, b.Sources), b.ID.Compare(other.ID)) < 0
+}
+
+// rewriteTag follows the time in the ID of a block that muster has written from other blocks in the bucket.
 const rewriteTag = "\xe7\xa5\xed\x01"
 
-// NewRewriteID returns the ID for a block's copy without deleted series. Thanos prefers the copy only if it has
-// more sources than the original, so this ID becomes a source. It stands for no samples, and ReadMeta omits it:
-// the copy has the original's owner, and a gateway may serve either block. Only 16 bits are random.
+// NewRewriteID returns the ID for the output of an erasure or compaction. The ID also becomes a source, so that the
+// output precedes its inputs, and a Thanos Compactor's output from them. It stands for no samples, and ReadMeta
+// omits it: the output has the inputs' owner, and a gateway may serve either. Only 16 bits are random.
 func NewRewriteID(now time.Time, f exported.Form) ulid.ULID {
 	id := ulid.MustNew(ulid.Timestamp(now), rand.Reader)
 	copy(id[6:], rewriteTag)
@@ -96,6 +104,11 @@ type Meta struct {
 func (m Meta) Has(source ulid.ULID) bool {
 	_, found := slices.BinarySearchFunc(m.SourceIDs, source, ulid.ULID.Compare)
 	return found
+}
+
+// Contains reports whether m has all sources of another block.
+func (m Meta) Contains(other Meta) bool {
+	return other.Sources > 0 && !slices.ContainsFunc(other.SourceIDs, func(s ulid.ULID) bool { return !m.Has(s) })
 }
 
 // Errors of ReadMeta. A block has no meta.json while it is uploaded or deleted.

@@ -73,6 +73,15 @@ func (c *Catalogue) Find(tenant string, id ulid.ULID) *Block {
 	return nil
 }
 
+// ReplacementOf returns the block in whose favor b may be marked, once its files are verified, or nil.
+func (c *Catalogue) ReplacementOf(b *Block) *Block {
+	cover := c.Find(b.Tenant, b.CoveredBy)
+	if cover == nil || !cover.Precedes(b) {
+		return nil
+	}
+	return cover
+}
+
 // Size returns the number and the bytes of a tenant's live blocks that end at or before a time.
 func (c *Catalogue) Size(tenant string, until int64) (blocks, size int64) {
 	for _, b := range c.Of(tenant) {

@@ -34,6 +34,8 @@ type Schedule struct {
 	RecheckFor time.Duration
 	// CountInterval is the time between two counts of all blocks in the bucket. Default 15m.
 	CountInterval time.Duration
+	// DeleteDelay is how long marked blocks and unfinished uploads stay in the bucket. Default 48h.
+	DeleteDelay time.Duration
 }
 
 func (c Schedule) withDefaults() Schedule {
@@ -41,6 +43,7 @@ func (c Schedule) withDefaults() Schedule {
 	c.RecheckInterval = cmp.Or(c.RecheckInterval, 15*time.Minute)
 	c.RecheckFor = cmp.Or(c.RecheckFor, 48*time.Hour)
 	c.CountInterval = cmp.Or(c.CountInterval, 15*time.Minute)
+	c.DeleteDelay = cmp.Or(c.DeleteDelay, 48*time.Hour)
 	return c
 }
 
@@ -70,6 +73,8 @@ type Config struct {
 	Marker *ship.Purger
 	// Catalogue receives the result of each listing. It is required with Marker.
 	Catalogue *catalogue.Cache
+	// MayDelete reports whether this node may delete blocks now. It is nil if it never may.
+	MayDelete func() bool
 	Timing    timing.Timing
 	Log       *slog.Logger
 	Reg       prometheus.Registerer
@@ -98,12 +103,16 @@ type Cleaner struct {
 
 	retention retentionPass
 	metrics   retentionMetrics
+	sweep     *sweep
 }
 
 // New returns a Cleaner, which does nothing until Run is called.
 func New(cfg Config) *Cleaner {
 	cfg.Schedule = cfg.withDefaults()
-	return &Cleaner{cfg: cfg, checkedAt: map[string]time.Time{}, requests: make(chan listRequest), metrics: newRetentionMetrics(cfg.Reg)}
+	return &Cleaner{
+		cfg: cfg, checkedAt: map[string]time.Time{}, requests: make(chan listRequest),
+		metrics: newRetentionMetrics(cfg.Reg), sweep: newSweep(cfg),
+	}
 }
 
 // Run checks for pending purges until ctx is canceled.
@@ -154,6 +163,7 @@ func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 		return nil
 	case worker != p.cfg.Node:
 		p.resetRetention()
+		p.sweep.reset()
 		if p.Lists() {
 			p.count(ctx, now)
 		} else {
@@ -166,6 +176,7 @@ func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 	err := p.purgeAll(ctx, due, now)
 	p.count(ctx, now)
 	p.applyRetention(ctx, now)
+	p.deleteBlocks(ctx)
 	return err
 }
 

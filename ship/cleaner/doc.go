@@ -1,5 +1,5 @@
-// Package cleaner marks the bucket blocks of deleted tenants, and expired blocks, for deletion. The
-// Thanos Compactor then deletes them.
+// Package cleaner marks the bucket blocks of deleted tenants, and expired blocks, for deletion. With
+// history: manage, it also deletes marked blocks (sweep.go). Otherwise a Thanos Compactor does.
 //
 // A purge is an entry in the control state that is created when a tenant's deletion becomes final,
 // that is, after the deletion delay. It names the tenant and its last deleted incarnation; a tenant

@@ -409,7 +409,14 @@ func (m *mergedIterator) Err() error {
 // values for a timestamp, the majority's value wins (see vote.Poll), and the greatest in a tie. The
 // iterator has a method Tied() bool, which reports whether there was a tie.
 func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
-	series := Series{Chunks: make([]Chunk, len(all)), Period: Period{math.MinInt64, math.MaxInt64}, Votes: &Votes{Mode: CountVotes}}
+	return mergeWith(&Votes{Mode: CountVotes}, all)
+}
+
+// MergeGreatest is like MergeChunks, but the greatest value always wins, as in a query of the bucket.
+func MergeGreatest(all []chunks.Meta) chunkenc.Iterator { return mergeWith(nil, all) }
+
+func mergeWith(votes *Votes, all []chunks.Meta) chunkenc.Iterator {
+	series := Series{Chunks: make([]Chunk, len(all)), Period: Period{math.MinInt64, math.MaxInt64}, Votes: votes}
 	for i, m := range all {
 		series.Chunks[i] = Chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), false, uint32(m.Ref), m.Chunk.Bytes()}
 	}

@@ -13,6 +13,12 @@ var (
 		"Size of a tenant's blocks in the bucket, without marked and superseded blocks. Only the node that lists the bucket exports it.", []string{"tenant"}, nil)
 	unservedDesc = prometheus.NewDesc("muster_bucket_unserved_blocks",
 		"Blocks that queries need and no Store Gateway serves, by age: young (queries warn) or old (queries fail). Of the nodes with gateways, only the node that lists the bucket exports it. A node that reads the bucket itself exports the blocks that it has found damaged in the last hour, as old.", []string{"age"}, nil)
+	pendingDesc = prometheus.NewDesc("muster_bucket_compaction_pending_jobs",
+		"Compactions that are due for the tenants assigned to this node.", nil, nil)
+	lagDesc = prometheus.NewDesc("muster_bucket_compaction_lag_seconds",
+		"Time for which this node's oldest pending compaction has been due.", nil, nil)
+	blockedDesc = prometheus.NewDesc("muster_bucket_blocked_tasks",
+		"Compactions, erasures and deletions of blocks that cannot proceed, by reason: denied (1 if the node may not delete), failed (retried), replacement (a damaged block supersedes good blocks) or erasure (needs muster bucket erase).", []string{"reason"}, nil)
 )
 
 // Describe implements prometheus.Collector.
@@ -20,6 +26,9 @@ func (w *Watcher) Describe(out chan<- *prometheus.Desc) {
 	out <- ageDesc
 	out <- bytesDesc
 	out <- unservedDesc
+	out <- pendingDesc
+	out <- lagDesc
+	out <- blockedDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -32,6 +41,7 @@ func (w *Watcher) Collect(out chan<- prometheus.Metric) {
 	if direct := w.directReads(); direct != nil {
 		out <- prometheus.MustNewConstMetric(unservedDesc, prometheus.GaugeValue, float64(direct.GetUnreadable().GetCount()), "old")
 	}
+	w.collectCompaction(out)
 	s := w.last.Load()
 	if s == nil {
 		return
@@ -44,4 +54,24 @@ func (w *Watcher) Collect(out chan<- prometheus.Metric) {
 	}
 	out <- prometheus.MustNewConstMetric(unservedDesc, prometheus.GaugeValue, float64(s.GetUnserved().GetCount()), "old")
 	out <- prometheus.MustNewConstMetric(unservedDesc, prometheus.GaugeValue, float64(s.GetUnloaded().GetCount()), "young")
+}
+
+func (w *Watcher) collectCompaction(out chan<- prometheus.Metric) {
+	gauge := func(desc *prometheus.Desc, value int64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), labels...)
+	}
+	s := w.compactionStatus()
+	var lagMs, denied int64
+	if s.GetPendingJobs() > 0 {
+		lagMs = w.Catalogue.Now().UnixMilli() - s.GetDueMs()
+	}
+	if s.GetDenied() != "" {
+		denied = 1
+	}
+	gauge(pendingDesc, s.GetPendingJobs())
+	gauge(lagDesc, lagMs/1000)
+	gauge(blockedDesc, denied, "denied")
+	gauge(blockedDesc, s.GetFailed().GetCount(), "failed")
+	gauge(blockedDesc, s.GetKept().GetCount(), "replacement")
+	gauge(blockedDesc, s.GetUnerased().GetCount(), "erasure")
 }

@@ -5,6 +5,7 @@ package bucketwatch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -17,8 +18,10 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/cleaner"
+	"github.com/muster-metrics/muster/ship/compaction"
 )
 
 const (
@@ -32,11 +35,12 @@ const (
 
 // Watcher summarizes the catalogue. All exported fields but Timing are required.
 type Watcher struct {
-	Catalogue *catalogue.Cache
-	Cleaner   *cleaner.Cleaner
-	History   *history.Client
-	State     func() *state.State
-	Timing    timing.Timing
+	Catalogue  *catalogue.Cache
+	Cleaner    *cleaner.Cleaner
+	Compaction *compaction.Worker
+	History    *history.Client
+	State      func() *state.State
+	Timing     timing.Timing
 
 	last atomic.Pointer[summary] // nil unless this node writes the catalogue
 }
@@ -124,7 +128,7 @@ func count(blocks **clusterpb.SomeBlocks, example string) {
 
 // Status describes this node's catalogue for a heartbeat.
 func (w *Watcher) Status() *clusterpb.CatalogueStatus {
-	out := &clusterpb.CatalogueStatus{DirectReads: w.directReads()}
+	out := &clusterpb.CatalogueStatus{DirectReads: w.directReads(), Compaction: w.compactionStatus()}
 	if c := w.Catalogue.Latest(); c != nil {
 		out.ListedMs, out.Imports = c.ListedMs, c.Imports
 	}
@@ -146,6 +150,29 @@ func (w *Watcher) directReads() *clusterpb.DirectReads {
 	out := &clusterpb.DirectReads{CacheBytes: s.CacheBytes, CacheLimitBytes: s.CacheLimitBytes}
 	for _, err := range s.Damage {
 		count(&out.Unreadable, reports.Excerpt(err))
+	}
+	return out
+}
+
+// compactionStatus returns nil unless the setting history is manage.
+func (w *Watcher) compactionStatus() *clusterpb.Compaction {
+	if state.HistoryOf(w.State().Settings()) != state.HistoryManage {
+		return nil
+	}
+	s := w.Compaction.Status()
+	out := &clusterpb.Compaction{Ready: s.Ready, PendingJobs: s.PendingJobs, DueMs: s.DueMs}
+	if s.Denied != nil {
+		out.Denied = reports.Excerpt(s.Denied)
+	}
+	for _, err := range slices.Concat(s.Failures, w.Cleaner.DeleteErrors()) {
+		into := &out.Failed
+		if errors.Is(err, ship.ErrBadReplacement) {
+			into = &out.Kept
+		}
+		count(into, reports.Excerpt(err))
+	}
+	for _, tenant := range s.Unerased {
+		count(&out.Unerased, tenant)
 	}
 	return out
 }

@@ -26,9 +26,10 @@ func bucketEraseCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "erase",
 		Usage: "rewrite the blocks in the bucket that have deleted series",
-		Description: "Blocks are rewritten on this machine, and the originals are marked for deletion. The Compactor may\n" +
-			"keep running. Repeat the command after the Compactor has removed the originals: a deletion is\n" +
-			"erased once a run finds none of its data. Exits with 3 if a block cannot be rewritten.",
+		Description: "With history: manage, the nodes do this themselves, except for oversized blocks. Blocks are rewritten\n" +
+			"on this machine, and the originals are marked for deletion. Repeat the command after the originals\n" +
+			"are deleted: a deletion is erased once a run finds none of its data. Compaction may keep running.\n" +
+			"Exits with 3 if a block cannot be rewritten.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "search only this tenant's blocks, even if its deletions are erased", DefaultText: "all tenants with unerased deletions"},
 			&cli.StringFlag{Name: "objstore.config", Usage: "object storage configuration, in Thanos' YAML format"},
@@ -186,18 +187,15 @@ func (e *eraseRun) erase(eraser *ship.Eraser, of ship.Erasure, revision uint64) 
 	return nil
 }
 
-// eraseAdvice holds the next step for each obstacle, and whether only an operator can take it.
-var eraseAdvice = map[ship.Obstacle]struct {
-	text   string
-	manual bool
-}{
-	ship.BlockMarked:      {"repeat the command once the Compactor has removed them, by default after 48 hours", false},
-	ship.BlockIncomplete:  {"repeat the command once they are uploaded, or the Compactor has removed them after 48 hours", false},
-	ship.BlockAffected:    {"the next run without --dry-run rewrites them", false},
-	ship.BlockDownsampled: {"mark them for deletion with `thanos tools bucket mark`; the Compactor downsamples the raw blocks again if they still exist", true},
-	ship.BlockForeign:     {"this cluster did not upload all their samples; if they belong to this tenant, pass copies to `muster bucket import`, and then mark them for deletion", true},
-	ship.BlockDamaged:     {"restore them, or delete them", true},
-	ship.BlockAmbiguous:   {"they do not record whether a label was written with the prefix exported_; delete the series under both names", true},
+// eraseAdvice holds the next step for each obstacle.
+var eraseAdvice = map[ship.Obstacle]string{
+	ship.BlockMarked:      "repeat the command once the Compactor has removed them, by default after 48 hours",
+	ship.BlockIncomplete:  "repeat the command once they are uploaded, or the Compactor has removed them after 48 hours",
+	ship.BlockAffected:    "the next run without --dry-run rewrites them",
+	ship.BlockDownsampled: "mark them for deletion with `thanos tools bucket mark`; the Compactor downsamples the raw blocks again if they still exist",
+	ship.BlockForeign:     "this cluster did not upload all their samples; if they belong to this tenant, pass copies to `muster bucket import`, and then mark them for deletion",
+	ship.BlockDamaged:     "restore them, or delete them",
+	ship.BlockAmbiguous:   "they do not record whether a label was written with the prefix exported_; delete the series under both names",
 }
 
 // stepsToErase describes why a deletion is not erased.
@@ -215,14 +213,14 @@ func stepsToErase(d ship.Deletion, left []ship.LeftBlock) (steps []string) {
 		}
 	}
 	for _, reason := range sortedKeys(blocks) {
-		steps = append(steps, fmt.Sprintf("%s blocks (%s): %s", reason, state.ShortList(blocks[reason]), eraseAdvice[ship.Obstacle(reason)].text))
+		steps = append(steps, fmt.Sprintf("%s blocks (%s): %s", reason, state.ShortList(blocks[reason]), eraseAdvice[ship.Obstacle(reason)]))
 	}
 	return steps
 }
 
 func (e *eraseRun) print() (exit error) {
 	for _, t := range e.Tenants {
-		if slices.ContainsFunc(t.Left, func(b ship.LeftBlock) bool { return eraseAdvice[b.Reason].manual }) {
+		if slices.ContainsFunc(t.Left, func(b ship.LeftBlock) bool { return b.Reason.NeedsOperator() }) {
 			exit = exitError{exitUnhealthy}
 		}
 	}

@@ -204,6 +204,9 @@ func bucketLine(b *admin.BucketStatus) string {
 	if b.CacheBytes > 0 {
 		line += ", " + size(b.CacheBytes) + " cached"
 	}
+	if b.Compaction != nil && b.Compaction.PendingJobs > 0 {
+		line += ", " + display.Plural(int(b.Compaction.PendingJobs), "compaction") + " pending"
+	}
 	if b.Unread {
 		line += "; to query it, run `muster settings set history=read`"
 	}

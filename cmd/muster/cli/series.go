@@ -80,8 +80,7 @@ func listDeletions(c *cli.Context, std stdio) (err error) {
 		for _, d := range all {
 			if len(d.WaitsFor) > 0 {
 				std.notef("deletion %d is waiting: %s\n", d.ID, strings.Join(d.WaitsFor, "; "))
-			}
-			if d.State == admin.DeletionErasedOnNodes {
+			} else if d.State == admin.DeletionErasedOnNodes {
 				std.notef("deletion %d is waiting for `muster bucket erase`\n", d.ID)
 			}
 		}

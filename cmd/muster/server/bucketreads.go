@@ -39,8 +39,7 @@ const defaultCacheBytes = 10 << 30
 func (n *Node) newBucketCache() {
 	const maxFiles = 8192 // an eighth of Linux' default limit on memory maps
 	n.bucketCache = reader.New(reader.Config{
-		// A query of a damaged block must not mark the bucket as failing, which would delay uploads.
-		Bucket: bucket.NewTimed(n.bucket.Bucket, func(context.Context, error) {}),
+		Bucket: n.bucket.Unmonitored(),
 		Dir:    n.cfg.DataDir, HasSpace: n.TSDB.Space().FitsTemporary, Reg: n.Reg,
 		Limits: reader.Usage{
 			Disk:  cmp.Or(n.cfg.BucketCacheBytes, min(defaultCacheBytes, oslimit.DiskBytes(n.cfg.DataDir)/10)),

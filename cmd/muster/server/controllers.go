@@ -7,6 +7,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/cleaner"
+	"github.com/muster-metrics/muster/ship/compaction"
 )
 
 // newControllers builds the background loops that act on control state changes.
@@ -28,10 +29,22 @@ func (n *Node) newControllers() {
 	}
 	if n.bucket != nil {
 		purge.Marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}
+		n.compaction = n.newCompaction()
+		purge.MayDelete = n.compaction.IsReady
 	}
 	n.Cleaner = cleaner.New(purge)
 	if n.bucket != nil {
-		n.bucketWatch = &bucketwatch.Watcher{Catalogue: n.Catalogue, Cleaner: n.Cleaner, History: n.bucketReads, State: n.Cluster.State, Timing: n.cfg.Timing}
+		n.bucketWatch = &bucketwatch.Watcher{Catalogue: n.Catalogue, Cleaner: n.Cleaner, Compaction: n.compaction, History: n.bucketReads, State: n.Cluster.State, Timing: n.cfg.Timing}
 		n.Reg.MustRegister(n.bucketWatch)
 	}
+}
+
+func (n *Node) newCompaction() *compaction.Worker {
+	return compaction.New(compaction.Config{
+		Node: n.cfg.Name, Store: n.uploads.Store, Dir: n.DataDir.Join("compaction"),
+		Cluster: n.Cluster, Bucket: n.bucket, Catalogue: n.Catalogue, ConfirmUpload: n.confirmUpload,
+		Limits:   ship.RewriteLimits{SpareBytes: n.TSDB.Space().Spare, HeapBytes: n.cfg.MemoryBudget / 8},
+		Replayed: n.Ready.replayed.Load, Now: n.now, DeletionTime: n.deletionTime,
+		Timing: n.cfg.Timing, Log: n.component("ship"), Reg: n.Reg,
+	})
 }

@@ -41,6 +41,8 @@ const Catalogue = ({ of }) => html`
     <${Figure} name="unreadable blocks" value=${of.unserved_blocks == null ? '–' : exact(of.unserved_blocks)}
       note=${of.unread ? 'the setting history is off' : of.unserved_blocks == null ? 'no Store Gateway was checked' : of.unserved_blocks ? 'queries of their times are incomplete' : 'of the blocks that queries need'} />
     ${of.cache_limit_bytes && html`<${Figure} name="cached on the nodes" value=${bytes(of.cache_bytes ?? 0)} note=${'of ' + bytes(of.cache_limit_bytes)} />`}
+    ${of.compaction && html`<${Figure} name="pending compactions" value=${exact(of.compaction.pending_jobs)}
+      note=${of.compaction.pending_jobs ? `the oldest for ${exact(Math.floor(of.compaction.lag_seconds / 60))} min` : 'the bucket is compacted'} />`}
   </section>`
 
 const Row = ({ b, most }) => html`

@@ -39,7 +39,8 @@ function Progress({ d }) {
   return html`
     <div class="row tight">${shown.map((step, i) => i <= done ? html`<${Tag} kind="good" icon="good">${step}<//>` : html`<${Tag}>not yet ${step}<//>`)}</div>
     ${d.state === 'pending' && html`<p>It can be undone until ${d.final}.</p>`}
-    ${d.state === 'erasing' && html`<p>The nodes are erasing the samples.</p>${d.waits_for?.map((text) => html`<span class="small soft">${text}</span>`)}`}
-    ${d.state === 'erased_on_nodes' && html`<${Command} on="the Compactor's machine" text=${`muster bucket erase --tenant ${shellWord(d.tenant)} --objstore.config-file /etc/muster/objstore.yml`} />`}
+    ${d.state === 'erasing' && html`<p>The nodes are erasing the samples.</p>`}
+    ${d.waits_for?.map((text) => html`<span class="small soft">${text}</span>`)}
+    ${d.state === 'erased_on_nodes' && !d.waits_for && html`<${Command} on="a machine with room for two blocks" text=${`muster bucket erase --tenant ${shellWord(d.tenant)} --objstore.config-file /etc/muster/objstore.yml`} />`}
     ${d.state === 'erased' && html`<p>The record still hides late samples in its time range. To remove it:</p><${Command} text=${command('forget', d)} />`}`
 }

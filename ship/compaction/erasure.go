@@ -1,0 +1,90 @@
+package compaction
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship"
+)
+
+// The times between two erasures of a tenant. Each lists the bucket, and downloads damaged blocks again.
+const eraseInterval, blockedEraseInterval = time.Hour, 6 * time.Hour
+
+// erasure is the progress of erasing a tenant's deletions.
+type erasure struct {
+	deletions ship.Deletions // that are final but not erased
+	last      failure        // its retryAt is also set after a success
+	blocked   int            // number of blocks that need an operator
+}
+
+func (e *erasure) isDue() bool { return e != nil && !time.Now().Before(e.last.retryAt) }
+
+// planErasure makes an erasure due when a deletion has advanced, and adds the last result to the status.
+func (t *tenant) planErasure(all ship.Deletions, status *Status) {
+	open := slices.DeleteFunc(all, func(d ship.Deletion) bool { return d.Final == 0 || d.BucketErasedMs != 0 })
+	if len(open) == 0 {
+		t.erasure = nil
+		return
+	}
+	isSame := func(a, b ship.Deletion) bool { return a.ID == b.ID && a.NodesErasedMs == b.NodesErasedMs }
+	if t.erasure == nil || !slices.EqualFunc(t.erasure.deletions, open, isSame) {
+		t.erasure = &erasure{deletions: open}
+	}
+	if t.erasure.last.err != nil {
+		status.Failures = append(status.Failures, t.erasure.last.err)
+	}
+	status.Unerased = append(status.Unerased, slices.Repeat([]string{t.id}, t.erasure.blocked)...)
+}
+
+func (w *Worker) erase(ctx context.Context, t *tenant) {
+	of := w.erasureOf(t.id)
+	w.compactor.Resume(w.cfg.Catalogue.Latest())
+	got, err := w.compactor.Erase(ctx, of)
+	if got.Marked > 0 {
+		w.cfg.Log.Info("erased deleted series from blocks in the bucket", "tenant", t.id, "rewritten", got.Rewritten, "marked", got.Marked)
+	}
+	for _, d := range of.Deletions {
+		if err == nil && d.BucketErasedMs == 0 && got.Proves(d) {
+			err = w.reportErased(ctx, of, d)
+		}
+	}
+	e := t.erasure
+	switch {
+	case ctx.Err() != nil, errors.Is(err, errOutdated):
+		return
+	case err != nil:
+		e.last = e.last.again(fmt.Errorf("erase series of tenant %s: %w", t.id, err))
+		w.failures.Inc()
+		w.cfg.Log.Warn("failed to erase deleted series in the bucket, retrying", "tenant", t.id, "backoff", e.last.backoff, "err", err)
+		return
+	}
+	blocked := slices.DeleteFunc(got.Left, func(b ship.LeftBlock) bool { return !b.Reason.NeedsOperator() })
+	e.blocked = len(blocked)
+	e.last = failure{retryAt: time.Now().Add(eraseInterval)}
+	if e.blocked > 0 {
+		e.last.retryAt = time.Now().Add(blockedEraseInterval)
+		w.cfg.Log.Warn("blocks with deleted series need muster bucket erase", "tenant", t.id, "blocks", e.blocked, "block", blocked[0].ID.String(), "reason", blocked[0].Reason)
+	}
+}
+
+// reportErased commits that the bucket has no data of a deletion.
+func (w *Worker) reportErased(ctx context.Context, of ship.Erasure, d ship.Deletion) error {
+	if _, err := w.cfg.Catalogue.Current(""); err != nil { // a member may upload to another bucket
+		return err
+	}
+	if err := w.confirm(ctx, of); err != nil {
+		return err
+	}
+	change := &clusterpb.ChangeDeletion{Tenant: of.Target.Tenant, Id: d.ID, Action: clusterpb.ChangeDeletion_BUCKET_ERASED}
+	resp, err := w.cfg.Cluster.Propose(ctx, &clusterpb.Command{
+		Actor: "node", Source: w.cfg.Node, Change: &clusterpb.Command_ChangeDeletion{ChangeDeletion: change},
+	})
+	if err == nil && resp.GetRefusal() != nil {
+		return errors.New(resp.GetRefusal().GetMessage())
+	}
+	return err
+}

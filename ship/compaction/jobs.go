@@ -1,0 +1,109 @@
+package compaction
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// A failed job waits minBackoff, and twice as long after each further failure.
+const minBackoff, maxBackoff = 5 * time.Minute, 24 * time.Hour
+
+// failure is the last error of a job.
+type failure struct {
+	err     error
+	backoff time.Duration
+	retryAt time.Time
+}
+
+func (f failure) again(err error) failure {
+	backoff := min(max(2*f.backoff, minBackoff), maxBackoff)
+	return failure{err, backoff, time.Now().Add(backoff)}
+}
+
+type finishedJob struct {
+	inputs []catalogue.Block
+	atMs   int64
+}
+
+// planJob chooses the tenant's next job, and adds the pending jobs to the status.
+func (t *tenant) planJob(planner Planner, listed *catalogue.Catalogue, status *Status) {
+	t.finished = slices.DeleteFunc(t.finished, func(f finishedJob) bool { return f.atMs < listed.ListedMs || f.atMs > planner.NowMs+hour })
+	replaced := map[ulid.ULID]bool{}
+	for _, f := range t.finished {
+		for _, b := range f.inputs {
+			replaced[b.ID] = true
+		}
+	}
+	former := t.failed
+	planner.HasFailed = func(key Key) bool { return former[key].err != nil }
+	t.next, t.failed = nil, map[Key]failure{}
+	for _, job := range planner.Plan(listed) {
+		last, failed := former[job.Key]
+		if failed {
+			t.failed[job.Key] = last
+		}
+		if slices.ContainsFunc(job.Inputs, func(b catalogue.Block) bool { return replaced[b.ID] }) {
+			continue
+		}
+		if t.next == nil && !time.Now().Before(last.retryAt) {
+			t.next = &job
+		}
+		if isDivided(job, last.err) {
+			continue
+		}
+		status.PendingJobs++
+		status.DueMs = min(cmp.Or(status.DueMs, job.DueMs), job.DueMs)
+		if failed {
+			status.Failures = append(status.Failures, last.err)
+		}
+	}
+}
+
+// isDivided reports whether a job's error only means that its window keeps smaller blocks.
+func isDivided(job Job, err error) bool {
+	return errors.Is(err, ship.ErrTooLarge) && job.Key.isDivisible()
+}
+
+func (w *Worker) compact(ctx context.Context, t *tenant, job Job) {
+	began := time.Now()
+	err := w.runJob(ctx, t, job)
+	switch {
+	case ctx.Err() != nil, errors.Is(err, errOutdated):
+	case err == nil, errors.Is(err, ship.ErrRelist):
+		t.finished = append(t.finished, finishedJob{job.Inputs, w.cfg.Now().UnixMilli()})
+		delete(t.failed, job.Key)
+	case isDivided(job, err):
+		// Another attempt would download all indexes again.
+		t.failed[job.Key] = failure{err: err, retryAt: time.Now().Add(30 * maxBackoff)}
+		w.cfg.Log.Info("compacting smaller windows instead", "tenant", t.id, "mint", job.Key.start, "reason", err)
+	default:
+		t.failed[job.Key] = t.failed[job.Key].again(fmt.Errorf("compact tenant %s: %w", t.id, err))
+		w.failures.Inc()
+		w.cfg.Log.Warn("failed to compact blocks in the bucket, retrying", "tenant", t.id, "backoff", t.failed[job.Key].backoff, "err", err)
+	}
+	if err == nil && job.Replacement == nil {
+		w.merged.Inc()
+		w.cfg.Log.Info("compacted blocks in the bucket", "tenant", t.id, "inputs", len(job.Inputs),
+			"mint", job.Key.start, "maxt", job.Key.start+job.Key.width, "took", time.Since(began).Round(time.Millisecond))
+	}
+}
+
+func (w *Worker) runJob(ctx context.Context, t *tenant, job Job) error {
+	of := w.erasureOf(t.id)
+	switch {
+	case of.Target.Incarnation != job.Inputs[0].Owner:
+		return errOutdated
+	case job.Replacement != nil:
+		return w.compactor.MarkSuperseded(ctx, of, job.Inputs, job.Replacement)
+	}
+	return w.compactor.Compact(ctx, of, job.Inputs)
+}

@@ -1,0 +1,231 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/merge"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/dedup"
+	"github.com/muster-metrics/muster/tsdb/deleted"
+)
+
+// rewriter replaces blocks of one tenant in the bucket, for an erasure or a compaction. It
+//
+//  1. downloads and checks the inputs, and merges them without the final deletions,
+//  2. records the output's ID, so that a purge of the tenant finds the running upload,
+//  3. uploads the output's files, and compares them with the local files,
+//  4. confirms the tenant, and uploads meta.json,
+//  5. marks the inputs.
+//
+// A crash before meta.json leaves a partial block, which readers ignore and a Sweeper deletes. After meta.json, the
+// sources make Thanos and the catalogue prefer the output, and the next run verifies it and marks the inputs.
+type rewriter struct {
+	*Eraser
+	of      Erasure
+	records deleted.Set
+	marker  *Purger
+}
+
+// replacedBy starts the details in the deletion mark of a block whose samples are still needed.
+const replacedBy = "replaced by block "
+
+// ErrBadReplacement indicates that superseded blocks are kept, because they have the only good copy of their samples.
+var ErrBadReplacement = errors.New("superseded by a damaged or missing block")
+
+func (e *Eraser) newRewriter(of Erasure) (*rewriter, error) {
+	records, err := of.Deletions.Final()
+	uploads := &Uploads{Bucket: e.Bucket, Store: cmp.Or(e.Store, "erase"), Cluster: func() string { return of.Target.Cluster }}
+	return &rewriter{e, of, records, &Purger{Bucket: e.Bucket, Uploads: uploads, Now: e.Now}}, err
+}
+
+// checkBucket returns an error for another bucket or an unmounted directory, in which nothing would be found.
+func (t *rewriter) checkBucket(ctx context.Context) error {
+	found, err := (&identity{bucket: t.Bucket}).has(ctx, t.of.Bucket)
+	if err == nil && !found {
+		err = fmt.Errorf("the bucket has no %s%s%s, so the nodes use another one: check its configuration", identityPrefix, t.of.Bucket, markerSuffix)
+	}
+	return err
+}
+
+// confirm checks that the bucket, the tenant and its final deletions are still the same.
+func (t *rewriter) confirm(ctx context.Context) error {
+	if err := t.checkBucket(ctx); err != nil {
+		return err
+	}
+	return t.Confirm(ctx, t.of)
+}
+
+// rewrite uploads the inputs as one block, and returns that block, or nil if no sample remains. The inputs must have
+// the same external labels and form. It calls proceed before the upload, and again before meta.json.
+func (t *rewriter) rewrite(ctx context.Context, inputs []*download, proceed func(context.Context) error) (*catalogue.Block, error) {
+	dir := filepath.Join(t.Dir, "output")
+	defer os.RemoveAll(dir)
+	out, err := t.merge(ctx, inputs, dir)
+	if err == nil {
+		err = proceed(ctx)
+	}
+	if err != nil || out.Stats.NumSamples == 0 {
+		return nil, err
+	}
+	time.Sleep(time.Millisecond) // IDs of the same millisecond could collide
+	m, err := metaOfOutput(inputs, out.Block, t.marker.now())
+	if err != nil {
+		return nil, err
+	}
+	ids, src := []ulid.ULID{m.ULID}, t.of.Target.Source()
+	if err := t.marker.Uploads.Note(ctx, src, nil, ids); err != nil {
+		return nil, err
+	}
+	var samples uint64
+	for _, in := range inputs {
+		samples += in.meta.Stats.NumSamples
+	}
+	t.Notef("uploading %s: %d of %d samples remain\n", m.ULID, m.Stats.NumSamples, samples)
+	if err := t.publish(ctx, dir, m, proceed); err != nil {
+		return nil, err
+	}
+	return &catalogue.Block{ID: m.ULID, Sources: len(m.Compaction.Sources)}, t.marker.Uploads.Note(ctx, src, ids, nil)
+}
+
+// merge writes the inputs' samples that are not deleted as a verified block.
+func (t *rewriter) merge(ctx context.Context, inputs []*download, dir string) (merge.Result, error) {
+	if err := t.Limits.admit(ctx, inputs); err != nil {
+		return merge.Result{}, err
+	}
+	var series []merge.Input
+	var size int64
+	for _, in := range inputs {
+		if err := in.fetchAll(ctx); err != nil {
+			return merge.Result{}, &inputError{in.ID, err}
+		}
+		block, err := blockdir.Open(in.dir)
+		if err != nil {
+			return merge.Result{}, err
+		}
+		defer block.Close()
+		size += block.Size()
+		series = append(series, merge.Input{Series: block.AllSeries(ctx), Samples: in.meta.Stats.NumSamples})
+	}
+	out, err := merge.Write(ctx, dir, inputs[0].ID, series, merge.Options{
+		Merge: dedup.MergeGreatest, Deleted: inputs[0].filter.times,
+		SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: t.Limits.checkSpace,
+	})
+	var unread *merge.InputError
+	if errors.As(err, &unread) {
+		err = &inputError{inputs[unread.Index].ID, fmt.Errorf("%w: %w", errUnreadable, err)}
+	}
+	return out, err
+}
+
+// inputError is the failure to read an input of a rewrite.
+type inputError struct {
+	Block ulid.ULID
+	Err   error
+}
+
+func (e *inputError) Error() string { return e.Err.Error() }
+func (e *inputError) Unwrap() error { return e.Err }
+
+// metaOfOutput returns the meta.json of a rewrite. The output has the inputs' whole time range, so that it covers them
+// and takes their place in a Thanos Compactor's plans.
+func metaOfOutput(inputs []*download, out blockdir.Block, now time.Time) (Meta, error) {
+	first := inputs[0]
+	m, err := metaOf(out, catalogue.NewRewriteID(now, first.Form), labels.FromMap(first.meta.Thanos.Labels), now)
+	m.MinTime, m.MaxTime = first.MinTime, first.MaxTime
+	m.Thanos.Source = "compactor" // exempts the block from Thanos' consistency delay
+	var sources []ulid.ULID
+	for _, in := range inputs {
+		sources = append(sources, in.meta.Compaction.Sources...)
+		if len(in.meta.Compaction.Sources) == 0 {
+			sources = append(sources, in.ID)
+		}
+		m.MinTime = min(m.MinTime, in.MinTime)
+		m.MaxTime = max(m.MaxTime, in.MaxTime)
+		m.Compaction.Level = max(m.Compaction.Level, in.meta.Compaction.Level)
+		if in.External && in.Owner == 0 {
+			m.Thanos.Source = in.meta.Thanos.Source // see Purger.RecordImports
+		}
+	}
+	if len(inputs) > 1 {
+		sources = sortedIDs(sources)
+		m.Compaction.Level++
+	}
+	m.Compaction.Sources = slices.Concat(sources, m.Compaction.Sources)
+	return m, err
+}
+
+// publish uploads a block. It compares the files before meta.json, with which a Thanos Compactor may mark the inputs.
+func (t *rewriter) publish(ctx context.Context, dir string, m Meta, proceed func(context.Context) error) error {
+	files := slices.DeleteFunc(slices.Clone(m.Thanos.Files), func(f File) bool { return f.RelPath == metaName })
+	object := func(f File) string { return path.Join(m.ULID.String(), f.RelPath) }
+	sentMeta := false
+	_, err := upload(ctx, t.Bucket, filesIn(dir), m, func(m *Meta) error {
+		for _, f := range files {
+			if err := bucket.Compare(ctx, t.Bucket, object(f), filepath.Join(dir, f.RelPath)); err != nil {
+				return fmt.Errorf("%w: %w", errIncomplete, err)
+			}
+		}
+		err := proceed(ctx)
+		sentMeta = err == nil
+		m.Thanos.UploadTime = t.marker.now().UTC()
+		return err
+	})
+	if err == nil {
+		return verify(ctx, t.Bucket, m)
+	}
+	if !sentMeta { // a failed upload of meta.json may still have arrived
+		_ = each(ctx, files, func(ctx context.Context, f File) error { return deleteObject(ctx, t.Bucket, object(f)) }) // or a Sweeper does
+	}
+	return err
+}
+
+// verifyReplacement checks all checksums of a block that another run or a Thanos Compactor has uploaded.
+func (t *rewriter) verifyReplacement(ctx context.Context, b *catalogue.Block) error {
+	local := t.newDownload(*b)
+	defer local.remove()
+	err := local.fetchAll(ctx)
+	if changed := t.checkUnmarked(ctx, b.ID, deletionMark); changed != nil {
+		return changed
+	}
+	if errors.Is(err, errUnreadable) {
+		return fmt.Errorf("%w: %s is %w", ErrBadReplacement, b.ID, err)
+	}
+	return err
+}
+
+// checkUnmarked returns ErrRelist if a block has one of the marks, or is gone.
+func (t *rewriter) checkUnmarked(ctx context.Context, id ulid.ULID, marks ...string) error {
+	files, err := filesOf(ctx, t.Bucket, id)
+	marked := slices.ContainsFunc(files, func(name string) bool { return slices.Contains(marks, path.Base(name)) })
+	if err == nil && (marked || len(files) == 0) {
+		return ErrRelist
+	}
+	return err
+}
+
+// retire marks a block whose samples are in a verified replacement, or are all deleted if that is nil. It reports
+// whether the mark is new.
+func (t *rewriter) retire(ctx context.Context, b, replacement *catalogue.Block) (bool, error) {
+	details := "has only deleted series of tenant " + b.Tenant
+	if replacement != nil {
+		if !replacement.Precedes(b) {
+			return false, fmt.Errorf("block %s lists more sources than its replacement %s", b.ID, replacement.ID)
+		}
+		details = replacedBy + replacement.ID.String()
+	}
+	_, fresh, err := t.marker.mark(ctx, b.ID, details, false)
+	return fresh, err
+}

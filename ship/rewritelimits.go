@@ -1,0 +1,99 @@
+package ship
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/index"
+	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+// MaxRewriteBytes limits the inputs of a rewrite on a node. The index then stays below its format's limit of 64 GiB.
+const MaxRewriteBytes = 32 << 30
+
+// ErrTooLarge indicates that a rewrite exceeds its RewriteLimits.
+var ErrTooLarge = errors.New("too large for this node")
+
+// RewriteLimits keeps erasures and compactions from taking the disk space and memory that writes need. The zero value
+// allows everything.
+type RewriteLimits struct {
+	// SpareBytes returns the disk space that may still be used.
+	SpareBytes func() int64
+	HeapBytes  int64
+}
+
+// InputBytes returns the size of the largest rewrite, which also needs space for the output and temporary files. It
+// requires SpareBytes.
+func (l RewriteLimits) InputBytes() int64 { return min(MaxRewriteBytes, l.SpareBytes()/3) }
+
+func (l RewriteLimits) checkSpace(bytes int64) error {
+	if l.SpareBytes == nil {
+		return nil
+	}
+	if spare := l.SpareBytes(); bytes > spare {
+		return fmt.Errorf("%w: it needs %d MiB of disk space, and %d MiB are spare", ErrTooLarge, bytes>>20+1, max(spare, 0)>>20)
+	}
+	return nil
+}
+
+// checkObject checks that there is space for an object, whose size meta.json may not list.
+func (l RewriteLimits) checkObject(ctx context.Context, b objstore.Bucket, name string) error {
+	if l.SpareBytes == nil {
+		return nil
+	}
+	attrs, err := b.Attributes(ctx, name)
+	if err != nil {
+		return err
+	}
+	return l.checkSpace(attrs.Size)
+}
+
+// admit returns ErrTooLarge unless the inputs can be merged. It downloads at most their indexes.
+func (l RewriteLimits) admit(ctx context.Context, inputs []*download) error {
+	var size int64
+	for _, in := range inputs {
+		size += in.Bytes
+	}
+	if l.SpareBytes != nil && size > MaxRewriteBytes {
+		return fmt.Errorf("%w: it has more than %d GiB", ErrTooLarge, MaxRewriteBytes>>30)
+	}
+	if err := l.checkSpace(3 * size); err != nil || l.HeapBytes == 0 {
+		return err
+	}
+	heap, err := estimateHeap(ctx, inputs)
+	if err == nil && heap > l.HeapBytes {
+		return fmt.Errorf("%w: its labels need %d MiB of memory, and the budget allows %d MiB", ErrTooLarge, heap>>20+1, l.HeapBytes>>20)
+	}
+	return err
+}
+
+// estimateHeap returns the memory for merging the inputs. The index writer holds each distinct label string, and the
+// postings of one label name.
+func estimateHeap(ctx context.Context, inputs []*download) (int64, error) {
+	const bytesPerSeries, bytesPerSymbol = 32, 128
+	var heap int64
+	var symbols []index.StringIter
+	for _, in := range inputs {
+		if err := in.fetchIndex(ctx); err != nil {
+			return 0, &inputError{in.ID, err}
+		}
+		ix, err := blockdir.OpenIndex(in.dir)
+		if err != nil {
+			return 0, &inputError{in.ID, fmt.Errorf("%w: %w", errUnreadable, err)}
+		}
+		defer ix.Close()
+		symbols = append(symbols, ix.Symbols())
+		heap = max(heap, int64(in.meta.Stats.NumSeries)*bytesPerSeries)
+	}
+	for len(symbols) > 1 {
+		symbols = append(symbols[2:], promtsdb.NewMergedStringIter(symbols[0], symbols[1]))
+	}
+	for symbols[0].Next() {
+		heap += int64(len(symbols[0].At())) + bytesPerSymbol
+	}
+	return heap, symbols[0].Err()
+}

@@ -1,0 +1,273 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// Sweeper deletes the marked blocks that this cluster owns or has marked, and its unfinished uploads. It deletes
+// meta.json first, so that readers ignore the remaining files, and the deletion mark last, so that any node resumes
+// after a crash.
+type Sweeper struct {
+	// Purger provides the bucket, its clock and a counted listing.
+	Purger *Purger
+	// Delay is the age that a mark, or each file of an unfinished upload, must have by both the cluster's and the
+	// bucket's clock.
+	Delay time.Duration
+	// Now returns the cluster time, or the zero time while nothing may be deleted. It is called concurrently.
+	Now func() time.Time
+	// IsWanted reports whether a block belongs to a tenant that exists, and has not expired.
+	IsWanted func(*catalogue.Block) bool
+
+	mu sync.Mutex
+	// notBefore holds the time until which a block needs no request.
+	notBefore map[ulid.ULID]time.Time
+}
+
+// Swept is the result of a sweep.
+type Swept struct {
+	Deleted int
+	Paused  bool
+	// Failures has at most one error for each tenant, and one for the blocks without a tenant.
+	Failures []error
+}
+
+// foreignRecheck is the time between two looks at a block that does not belong to this cluster.
+const foreignRecheck = 24 * time.Hour
+
+// sweepPass is the state of one call of Sweep.
+type sweepPass struct {
+	*Sweeper
+	deadline   time.Time
+	bucket     objstore.Bucket
+	inventory  *Inventory
+	bucketTime func() (time.Time, error)
+	recorded   func() (map[ulid.ULID]bool, error)
+	out        Swept // guarded by mu
+}
+
+// Sweep deletes the blocks that are due. After the timeout it pauses between two blocks, and the next call resumes.
+func (s *Sweeper) Sweep(ctx context.Context, timeout time.Duration) Swept {
+	p := &sweepPass{Sweeper: s, deadline: time.Now().Add(timeout), bucket: s.Purger.Bucket, inventory: s.Purger.Inventory}
+	if monitored, ok := p.bucket.(*MonitoredBucket); ok {
+		p.bucket = monitored.Unmonitored() // a locked object must not delay uploads
+	}
+	byTenant := p.candidates()
+	p.bucketTime = sync.OnceValues(func() (time.Time, error) { return s.Purger.bucketTime(ctx) })
+	p.recorded = sync.OnceValues(func() (map[ulid.ULID]bool, error) { return s.Purger.Uploads.filter(ctx, byTenant[""]) })
+	_ = each(ctx, slices.Collect(maps.Values(byTenant)), func(ctx context.Context, blocks []catalogue.Block) error {
+		if err := p.sweepTenant(ctx, blocks); err != nil {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			p.out.Failures = append(p.out.Failures, err)
+		}
+		return nil // the other tenants continue
+	})
+	p.out.Paused = time.Now().After(p.deadline)
+	return p.out
+}
+
+// candidates returns the blocks that may be due. A block that has lost its meta.json stays in the catalogue, and so is
+// not taken for an unfinished upload.
+func (p *sweepPass) candidates() map[string][]catalogue.Block {
+	now := p.Now()
+	byTenant, notBefore := map[string][]catalogue.Block{}, map[ulid.ULID]time.Time{}
+	for id, l := range p.inventory.listed {
+		b, catalogued := p.inventory.blocks[id]
+		b.ID, b.Marked = id, l.marked
+		switch {
+		case now.Before(p.notBefore[id]):
+			notBefore[id] = p.notBefore[id]
+		case l.marked, !catalogued && !l.hasMeta && now.Sub(id.Timestamp()) >= p.Delay:
+			byTenant[b.Tenant] = append(byTenant[b.Tenant], b)
+		}
+	}
+	p.notBefore = notBefore
+	return byTenant
+}
+
+func (p *sweepPass) postpone(id ulid.ULID, until time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.notBefore[id] = until
+}
+
+// sweepTenant deletes blocks before their replacements. It keeps the replacements of a block that fails, because the
+// next attempt looks for them.
+func (p *sweepPass) sweepTenant(ctx context.Context, blocks []catalogue.Block) (first error) {
+	slices.SortFunc(blocks, func(a, b catalogue.Block) int { return cmp.Or(cmp.Compare(a.Sources, b.Sources), b.ID.Compare(a.ID)) })
+	var failed []*catalogue.Block
+	for _, b := range blocks {
+		if ctx.Err() != nil || time.Now().After(p.deadline) {
+			break
+		}
+		if b.Sources > 0 && slices.ContainsFunc(failed, func(in *catalogue.Block) bool { return mayContain(&b, in) }) {
+			continue
+		}
+		if err := p.visit(ctx, &b); err != nil {
+			failed = append(failed, &b)
+			first = cmp.Or(first, fmt.Errorf("delete block %s: %w", b.ID, err))
+		}
+	}
+	return first
+}
+
+func (p *sweepPass) visit(ctx context.Context, b *catalogue.Block) error {
+	isDue := p.isAbandoned
+	if b.Marked {
+		isDue = p.hasDueMark
+	}
+	due, err := isDue(ctx, b)
+	if err != nil && p.bucket.IsObjNotFoundErr(err) { // another node or Thanos was faster, or the mark was withdrawn
+		return nil
+	}
+	if err != nil || !due || p.Now().IsZero() {
+		return err
+	}
+	if err := deleteBlock(ctx, p.bucket, b.ID); err != nil {
+		return err
+	}
+	p.postpone(b.ID, p.Now().Add(foreignRecheck)) // the listing still has the block
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.out.Deleted++
+	return nil
+}
+
+// hasDueMark reports whether a marked block may be deleted.
+func (p *sweepPass) hasDueMark(ctx context.Context, b *catalogue.Block) (bool, error) {
+	name := path.Join(b.ID.String(), deletionMark)
+	text, err := bucket.Read(ctx, p.bucket, name)
+	if err != nil {
+		return false, err
+	}
+	var mark deletion
+	malformed := json.Unmarshal(text, &mark)
+	if own, err := p.isOwn(b, mark.Cluster); err != nil || !own {
+		return false, err
+	}
+	if malformed != nil || mark.ID != b.ID || mark.DeletionTime <= 0 {
+		return false, fmt.Errorf("its %s is corrupt: delete either the mark or the block", deletionMark)
+	}
+	if due := time.Unix(mark.DeletionTime, 0).Add(p.Delay); p.Now().Before(due) {
+		p.postpone(b.ID, due)
+		return false, nil
+	}
+	if old, err := p.isOld(ctx, name); err != nil || !old {
+		return false, err
+	}
+	return true, p.checkReplaced(ctx, b, mark)
+}
+
+// isOwn reports whether this cluster has uploaded or marked a block.
+func (p *sweepPass) isOwn(b *catalogue.Block, markedBy string) (bool, error) {
+	cluster := p.Purger.Uploads.Cluster()
+	own := b.Owner != 0 || b.Replica == cluster || markedBy == cluster
+	if !own && b.Sources == 0 {
+		recorded, err := p.recorded()
+		if err != nil {
+			return false, err
+		}
+		own = recorded[b.ID]
+	}
+	if !own {
+		p.postpone(b.ID, p.Now().Add(foreignRecheck))
+	}
+	return own, nil
+}
+
+// isOld reports whether an object has been unchanged for the delay.
+func (p *sweepPass) isOld(ctx context.Context, name string) (bool, error) {
+	bucketTime, err := p.bucketTime()
+	if err != nil {
+		return false, fmt.Errorf("read the bucket's clock: %w", err)
+	}
+	attrs, err := p.bucket.Attributes(ctx, name)
+	return bucketTime.Sub(attrs.LastModified) >= p.Delay, err
+}
+
+// isAbandoned reports whether a block is an upload of this cluster that has stopped before meta.json. No upload starts
+// under an ID that is older than the delay.
+func (p *sweepPass) isAbandoned(ctx context.Context, b *catalogue.Block) (bool, error) {
+	if own, err := p.isOwn(b, ""); err != nil || !own {
+		return false, err
+	}
+	names, err := filesOf(ctx, p.bucket, b.ID)
+	for _, name := range names {
+		if old, err := p.isOld(ctx, name); err != nil || !old || path.Base(name) == metaName {
+			return false, err
+		}
+	}
+	return len(names) > 0, err
+}
+
+// checkReplaced returns ErrBadReplacement if a block was marked in favor of another, but no complete block has its
+// samples now.
+func (p *sweepPass) checkReplaced(ctx context.Context, b *catalogue.Block, mark deletion) error {
+	if !p.IsWanted(b) {
+		return nil
+	}
+	inner, err := p.inventory.read(ctx, b.ID)
+	if err != nil || inner.Sources == 0 { // the deletion has begun
+		return err
+	}
+	var fault error
+	if id, replaced := strings.CutPrefix(mark.Details, replacedBy); replaced {
+		fault = fmt.Errorf("%w: %s has no valid %s", ErrBadReplacement, id, metaName)
+	}
+	for _, other := range p.inventory.Catalogue().Of(b.Tenant) {
+		if other.Resolution != b.Resolution || !mayContain(&other, b) || !other.Precedes(b) {
+			continue
+		}
+		complete, err := p.hasSamplesOf(ctx, other.ID, inner)
+		if errors.Is(err, errIncomplete) {
+			fault = fmt.Errorf("%w: %s: %w", ErrBadReplacement, other.ID, err)
+		} else if err != nil || complete {
+			return err
+		}
+	}
+	return fault
+}
+
+// hasSamplesOf reports whether a block has the sources of another. It returns errIncomplete if it then lacks files.
+func (p *sweepPass) hasSamplesOf(ctx context.Context, id ulid.ULID, inner catalogue.Meta) (bool, error) {
+	outer, err := p.inventory.read(ctx, id)
+	if err != nil || !outer.Contains(inner) {
+		return false, err
+	}
+	m, err := readBack(ctx, p.bucket, id.String())
+	if err != nil {
+		return false, err
+	}
+	return true, verifyFiles(ctx, p.bucket, m)
+}
+
+func deleteBlock(ctx context.Context, b objstore.Bucket, id ulid.ULID) error {
+	names, err := filesOf(ctx, b, id)
+	if err != nil {
+		return err
+	}
+	order := map[string]int{metaName: -1, deletionMark: 1}
+	slices.SortStableFunc(names, func(x, y string) int { return order[path.Base(x)] - order[path.Base(y)] })
+	for _, name := range names {
+		if err := deleteObject(ctx, b, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
