@@ -1,6 +1,6 @@
 // Package demo shows muster on one machine: three nodes as separate processes, a writer for
-// each of three tenants, and the console. It prints how the cluster reacts when the user kills a
-// node and starts it again.
+// each of three tenants, a month of history, and the console.
+// It prints how the cluster reacts when the user kills a node and starts it again.
 package demo
 
 import (
@@ -84,6 +84,12 @@ func Run(ctx context.Context, cfg Config) error {
 			return nil
 		}
 		return fmt.Errorf("wait until the cluster tolerates a failure: %w", err)
+	}
+	if err := d.importHistory(ctx); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return fmt.Errorf("import a month of history: %w", err)
 	}
 	d.printf("%s", d.introduction(status))
 	console, err := d.newConsole(ctx)
@@ -170,10 +176,12 @@ func (d *demo) introduction(st fleet.Status) string {
 	for i, tenant := range tenants {
 		fmt.Fprintf(out, "  %-14s  writes to %s\n", tenant, d.fleet.Nodes[i].Name)
 	}
+	fmt.Fprintf(out, "The bucket has a month of generated history, which the nodes read and compact: %s of %s.\n", historyMetric, tenantA)
 	fmt.Fprintf(out, "The cluster is HEALTHY, with failure tolerance %d. %s\n\n", st.Tolerance, st.Outlook)
 	fmt.Fprintf(out, "Try in another terminal:\n")
 	for _, line := range []string{
 		"cluster status", "tenant list", "query --all-tenants 'count(up) by (tenant_id)'", "query -t " + tenantA + " up",
+		"query -t " + tenantA + " 'max_over_time(" + historyMetric + "[30d])'",
 	} {
 		fmt.Fprintf(out, "  %s --data-dir %s %s\n", d.cfg.Binary, d.fleet.Nodes[0].Dir, line)
 	}
