@@ -22,8 +22,8 @@
 //     them to its ledger.
 //
 // After a crash before meta.json is uploaded, all blocks still wait. Readers ignore the partial
-// block, and the Thanos Compactor removes it. After a later crash or a lost notification, the next
-// builder subtracts the blocks that are already shipped, and at worst uploads the window twice.
+// block, and a Sweeper or a Thanos Compactor removes it. After a later crash or a lost notification,
+// the next builder subtracts the blocks that are already shipped, and at worst uploads the window twice.
 //
 // A member that is down, runs an older release or uses another bucket is left out, and ships its
 // blocks itself. If the absent members form a write quorum, the builder waits a day for them, because

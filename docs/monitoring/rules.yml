@@ -132,6 +132,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot read {{ $value }} of the bucket's blocks: muster cluster status"}
+      - alert: MusterBucketCompactionBehind
+        expr: muster_bucket_compaction_lag_seconds > 86400
+        for: 6h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} is {{ $value | humanizeDuration }} behind with compacting the bucket: muster cluster status"}
+      - alert: MusterBucketTasksBlocked
+        expr: muster_bucket_blocked_tasks > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot compact, erase or delete blocks ({{ $labels.reason }}): muster cluster status"}
       - alert: MusterBlockNotWritten
         expr: increase(muster_tsdb_cut_failures_total[1h]) > 0
         labels: {severity: warning}
