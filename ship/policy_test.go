@@ -85,8 +85,8 @@ func (p *policed) Iter(ctx context.Context, dir string, f func(string) error, op
 	return p.Bucket.Iter(ctx, dir, f, opts...)
 }
 
-func withDocumentedPolicy(t *testing.T, b objstore.Bucket) *policed {
-	text, err := os.ReadFile("../docs/examples/s3-policy.json")
+func withDocumentedPolicy(t *testing.T, b objstore.Bucket, file string) *policed {
+	text, err := os.ReadFile("../docs/examples/" + file)
 	must(t, err)
 	var policy struct{ Statement []statement }
 	must(t, json.Unmarshal(text, &policy))
@@ -97,7 +97,7 @@ func withDocumentedPolicy(t *testing.T, b objstore.Bucket) *policed {
 // tenant's deletion, identifying the bucket, and test writes.
 func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 	b, p := purging(t)
-	bucket := withDocumentedPolicy(t, b.bucket.Bucket)
+	bucket := withDocumentedPolicy(t, b.bucket.Bucket, "s3-policy.json")
 	b.bucket.Bucket = bucket
 
 	id := b.upload(t, 0, 0, 1)
@@ -110,5 +110,15 @@ func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 	must(t, eachFile(t.Context(), bucket, "muster/probe/", func(name string) { t.Errorf("%s is left behind", name) }))
 	if err := bucket.Delete(t.Context(), id.String()+"/meta.json"); !errors.Is(err, errDenied) {
 		t.Errorf("the policy lets a node delete blocks: %v", err)
+	}
+}
+
+func TestTheTestDeletionTellsTheDocumentedPoliciesApart(t *testing.T) {
+	for file, want := range map[string]error{"s3-policy.json": errDenied, "s3-policy-manage.json": nil} {
+		objects := objstore.NewInMemBucket()
+		c := Compactor{Eraser{Bucket: withDocumentedPolicy(t, objects, file)}}
+		if err := c.ProbeDeletion(t.Context()); !errors.Is(err, want) || len(objects.Objects()) > 0 {
+			t.Errorf("%s: got %v and %d objects, want %v and none", file, err, len(objects.Objects()), want)
+		}
 	}
 }

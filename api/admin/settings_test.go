@@ -36,7 +36,7 @@ func TestSettings(t *testing.T) {
 		if q := b.node.State().QuerySettings(); q != state.DefaultQuerySettings() {
 			t.Errorf("what is left out in a PUT is the default, and not %+v", q)
 		}
-		if got := b.node.State().Settings().GetHistory(); got != state.HistoryRead {
+		if got := b.node.State().Settings().GetHistory(); got != state.HistoryManage {
 			t.Errorf("a PUT without history has changed it to %q", got)
 		}
 		for field, body := range map[string]string{

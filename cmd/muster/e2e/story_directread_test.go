@@ -40,7 +40,7 @@ func TestNodesReadImportedBlocksWithoutAGateway(t *testing.T) {
 		require.Contains(t, b.cli(0, count...), "imported samples of this time range were not read")
 		statusShows("history=read")
 		_, msg, _ := b.try(0, "settings", "set", "history=all")
-		require.Contains(t, msg, "off or read")
+		require.Contains(t, msg, "off, read or manage")
 		b.cli(0, "settings", "set", "history=read")
 
 		files, err := filepath.Glob(bucket + "/*/chunks/000001")
