@@ -109,6 +109,9 @@ func (d *download) search(ctx context.Context) (remains, error) {
 	} else if err != nil {
 		return remains{}, err
 	}
+	if err := d.limits.checkHeap(ctx, d); err != nil {
+		return remains{}, err
+	}
 	found, err := d.filter.search(ctx, d.dir, false)
 	if err == nil && found.guessed && d.Sources > 0 && d.Resolution == 0 {
 		if err := d.fetchAll(ctx); err != nil {

@@ -120,7 +120,13 @@ type LeftBlock struct {
 	Reason    Obstacle  `json:"reason"`
 	Bytes     int64     `json:"bytes"`
 	Deletions []uint64  `json:"deletions"`
+	// Overdue is true for a marked or incomplete block that is long past its deletion. Nodes delete only their
+	// cluster's blocks.
+	Overdue bool `json:"overdue,omitempty"`
 }
+
+// NeedsOperator reports whether the nodes will not erase the block by themselves.
+func (b LeftBlock) NeedsOperator() bool { return b.Overdue || b.Reason.NeedsOperator() }
 
 // Erased is the result of erasing one tenant's deletions.
 type Erased struct {
@@ -186,10 +192,20 @@ func (t *tenantEraser) pass(ctx context.Context) error {
 		}
 		slices.Sort(ids)
 		if len(ids) > 0 {
-			t.out.Left = append(t.out.Left, LeftBlock{b.ID, reason, b.Bytes, slices.Compact(ids)})
+			t.out.Left = append(t.out.Left, LeftBlock{b.ID, reason, b.Bytes, slices.Compact(ids), t.isOverdue(ctx, b.ID, reason)})
 		}
 	}
 	return t.checkBucket(ctx)
+}
+
+// isOverdue implements LeftBlock.Overdue.
+func (t *tenantEraser) isOverdue(ctx context.Context, id ulid.ULID, reason Obstacle) bool {
+	const limit = 72 * time.Hour
+	if reason != BlockMarked {
+		return reason == BlockIncomplete && t.marker.now().Sub(id.Timestamp()) > limit
+	}
+	mark, err := readMark(ctx, t.Bucket, id, deletionMark)
+	return err == nil && t.marker.now().Sub(time.Unix(mark.DeletionTime, 0)).Abs() > limit
 }
 
 // candidates returns the blocks that may belong to the tenant, with covered blocks after their covers. Their
@@ -251,6 +267,13 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 		reason = BlockAffected
 	default:
 		reason, err = t.replace(ctx, local)
+	}
+	if errors.Is(err, ErrBadReplacement) {
+		t.Notef("block %s is %v\n", b.ID, err)
+		if !slices.ContainsFunc(t.out.Left, func(left LeftBlock) bool { return left.ID == b.CoveredBy }) {
+			t.out.Left = append(t.out.Left, LeftBlock{ID: b.CoveredBy, Reason: BlockDamaged, Deletions: slices.Clone(ids)})
+		}
+		return BlockAffected, ids, nil
 	}
 	if errors.Is(err, ErrTooLarge) {
 		t.Notef("block %s is %v\n", b.ID, err)

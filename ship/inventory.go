@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,14 @@ type Inventory struct {
 	blocks   map[ulid.ULID]catalogue.Block
 	examined map[ulid.ULID]bool // blocks that were looked up in the upload records
 
-	counted atomic.Pointer[catalogue.Catalogue] // nil before the first Count
+	counted atomic.Pointer[count] // nil before the first Count
+}
+
+// count is the immutable result of a Count.
+type count struct {
+	catalogue *catalogue.Catalogue
+	// unfinished holds the ID and the mark of each block that is missing from the catalogue, unless it is Damaged.
+	unfinished []catalogue.Block
 }
 
 // listedBlock is the state of a block's directory in the last listing.
@@ -139,7 +147,11 @@ func (n *Inventory) eachObject(ctx context.Context, f func(name string, modified
 
 // read reads a block's meta.json. The result has no sources if the file is missing or corrupt.
 func (n *Inventory) read(ctx context.Context, id ulid.ULID) (catalogue.Meta, error) {
-	m, err := catalogue.ReadMeta(ctx, n.Bucket, id, n.header.Labels)
+	return readMetaOrNone(ctx, n.Bucket, id, n.header.Labels)
+}
+
+func readMetaOrNone(ctx context.Context, b objstore.Bucket, id ulid.ULID, names catalogue.Labels) (catalogue.Meta, error) {
+	m, err := catalogue.ReadMeta(ctx, b, id, names)
 	if errors.Is(err, catalogue.ErrNoMeta) || errors.Is(err, catalogue.ErrBadMeta) {
 		return m, nil
 	}
@@ -193,18 +205,25 @@ func (n *Inventory) Count(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var unfinished []catalogue.Block
 	for id, l := range n.listed {
-		if _, known := n.blocks[id]; l.damaged && !l.marked && !known {
+		switch _, known := n.blocks[id]; {
+		case known:
+		case l.damaged && !l.marked:
 			c.Damaged = append(c.Damaged, id)
+		default:
+			unfinished = append(unfinished, catalogue.Block{ID: id, Marked: l.marked})
 		}
 	}
 	slices.SortFunc(c.Damaged, ulid.ULID.Compare)
-	n.counted.Store(c)
+	n.counted.Store(&count{c, unfinished})
 	return nil
 }
 
 // Catalogue returns the result of the last Count, or nil.
-func (n *Inventory) Catalogue() *catalogue.Catalogue { return n.counted.Load() }
+func (n *Inventory) Catalogue() *catalogue.Catalogue {
+	return cmp.Or(n.counted.Load(), &count{}).catalogue
+}
 
 // Clear forgets all blocks.
 func (n *Inventory) Clear() {

@@ -238,22 +238,30 @@ func (p *Purger) mark(ctx context.Context, id ulid.ULID, details string, arrivin
 			return false, false, err
 		}
 	}
-	for _, m := range []struct {
-		name string
-		mark any
-	}{
-		{path.Join(id.String(), noCompactMark), noCompaction{id, 1, details, p.now().Unix(), "manual"}},
-		{name, deletion{id, 1, details, p.now().Unix(), p.Uploads.Cluster()}},
-	} {
-		text, err := json.Marshal(m.mark)
-		if err != nil {
-			return false, false, err
-		}
-		if err := p.Bucket.Upload(ctx, m.name, bytes.NewReader(text)); err != nil {
-			return false, false, err
-		}
+	err = p.markNoCompact(ctx, id, details)
+	if err == nil {
+		err = p.writeMark(ctx, name, deletion{id, 1, details, p.now().Unix(), p.Uploads.Cluster()})
 	}
-	return true, true, nil
+	return err == nil, err == nil, err
+}
+
+func (p *Purger) markNoCompact(ctx context.Context, id ulid.ULID, details string) error {
+	return p.writeMark(ctx, path.Join(id.String(), noCompactMark), noCompaction{id, 1, details, p.now().Unix(), "manual"})
+}
+
+func (p *Purger) writeMark(ctx context.Context, name string, mark any) error {
+	text, err := json.Marshal(mark)
+	if err != nil {
+		return err
+	}
+	return p.Bucket.Upload(ctx, name, bytes.NewReader(text))
+}
+
+// readMark reads a deletion mark, or the same fields of a no-compact mark. A corrupt mark has empty fields.
+func readMark(ctx context.Context, b objstore.Bucket, id ulid.ULID, file string) (mark deletion, _ error) {
+	text, err := bucket.Read(ctx, b, path.Join(id.String(), file))
+	_ = json.Unmarshal(text, &mark)
+	return mark, err
 }
 
 // deletion is Thanos' deletion-mark.json; the time is in Unix seconds.

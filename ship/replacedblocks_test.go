@@ -28,7 +28,7 @@ func (b eraseBed) sweepNow(n *Inventory) Swept {
 	require.NoError(b.t, n.Count(b.t.Context()))
 	p := &Purger{Bucket: b.bucket, Uploads: b.uploads, Inventory: n}
 	s := Sweeper{Purger: p, Now: time.Now, IsWanted: func(*catalogue.Block) bool { return true }}
-	return s.Sweep(b.t.Context(), time.Hour)
+	return s.Sweep(b.t.Context())
 }
 
 func (b eraseBed) markLikeThanos(id ulid.ULID, details string) {
@@ -87,7 +87,7 @@ func TestAnErasureThatNoSweepFinishesNeedsAnOperator(t *testing.T) {
 			b.erase(secretDeletion)
 			swept := b.sweepNow(n)
 			got := b.erase(secretDeletion)
-			require.True(t, got.Proves(secretDeletion) || len(swept.Failures) > 0 || got.Left[0].Reason.NeedsOperator(), "%+v", got.Left)
+			require.True(t, got.Proves(secretDeletion) || len(swept.Failures) > 0 || got.Left[0].NeedsOperator(), "%+v", got.Left)
 		})
 	}
 }

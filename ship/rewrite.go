@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -86,7 +87,13 @@ func (t *rewriter) rewrite(ctx context.Context, inputs []*download, proceed func
 		return nil, err
 	}
 	ids, src := []ulid.ULID{m.ULID}, t.of.Target.Source()
+	if err := t.restoreRecords(ctx, inputs, m.Compaction.Sources); err != nil {
+		return nil, err
+	}
 	if err := t.marker.Uploads.Note(ctx, src, nil, ids); err != nil {
+		return nil, err
+	}
+	if err := t.inheritNoCompact(ctx, inputs[0], m.ULID); err != nil {
 		return nil, err
 	}
 	var samples uint64
@@ -98,6 +105,38 @@ func (t *rewriter) rewrite(ctx context.Context, inputs []*download, proceed func
 		return nil, err
 	}
 	return &catalogue.Block{ID: m.ULID, Sources: len(m.Compaction.Sources)}, t.marker.Uploads.Note(ctx, src, ids, nil)
+}
+
+// restoreRecords records the sources whose upload records have been deleted. The catalogue remembers the inputs' owner,
+// but takes the output's owner from the records.
+func (t *rewriter) restoreRecords(ctx context.Context, inputs []*download, sources []ulid.ULID) error {
+	first, uploads := inputs[0], *t.marker.Uploads
+	if first.Owner == 0 {
+		return nil
+	}
+	known, err := uploads.readRecords(ctx, first.Tenant, 0, func(name string) bool {
+		return slices.ContainsFunc(inputs, func(in *download) bool { return mayList(name, []catalogue.Block{in.Block}) })
+	})
+	if err != nil && !errors.Is(err, errBadRecord) {
+		return err
+	}
+	missing := slices.DeleteFunc(slices.Clone(sources), func(id ulid.ULID) bool { return known.owner[id] != 0 || catalogue.IsRewriteID(id) })
+	if first.Imported {
+		uploads.Store += importInfix
+	}
+	return uploads.Note(ctx, t.of.Target.Source(), missing, nil)
+}
+
+// inheritNoCompact copies an operator's no-compact mark to the output of an erasure.
+func (t *rewriter) inheritNoCompact(ctx context.Context, input *download, output ulid.ULID) error {
+	if !input.NoCompact {
+		return nil
+	}
+	mark, err := readMark(ctx, t.Bucket, input.ID, noCompactMark)
+	if err != nil || strings.HasPrefix(mark.Details, replacedBy) {
+		return err
+	}
+	return t.marker.markNoCompact(ctx, output, mark.Details)
 }
 
 // merge writes the inputs' samples that are not deleted as a verified block.

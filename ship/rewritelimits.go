@@ -61,8 +61,15 @@ func (l RewriteLimits) admit(ctx context.Context, inputs []*download) error {
 	if l.SpareBytes != nil && size > MaxRewriteBytes {
 		return fmt.Errorf("%w: it has more than %d GiB", ErrTooLarge, MaxRewriteBytes>>30)
 	}
-	if err := l.checkSpace(3 * size); err != nil || l.HeapBytes == 0 {
+	if err := l.checkSpace(3 * size); err != nil {
 		return err
+	}
+	return l.checkHeap(ctx, inputs...)
+}
+
+func (l RewriteLimits) checkHeap(ctx context.Context, inputs ...*download) error {
+	if l.HeapBytes == 0 {
+		return nil
 	}
 	heap, err := estimateHeap(ctx, inputs)
 	if err == nil && heap > l.HeapBytes {

@@ -3,20 +3,17 @@ package ship
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"path"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
@@ -33,6 +30,12 @@ type Sweeper struct {
 	Now func() time.Time
 	// IsWanted reports whether a block belongs to a tenant that exists, and has not expired.
 	IsWanted func(*catalogue.Block) bool
+	// Dir is a directory for verifying one replacement at a time, within the Limits. Default TMPDIR.
+	Dir    string
+	Limits RewriteLimits
+
+	verifying semaphore // guards verified
+	verified  map[ulid.ULID]verification
 
 	mu sync.Mutex
 	// notBefore holds the time until which a block needs no request.
@@ -42,7 +45,6 @@ type Sweeper struct {
 // Swept is the result of a sweep.
 type Swept struct {
 	Deleted int
-	Paused  bool
 	// Failures has at most one error for each tenant, and one for the blocks without a tenant.
 	Failures []error
 }
@@ -53,21 +55,28 @@ const foreignRecheck = 24 * time.Hour
 // sweepPass is the state of one call of Sweep.
 type sweepPass struct {
 	*Sweeper
-	deadline   time.Time
 	bucket     objstore.Bucket
-	inventory  *Inventory
+	listed     *catalogue.Catalogue
 	bucketTime func() (time.Time, error)
 	recorded   func() (map[ulid.ULID]bool, error)
 	out        Swept // guarded by mu
 }
 
-// Sweep deletes the blocks that are due. After the timeout it pauses between two blocks, and the next call resumes.
-func (s *Sweeper) Sweep(ctx context.Context, timeout time.Duration) Swept {
-	p := &sweepPass{Sweeper: s, deadline: time.Now().Add(timeout), bucket: s.Purger.Bucket, inventory: s.Purger.Inventory}
+// Sweep deletes the blocks that are due. The Inventory may list the bucket meanwhile.
+func (s *Sweeper) Sweep(ctx context.Context) Swept {
+	last := s.Purger.Inventory.counted.Load()
+	if last == nil {
+		return Swept{}
+	}
+	if s.verified == nil {
+		s.verifying, s.verified = newSemaphore(), map[ulid.ULID]verification{}
+	}
+	maps.DeleteFunc(s.verified, func(_ ulid.ULID, v verification) bool { return time.Since(v.at) > verificationLifetime })
+	p := &sweepPass{Sweeper: s, bucket: s.Purger.Bucket, listed: last.catalogue}
 	if monitored, ok := p.bucket.(*MonitoredBucket); ok {
 		p.bucket = monitored.Unmonitored() // a locked object must not delay uploads
 	}
-	byTenant := p.candidates()
+	byTenant := p.candidates(last.unfinished)
 	p.bucketTime = sync.OnceValues(func() (time.Time, error) { return s.Purger.bucketTime(ctx) })
 	p.recorded = sync.OnceValues(func() (map[ulid.ULID]bool, error) { return s.Purger.Uploads.filter(ctx, byTenant[""]) })
 	_ = each(ctx, slices.Collect(maps.Values(byTenant)), func(ctx context.Context, blocks []catalogue.Block) error {
@@ -78,23 +87,22 @@ func (s *Sweeper) Sweep(ctx context.Context, timeout time.Duration) Swept {
 		}
 		return nil // the other tenants continue
 	})
-	p.out.Paused = time.Now().After(p.deadline)
 	return p.out
 }
 
 // candidates returns the blocks that may be due. A block that has lost its meta.json stays in the catalogue, and so is
 // not taken for an unfinished upload.
-func (p *sweepPass) candidates() map[string][]catalogue.Block {
+func (p *sweepPass) candidates(unfinished []catalogue.Block) map[string][]catalogue.Block {
 	now := p.Now()
 	byTenant, notBefore := map[string][]catalogue.Block{}, map[ulid.ULID]time.Time{}
-	for id, l := range p.inventory.listed {
-		b, catalogued := p.inventory.blocks[id]
-		b.ID, b.Marked = id, l.marked
-		switch {
-		case now.Before(p.notBefore[id]):
-			notBefore[id] = p.notBefore[id]
-		case l.marked, !catalogued && !l.hasMeta && now.Sub(id.Timestamp()) >= p.Delay:
-			byTenant[b.Tenant] = append(byTenant[b.Tenant], b)
+	for _, blocks := range [][]catalogue.Block{p.listed.Blocks, unfinished} {
+		for _, b := range blocks {
+			switch {
+			case now.Before(p.notBefore[b.ID]):
+				notBefore[b.ID] = p.notBefore[b.ID]
+			case b.Marked, b.Sources == 0 && now.Sub(b.ID.Timestamp()) >= p.Delay:
+				byTenant[b.Tenant] = append(byTenant[b.Tenant], b)
+			}
 		}
 	}
 	p.notBefore = notBefore
@@ -113,7 +121,7 @@ func (p *sweepPass) sweepTenant(ctx context.Context, blocks []catalogue.Block) (
 	slices.SortFunc(blocks, func(a, b catalogue.Block) int { return cmp.Or(cmp.Compare(a.Sources, b.Sources), b.ID.Compare(a.ID)) })
 	var failed []*catalogue.Block
 	for _, b := range blocks {
-		if ctx.Err() != nil || time.Now().After(p.deadline) {
+		if ctx.Err() != nil {
 			break
 		}
 		if b.Sources > 0 && slices.ContainsFunc(failed, func(in *catalogue.Block) bool { return mayContain(&b, in) }) {
@@ -133,7 +141,7 @@ func (p *sweepPass) visit(ctx context.Context, b *catalogue.Block) error {
 		isDue = p.hasDueMark
 	}
 	due, err := isDue(ctx, b)
-	if err != nil && p.bucket.IsObjNotFoundErr(err) { // another node or Thanos was faster, or the mark was withdrawn
+	if errors.Is(err, ErrRelist) || err != nil && p.bucket.IsObjNotFoundErr(err) { // another node or Thanos was faster, or the mark was withdrawn
 		return nil
 	}
 	if err != nil || !due || p.Now().IsZero() {
@@ -151,24 +159,21 @@ func (p *sweepPass) visit(ctx context.Context, b *catalogue.Block) error {
 
 // hasDueMark reports whether a marked block may be deleted.
 func (p *sweepPass) hasDueMark(ctx context.Context, b *catalogue.Block) (bool, error) {
-	name := path.Join(b.ID.String(), deletionMark)
-	text, err := bucket.Read(ctx, p.bucket, name)
+	mark, err := readMark(ctx, p.bucket, b.ID, deletionMark)
 	if err != nil {
 		return false, err
 	}
-	var mark deletion
-	malformed := json.Unmarshal(text, &mark)
 	if own, err := p.isOwn(b, mark.Cluster); err != nil || !own {
 		return false, err
 	}
-	if malformed != nil || mark.ID != b.ID || mark.DeletionTime <= 0 {
+	if mark.ID != b.ID || mark.DeletionTime <= 0 {
 		return false, fmt.Errorf("its %s is corrupt: delete either the mark or the block", deletionMark)
 	}
 	if due := time.Unix(mark.DeletionTime, 0).Add(p.Delay); p.Now().Before(due) {
 		p.postpone(b.ID, due)
 		return false, nil
 	}
-	if old, err := p.isOld(ctx, name); err != nil || !old {
+	if old, err := p.isOld(ctx, path.Join(b.ID.String(), deletionMark)); err != nil || !old {
 		return false, err
 	}
 	return true, p.checkReplaced(ctx, b, mark)
@@ -214,47 +219,6 @@ func (p *sweepPass) isAbandoned(ctx context.Context, b *catalogue.Block) (bool, 
 		}
 	}
 	return len(names) > 0, err
-}
-
-// checkReplaced returns ErrBadReplacement if a block was marked in favor of another, but no complete block has its
-// samples now.
-func (p *sweepPass) checkReplaced(ctx context.Context, b *catalogue.Block, mark deletion) error {
-	if !p.IsWanted(b) {
-		return nil
-	}
-	inner, err := p.inventory.read(ctx, b.ID)
-	if err != nil || inner.Sources == 0 { // the deletion has begun
-		return err
-	}
-	var fault error
-	if id, replaced := strings.CutPrefix(mark.Details, replacedBy); replaced {
-		fault = fmt.Errorf("%w: %s has no valid %s", ErrBadReplacement, id, metaName)
-	}
-	for _, other := range p.inventory.Catalogue().Of(b.Tenant) {
-		if other.Resolution != b.Resolution || !mayContain(&other, b) || !other.Precedes(b) {
-			continue
-		}
-		complete, err := p.hasSamplesOf(ctx, other.ID, inner)
-		if errors.Is(err, errIncomplete) {
-			fault = fmt.Errorf("%w: %s: %w", ErrBadReplacement, other.ID, err)
-		} else if err != nil || complete {
-			return err
-		}
-	}
-	return fault
-}
-
-// hasSamplesOf reports whether a block has the sources of another. It returns errIncomplete if it then lacks files.
-func (p *sweepPass) hasSamplesOf(ctx context.Context, id ulid.ULID, inner catalogue.Meta) (bool, error) {
-	outer, err := p.inventory.read(ctx, id)
-	if err != nil || !outer.Contains(inner) {
-		return false, err
-	}
-	m, err := readBack(ctx, p.bucket, id.String())
-	if err != nil {
-		return false, err
-	}
-	return true, verifyFiles(ctx, p.bucket, m)
 }
 
 func deleteBlock(ctx context.Context, b objstore.Bucket, id ulid.ULID) error {

@@ -81,7 +81,7 @@ func bucketErasureWaitsFor(healths []*clusterpb.Health, tenant string) []string 
 	node := compaction.NodeFor(compaction.ReadyNodes(healths), tenant)
 	for _, h := range healths {
 		if h.GetReport().GetNode() == node && compactionOf(h).GetUnerased().GetExample() != tenant {
-			return []string{node + " replaces the affected blocks in the bucket, and the originals are deleted 48 hours later"}
+			return []string{node + " replaces the affected blocks in the bucket, and the originals are deleted 48 hours later; `muster cluster status` shows any obstacle"}
 		}
 	}
 	return nil

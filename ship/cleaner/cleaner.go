@@ -73,11 +73,14 @@ type Config struct {
 	Marker *ship.Purger
 	// Catalogue receives the result of each listing. It is required with Marker.
 	Catalogue *catalogue.Cache
-	// MayDelete reports whether this node may delete blocks now. It is nil if it never may.
-	MayDelete func() bool
-	Timing    timing.Timing
-	Log       *slog.Logger
-	Reg       prometheus.Registerer
+	// MayDelete reports whether this node may delete blocks now. Only RunSweeps needs it and the next two
+	// fields; see ship.Sweeper.
+	MayDelete  func() bool
+	ScratchDir string
+	Limits     ship.RewriteLimits
+	Timing     timing.Timing
+	Log        *slog.Logger
+	Reg        prometheus.Registerer
 }
 
 // Cleaner marks the bucket blocks of deleted tenants for deletion, one tenant at a time. The control
@@ -163,7 +166,6 @@ func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 		return nil
 	case worker != p.cfg.Node:
 		p.resetRetention()
-		p.sweep.reset()
 		if p.Lists() {
 			p.count(ctx, now)
 		} else {
@@ -176,7 +178,6 @@ func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 	err := p.purgeAll(ctx, due, now)
 	p.count(ctx, now)
 	p.applyRetention(ctx, now)
-	p.deleteBlocks(ctx)
 	return err
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // The times between two erasures of a tenant. Each lists the bucket, and downloads damaged blocks again.
-const eraseInterval, blockedEraseInterval = time.Hour, 6 * time.Hour
+const eraseInterval, damagedEraseInterval = time.Hour, 6 * time.Hour
 
 // erasure is the progress of erasing a tenant's deletions.
 type erasure struct {
@@ -62,11 +62,13 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 		w.cfg.Log.Warn("failed to erase deleted series in the bucket, retrying", "tenant", t.id, "backoff", e.last.backoff, "err", err)
 		return
 	}
-	blocked := slices.DeleteFunc(got.Left, func(b ship.LeftBlock) bool { return !b.Reason.NeedsOperator() })
+	blocked := slices.DeleteFunc(got.Left, func(b ship.LeftBlock) bool { return !b.NeedsOperator() })
 	e.blocked = len(blocked)
 	e.last = failure{retryAt: time.Now().Add(eraseInterval)}
+	if slices.ContainsFunc(blocked, func(b ship.LeftBlock) bool { return b.Reason == ship.BlockDamaged }) {
+		e.last.retryAt = time.Now().Add(damagedEraseInterval)
+	}
 	if e.blocked > 0 {
-		e.last.retryAt = time.Now().Add(blockedEraseInterval)
 		w.cfg.Log.Warn("blocks with deleted series need muster bucket erase", "tenant", t.id, "blocks", e.blocked, "block", blocked[0].ID.String(), "reason", blocked[0].Reason)
 	}
 }

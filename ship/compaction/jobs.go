@@ -36,7 +36,8 @@ type finishedJob struct {
 
 // planJob chooses the tenant's next job, and adds the pending jobs to the status.
 func (t *tenant) planJob(planner Planner, listed *catalogue.Catalogue, status *Status) {
-	t.finished = slices.DeleteFunc(t.finished, func(f finishedJob) bool { return f.atMs < listed.ListedMs || f.atMs > planner.NowMs+hour })
+	// A listing may be a minute ahead of this node's clock.
+	t.finished = slices.DeleteFunc(t.finished, func(f finishedJob) bool { return f.atMs+minute < listed.ListedMs || f.atMs > planner.NowMs+hour })
 	replaced := map[ulid.ULID]bool{}
 	for _, f := range t.finished {
 		for _, b := range f.inputs {
@@ -52,6 +53,9 @@ func (t *tenant) planJob(planner Planner, listed *catalogue.Catalogue, status *S
 			t.failed[job.Key] = last
 		}
 		if slices.ContainsFunc(job.Inputs, func(b catalogue.Block) bool { return replaced[b.ID] }) {
+			continue
+		}
+		if job.DueMs > planner.NowMs {
 			continue
 		}
 		if t.next == nil && !time.Now().Before(last.retryAt) {

@@ -67,7 +67,7 @@ type Planner struct {
 	HasFailed func(Key) bool
 }
 
-// Plan returns the jobs that are due, with the markings first and then by time.
+// Plan returns the jobs that are due or have failed, with the markings first and then by time.
 func (p Planner) Plan(c *catalogue.Catalogue) []Job {
 	groups := map[group][]catalogue.Block{}
 	superseded := map[*catalogue.Block][]catalogue.Block{}
@@ -150,8 +150,9 @@ func (p Planner) planWindow(key Key, inputs []catalogue.Block) (_ *Job, divide b
 	if p.NowMs < closed || size > maxBytes || len(inputs) > maxInputs {
 		return nil, true
 	}
-	if p.NowMs < job.DueMs {
+	failed := p.HasFailed != nil && p.HasFailed(key)
+	if p.NowMs < job.DueMs && !failed {
 		return nil, false
 	}
-	return job, p.HasFailed != nil && p.HasFailed(key)
+	return job, failed
 }

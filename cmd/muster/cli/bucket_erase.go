@@ -189,8 +189,8 @@ func (e *eraseRun) erase(eraser *ship.Eraser, of ship.Erasure, revision uint64) 
 
 // eraseAdvice holds the next step for each obstacle.
 var eraseAdvice = map[ship.Obstacle]string{
-	ship.BlockMarked:      "repeat the command once the Compactor has removed them, by default after 48 hours",
-	ship.BlockIncomplete:  "repeat the command once they are uploaded, or the Compactor has removed them after 48 hours",
+	ship.BlockMarked:      "repeat the command once they are deleted, by default after 48 hours",
+	ship.BlockIncomplete:  "repeat the command once they are uploaded, or deleted after 48 hours",
 	ship.BlockAffected:    "the next run without --dry-run rewrites them",
 	ship.BlockDownsampled: "mark them for deletion with `thanos tools bucket mark`; the Compactor downsamples the raw blocks again if they still exist",
 	ship.BlockForeign:     "this cluster did not upload all their samples; if they belong to this tenant, pass copies to `muster bucket import`, and then mark them for deletion",
@@ -206,14 +206,21 @@ func stepsToErase(d ship.Deletion, left []ship.LeftBlock) (steps []string) {
 	if d.NodesErasedMs == 0 {
 		steps = append(steps, "the nodes have not erased it yet: see `muster series deletions`, and repeat the command afterwards")
 	}
+	var overdue []string
 	blocks := map[string][]string{}
 	for _, b := range left {
 		if slices.Contains(b.Deletions, d.ID) {
 			blocks[string(b.Reason)] = append(blocks[string(b.Reason)], b.ID.String())
+			if b.Overdue {
+				overdue = append(overdue, b.ID.String())
+			}
 		}
 	}
 	for _, reason := range sortedKeys(blocks) {
 		steps = append(steps, fmt.Sprintf("%s blocks (%s): %s", reason, state.ShortList(blocks[reason]), eraseAdvice[ship.Obstacle(reason)]))
+	}
+	if len(overdue) > 0 {
+		steps = append(steps, fmt.Sprintf("overdue blocks (%s): neither a node nor a Thanos Compactor has deleted them in three days; restore a lost meta.json, or delete them", state.ShortList(overdue)))
 	}
 	return steps
 }

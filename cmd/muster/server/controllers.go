@@ -29,7 +29,9 @@ func (n *Node) newControllers() {
 	}
 	if n.bucket != nil {
 		purge.Marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}
-		n.compaction = n.newCompaction()
+		purge.ScratchDir = n.DataDir.Join("compaction")
+		purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().Spare, HeapBytes: n.cfg.MemoryBudget / 8}
+		n.compaction = n.newCompaction(purge.ScratchDir, purge.Limits)
 		purge.MayDelete = n.compaction.IsReady
 	}
 	n.Cleaner = cleaner.New(purge)
@@ -39,11 +41,10 @@ func (n *Node) newControllers() {
 	}
 }
 
-func (n *Node) newCompaction() *compaction.Worker {
+func (n *Node) newCompaction(dir string, limits ship.RewriteLimits) *compaction.Worker {
 	return compaction.New(compaction.Config{
-		Node: n.cfg.Name, Store: n.uploads.Store, Dir: n.DataDir.Join("compaction"),
+		Node: n.cfg.Name, Store: n.uploads.Store, Dir: dir, Limits: limits,
 		Cluster: n.Cluster, Bucket: n.bucket, Catalogue: n.Catalogue, ConfirmUpload: n.confirmUpload,
-		Limits:   ship.RewriteLimits{SpareBytes: n.TSDB.Space().Spare, HeapBytes: n.cfg.MemoryBudget / 8},
 		Replayed: n.Ready.replayed.Load, Now: n.now, DeletionTime: n.deletionTime,
 		Timing: n.cfg.Timing, Log: n.component("ship"), Reg: n.Reg,
 	})

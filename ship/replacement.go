@@ -1,0 +1,94 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// verification is the result of checking a replacement's checksums.
+type verification struct {
+	at  time.Time
+	err error
+}
+
+// verificationLifetime is how long a verification applies to further inputs and sweeps.
+const verificationLifetime = time.Hour
+
+// isReplaced reports whether muster or a Thanos Compactor wrote the mark because another block has the samples.
+func (d deletion) isReplaced() bool {
+	return strings.HasPrefix(d.Details, replacedBy) || d.Details == "source of compacted block" || d.Details == "outdated block"
+}
+
+// checkReplaced returns ErrBadReplacement if a block was marked in favor of another, but no intact block has its
+// samples now.
+func (p *sweepPass) checkReplaced(ctx context.Context, b *catalogue.Block, mark deletion) error {
+	if !mark.isReplaced() || !p.IsWanted(b) {
+		return nil
+	}
+	inner, err := readMetaOrNone(ctx, p.bucket, b.ID, p.listed.Labels)
+	if err != nil || inner.Sources == 0 { // the deletion has begun
+		return err
+	}
+	fault := fmt.Errorf("%w: its mark has the details %q, but no block has its sources", ErrBadReplacement, mark.Details)
+	for _, other := range p.listed.Of(b.Tenant) {
+		if other.Resolution != b.Resolution || !mayContain(&other, b) || !other.Precedes(b) {
+			continue
+		}
+		intact, err := p.hasSamplesOf(ctx, other, inner)
+		if errors.Is(err, errIncomplete) || errors.Is(err, errUnreadable) {
+			fault = fmt.Errorf("%w: %s: %w", ErrBadReplacement, other.ID, err)
+		} else if err != nil || intact {
+			return err
+		}
+	}
+	// Thanos may have deleted both blocks meanwhile, and an unmounted bucket has neither.
+	if exists, err := p.bucket.Exists(ctx, b.ID.String()+"/"+metaName); err != nil || !exists {
+		return cmp.Or(err, ErrRelist)
+	}
+	return fault
+}
+
+// hasSamplesOf reports whether a block has the sources of another, and verifies it if so.
+func (p *sweepPass) hasSamplesOf(ctx context.Context, b catalogue.Block, inner catalogue.Meta) (bool, error) {
+	outer, err := readMetaOrNone(ctx, p.bucket, b.ID, p.listed.Labels)
+	if err != nil || !outer.Contains(inner) {
+		return false, err
+	}
+	m, err := readBack(ctx, p.bucket, b.ID.String())
+	if err == nil {
+		err = verifyFiles(ctx, p.bucket, m)
+	}
+	if err == nil && b.Resolution == 0 {
+		err = p.verifyChecksums(ctx, b)
+	}
+	return true, err
+}
+
+// verifyChecksums downloads and checks a block, unless that would take the disk space of a compaction.
+func (p *sweepPass) verifyChecksums(ctx context.Context, b catalogue.Block) error {
+	if err := p.verifying.acquire(ctx); err != nil {
+		return err
+	}
+	defer p.verifying.release()
+	last, known := p.verified[b.ID]
+	if known || p.Limits.SpareBytes != nil && b.Bytes > p.Limits.InputBytes() {
+		return last.err
+	}
+	dir := filepath.Join(cmp.Or(p.Dir, os.TempDir()), "verify-"+rand.Text())
+	local := &download{Block: b, bucket: p.bucket, limits: p.Limits, dir: dir}
+	defer local.remove()
+	err := local.fetchAll(ctx)
+	if err == nil || errors.Is(err, errUnreadable) {
+		p.verified[b.ID] = verification{time.Now(), err}
+	}
+	return err
+}
