@@ -85,7 +85,11 @@ func (p *policed) Iter(ctx context.Context, dir string, f func(string) error, op
 	return p.Bucket.Iter(ctx, dir, f, opts...)
 }
 
-func withDocumentedPolicy(t *testing.T, b objstore.Bucket, file string) *policed {
+func withDocumentedPolicy(t *testing.T, b objstore.Bucket) *policed {
+	return withPolicy(t, b, "s3-policy.json")
+}
+
+func withPolicy(t *testing.T, b objstore.Bucket, file string) *policed {
 	text, err := os.ReadFile("../docs/examples/" + file)
 	must(t, err)
 	var policy struct{ Statement []statement }
@@ -97,7 +101,7 @@ func withDocumentedPolicy(t *testing.T, b objstore.Bucket, file string) *policed
 // tenant's deletion, identifying the bucket, and test writes.
 func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 	b, p := purging(t)
-	bucket := withDocumentedPolicy(t, b.bucket.Bucket, "s3-policy.json")
+	bucket := withDocumentedPolicy(t, b.bucket.Bucket)
 	b.bucket.Bucket = bucket
 
 	id := b.upload(t, 0, 0, 1)
@@ -116,7 +120,7 @@ func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 func TestTheTestDeletionTellsTheDocumentedPoliciesApart(t *testing.T) {
 	for file, want := range map[string]error{"s3-policy.json": errDenied, "s3-policy-manage.json": nil} {
 		objects := objstore.NewInMemBucket()
-		c := Compactor{Eraser{Bucket: withDocumentedPolicy(t, objects, file)}}
+		c := Compactor{Eraser{Bucket: withPolicy(t, objects, file)}}
 		if err := c.ProbeDeletion(t.Context()); !errors.Is(err, want) || len(objects.Objects()) > 0 {
 			t.Errorf("%s: got %v and %d objects, want %v and none", file, err, len(objects.Objects()), want)
 		}
