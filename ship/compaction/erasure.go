@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // The times between two erasures of a tenant. Each lists the bucket, and downloads damaged blocks again.
@@ -16,15 +17,17 @@ const eraseInterval, damagedEraseInterval = time.Hour, 6 * time.Hour
 
 // erasure is the progress of erasing a tenant's deletions.
 type erasure struct {
-	deletions ship.Deletions // that are final but not erased
-	last      failure        // its retryAt is also set after a success
-	blocked   int            // number of blocks that need an operator
+	deletions ship.Deletions   // that are final but not erased
+	last      failure          // its retryAt is also set after a success
+	blocked   int              // number of blocks that need an operator
+	awaited   []ship.LeftBlock // the catalogue's blocks that still had deleted data
 }
 
 func (e *erasure) isDue() bool { return e != nil && !time.Now().Before(e.last.retryAt) }
 
-// planErasure makes an erasure due when a deletion has advanced, and adds the last result to the status.
-func (t *tenant) planErasure(all ship.Deletions, status *Status) {
+// planErasure makes an erasure due when a deletion has advanced or the awaited blocks are gone, and adds the last
+// result to the status.
+func (t *tenant) planErasure(all ship.Deletions, listed *catalogue.Catalogue, status *Status) {
 	open := slices.DeleteFunc(all, func(d ship.Deletion) bool { return d.Final == 0 || d.BucketErasedMs != 0 })
 	if len(open) == 0 {
 		t.erasure = nil
@@ -34,10 +37,20 @@ func (t *tenant) planErasure(all ship.Deletions, status *Status) {
 	if t.erasure == nil || !slices.EqualFunc(t.erasure.deletions, open, isSame) {
 		t.erasure = &erasure{deletions: open}
 	}
+	if e := t.erasure; len(e.awaited) > 0 {
+		e.awaited = t.stillListed(e.awaited, listed)
+		if len(e.awaited) == 0 {
+			e.last.retryAt = time.Time{}
+		}
+	}
 	if t.erasure.last.err != nil {
 		status.Failures = append(status.Failures, t.erasure.last.err)
 	}
 	status.Unerased = append(status.Unerased, slices.Repeat([]string{t.id}, t.erasure.blocked)...)
+}
+
+func (t *tenant) stillListed(blocks []ship.LeftBlock, listed *catalogue.Catalogue) []ship.LeftBlock {
+	return slices.DeleteFunc(slices.Clone(blocks), func(b ship.LeftBlock) bool { return listed.Find(t.id, b.ID) == nil })
 }
 
 func (w *Worker) erase(ctx context.Context, t *tenant) {
@@ -62,6 +75,7 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 		w.cfg.Log.Warn("failed to erase deleted series in the bucket, retrying", "tenant", t.id, "backoff", e.last.backoff, "err", err)
 		return
 	}
+	e.awaited = t.stillListed(got.Left, w.cfg.Catalogue.Latest())
 	blocked := slices.DeleteFunc(got.Left, func(b ship.LeftBlock) bool { return !b.NeedsOperator() })
 	e.blocked = len(blocked)
 	e.last = failure{retryAt: time.Now().Add(eraseInterval)}

@@ -196,7 +196,7 @@ func (w *Worker) plan() (assigned []*tenant) {
 		assigned = append(assigned, t)
 		planner.Tenant, planner.Incarnation = t.id, spec.GetIncarnation()
 		t.planJob(planner, listed, status)
-		t.planErasure(ship.DeletionsOf(spec), status)
+		t.planErasure(ship.DeletionsOf(spec), listed, status)
 	})
 	w.compactor.Retain(func(id string) bool { return w.tenants[id] != nil && w.tenants[id].erasure != nil })
 	w.status.Store(status)

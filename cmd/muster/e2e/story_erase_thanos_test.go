@@ -90,7 +90,7 @@ func TestADeletedValueIsErasedEverywhereWithThanos(t *testing.T) {
 	compact("48h") // still sees the marked originals
 	out := erase()
 	require.Contains(t, out, "0 rewritten")
-	require.Contains(t, out, "once the Compactor has removed them")
+	require.Contains(t, out, "once they are deleted")
 	reaches("erased_on_nodes")
 	compact("0s")
 	require.Contains(t, erase(), "is erased")

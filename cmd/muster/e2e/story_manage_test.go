@@ -24,7 +24,9 @@ func TestNodesCompactEraseAndDeleteBlocks(t *testing.T) {
 		// await checks the samples until done returns true. It ages the marks, because files have the real time.
 		await := func(samples string, done func() bool) {
 			for round := 0; !done(); round++ {
-				require.Less(t, round, 60, b.cli(0, "cluster", "status"))
+				if round == 60 {
+					t.Fatal(b.try(0, "series", "deletions"))
+				}
 				time.Sleep(10 * time.Second)
 				marks, _ := filepath.Glob(bucket + "/*/deletion-mark.json")
 				for _, mark := range marks {
