@@ -48,6 +48,7 @@ func (k *testBucket) readers(nodes int, objects objstore.Bucket, cacheBytes int6
 		Bucket: objects, Dir: t.TempDir(), Limits: reader.Usage{Disk: cacheBytes, Heap: 1 << 30, Files: 100}, HasSpace: func(int64) bool { return true },
 	})
 	t.Cleanup(cache.Close)
+	k.pages = cache
 	client, err := history.New(history.Config{Cache: cache, Catalogue: k.Cache})
 	require.NoError(t, err)
 	b := k.clusterWith(nodes, client, change...)

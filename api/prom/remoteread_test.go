@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
@@ -73,7 +74,7 @@ func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // readWithClient runs a query with Prometheus' client. It returns one line per series, followed by
 // one line per sample.
-func readWithClient(t *testing.T, h http.Handler, kind responseType, q *prompb.Query) (lines []string) {
+func readWithClient(t *testing.T, h http.Handler, kind responseType, q *prompb.Query) []string {
 	t.Helper()
 	client, err := remote.NewReadClient("test", &remote.ClientConfig{
 		URL: &config.URL{URL: &url.URL{Path: "/api/v1/read"}}, Timeout: model.Duration(time.Hour),
@@ -83,6 +84,11 @@ func readWithClient(t *testing.T, h http.Handler, kind responseType, q *prompb.Q
 	client.(*remote.Client).Client = &http.Client{Transport: handlerTransport{h}}
 	set, err := client.Read(t.Context(), q, false)
 	require.NoError(t, err)
+	return seriesLines(t, set)
+}
+
+func seriesLines(t *testing.T, set storage.SeriesSet) (lines []string) {
+	t.Helper()
 	for set.Next() {
 		lines = append(lines, set.At().Labels().String())
 		it := set.At().Iterator(nil)

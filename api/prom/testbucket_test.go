@@ -21,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/reader"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -55,6 +56,7 @@ type testBucket struct {
 	*catalogue.Cache
 	t         *testing.T
 	inventory ship.Inventory
+	pages     *reader.Cache // set by readers
 }
 
 func newTestBucket(t *testing.T, blocks ...apitest.Block) *testBucket {
