@@ -32,6 +32,10 @@ func TestMain(m *testing.M) {
 		eraserMain()
 		return
 	}
+	if os.Getenv(compactorEnv) != "" {
+		compactorMain()
+		return
+	}
 	goleak.VerifyTestMain(m)
 }
 

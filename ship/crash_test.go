@@ -58,8 +58,8 @@ func anotherDayOfThisMonth() time.Time {
 	return now.AddDate(0, 0, -1)
 }
 
-// steppingBucket reports a step in the middle and at the end of each upload. The first upload is the
-// record of the block's ID.
+// steppingBucket reports a step in the middle and at the end of each upload, and after each deletion. The first
+// upload is the record of the block's ID.
 type steppingBucket struct {
 	objstore.Bucket
 	reach func(step string)
@@ -68,6 +68,12 @@ type steppingBucket struct {
 func (b steppingBucket) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
 	err := b.Bucket.Upload(ctx, name, io.MultiReader(io.LimitReader(r, 20), b, r), opts...)
 	b.reach("uploaded")
+	return err
+}
+
+func (b steppingBucket) Delete(ctx context.Context, name string) error {
+	err := b.Bucket.Delete(ctx, name)
+	b.reach("deleted")
 	return err
 }
 
