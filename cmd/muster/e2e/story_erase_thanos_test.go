@@ -28,6 +28,7 @@ func TestADeletedValueIsErasedEverywhereWithThanos(t *testing.T) {
 	conf := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", bucket)
 	b := thanosBed{bed: slottedBed(t, 3, 3, fewSlots, func(c *server.Config) { c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{gateway}} })}
 	b.save("bucket.yaml", conf)
+	b.cli(0, "settings", "set", "history=read")
 	b.cli(0, "tenant", "create", "team-a", "--out-of-order-window", "4d", "--retention", "5d")
 	var kept []sample
 	write := func(samples []sample) {
