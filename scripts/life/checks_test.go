@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"testing/synctest"
 	"time"
 
 	promtsdb "github.com/prometheus/prometheus/tsdb"
@@ -20,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -219,18 +221,24 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	all, unlisted := apitest.ListBlocks(c.bucket())
+	if err := errors.Join(unlisted, c.checkUploads(all)); err != nil {
+		return 0, err
+	}
 	var uploaded, distinct int
 	for _, t := range c.tenants {
 		samples := found{}
 		for _, dir := range blocks[t.name] {
-			n, err := t.collectBlock(dir, samples)
-			uploaded += n
-			if err != nil {
+			if _, err := t.collectBlock(dir, samples); err != nil {
 				return 0, fmt.Errorf("block %s: %w", filepath.Base(dir), err)
 			}
 		}
 		distinct += len(samples)
-		t.change(func() { uploaded += t.deduplicated })
+		t.change(func() {
+			for _, count := range t.uploads {
+				uploaded += count
+			}
+		})
 		delete(blocks, t.name)
 		n, err := t.compare(samples, expectation{to: math.MaxInt64, ackedBefore: before.UnixMilli(), imported: true})
 		checked += n
@@ -245,8 +253,10 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 	return checked, nil
 }
 
-// blocksByTenant returns the directories of the bucket's blocks that have no deletion mark.
+// blocksByTenant returns the directories of the bucket's blocks that have no deletion mark. The bucket does not
+// change until the caller blocks.
 func (c *cluster) blocksByTenant() (map[string][]string, error) {
+	synctest.Wait()
 	metas, err := filepath.Glob(filepath.Join(c.bucket(), "*", "meta.json"))
 	if err != nil {
 		return nil, err
@@ -254,7 +264,7 @@ func (c *cluster) blocksByTenant() (map[string][]string, error) {
 	blocks := map[string][]string{}
 	for _, path := range metas {
 		dir := filepath.Dir(path)
-		if _, err := os.Stat(filepath.Join(dir, "deletion-mark.json")); err == nil {
+		if exists(filepath.Join(dir, "deletion-mark.json")) {
 			continue
 		}
 		var meta struct {

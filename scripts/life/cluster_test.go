@@ -20,6 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/cli"
 	"github.com/muster-metrics/muster/cmd/muster/server"
@@ -45,7 +46,10 @@ type settings struct {
 	scrape   time.Duration // interval between a series' samples
 	slots    string
 	noBucket bool
-	thanos   bool // whether a Store Gateway and a Compactor run
+	thanos   bool   // whether a Store Gateway and a Compactor run
+	history  string // the setting history; default off
+	// deleteDelay is how long the nodes and the Compactor keep marked blocks.
+	deleteDelay time.Duration
 }
 
 // production uses the same timeouts and intervals as a real cluster.
@@ -81,6 +85,8 @@ type cluster struct {
 	// unknownUntil is the end of the last recovery from which too few nodes returned to know all tenants.
 	// A new tenant's name may have been in use before then, so its queries may warn of the loss.
 	unknownUntil time.Time
+	// These count the simulated Compactor's merges, and the complete and the other results of queryHistory.
+	thanosCompactions, completeHistory, incompleteHistory atomic.Int64
 
 	mu      sync.Mutex
 	nodes   []*node // current members
@@ -105,6 +111,7 @@ func (n *node) String() string { return n.cfg.Name }
 // simulate forms a cluster in a synctest bubble and runs the test function on it.
 func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 	testkit.Long(t)
+	s.history = cmp.Or(s.history, state.HistoryOff)
 	j := &journal{}
 	defer j.watchClock()()
 	testkit.Bubble(t, func(t *testing.T) {
@@ -121,6 +128,9 @@ func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 			}
 		})
 		require.NoError(t, os.MkdirAll(c.bucket(), 0o700))
+		if s.thanos || s.isManaged() {
+			c.watchBucket()
+		}
 		if s.thanos {
 			c.startThanos()
 		}
@@ -128,7 +138,7 @@ func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 		for range size - 1 {
 			c.join()
 		}
-		c.operate("settings", "set", "history="+*historyFlag, "deletion_delay="+deletionDelay.String(), "tenant_defaults.retention="+longestRetention.String())
+		c.operate("settings", "set", "history="+s.history, "deletion_delay="+deletionDelay.String(), "tenant_defaults.retention="+longestRetention.String())
 		c.await("the cluster is healthy", 2*time.Hour, c.checkHealthy)
 		test(c)
 	})
@@ -151,6 +161,7 @@ func (c *cluster) add() *node {
 	n.cfg.MemoryBudget, n.cfg.MemoryInUse = memoryBudget, n.memory.inUse
 	n.cfg.SeriesBytes = seriesBytes
 	n.cfg.Fsync = n.fsync
+	n.cfg.Purge.DeleteDelay = c.deleteDelay
 	if c.noBucket {
 		n.cfg.Bucket = nil
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"testing/synctest"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -17,29 +18,31 @@ import (
 // The simulated Compactor's settings. Its delays are shorter than Thanos' defaults of one and two days, so
 // that blocks disappear in short runs too.
 const (
-	compactInterval        = 97 * time.Minute
-	compactRange           = 8 * time.Hour
-	consistencyDelay       = 30 * time.Minute
-	markDelay, deleteDelay = time.Hour, 90 * time.Minute
+	compactInterval      = 97 * time.Minute
+	compactRange         = 8 * time.Hour
+	consistencyDelay     = 30 * time.Minute
+	markDelay            = time.Hour
+	compactorDeleteDelay = 90 * time.Minute // unless history is manage
 )
 
 func (c *cluster) blockDir(b apitest.Block) string { return filepath.Join(c.bucket(), b.ID.String()) }
 
 // compact runs one round of a Thanos Compactor with vertical compaction. It leaves half of its work for
-// later rounds, and sometimes stops before it has marked a compaction's inputs.
+// later rounds, and sometimes stops before it has marked a compaction's inputs. As in Thanos, a marked block
+// supersedes others for half of the delay, and only a no-compact mark keeps it from being merged meanwhile.
 func (c *cluster) compact(random *rand.Rand) (err error) {
 	blocks, _ := apitest.ListBlocks(c.bucket()) // The bucket may be broken.
 	blocks, superseded := apitest.Deduplicate(slices.DeleteFunc(blocks, func(b apitest.Block) bool {
-		if b.IsMarkedFor(deleteDelay) {
+		if b.IsMarkedFor(c.deleteDelay) {
 			err = errors.Join(err, os.RemoveAll(c.blockDir(b)))
 			return true
 		}
-		return b.IsMarkedFor(0)
+		return b.IsMarkedFor(c.deleteDelay / 2)
 	}))
 	for _, t := range c.liveTenants() {
 		groups := map[string][]apitest.Block{}
 		for _, b := range blocks {
-			if t.ownsBlock(b) && time.Since(b.ID.Timestamp()) >= consistencyDelay {
+			if t.ownsBlock(b) && time.Since(b.ID.Timestamp()) >= consistencyDelay && !exists(filepath.Join(c.blockDir(b), "no-compact-mark.json")) {
 				key := fmt.Sprint(b.External, b.MinTime/compactRange.Milliseconds())
 				groups[key] = append(groups[key], b)
 			}
@@ -48,14 +51,16 @@ func (c *cluster) compact(random *rand.Rand) (err error) {
 			if len(inputs) == 1 || random.IntN(2) == 0 {
 				continue
 			}
-			err = errors.Join(err, t.mergeBlocks(inputs))
+			err = errors.Join(err, c.mergeBlocks(inputs))
 			if random.IntN(4) > 0 {
 				superseded = append(superseded, inputs...)
 			}
 		}
 	}
 	for _, b := range superseded {
-		err = errors.Join(err, b.Mark(c.bucket(), time.Now()))
+		if !b.IsMarkedFor(0) {
+			err = errors.Join(err, b.Mark(c.bucket(), time.Now()))
+		}
 	}
 	return err
 }
@@ -68,10 +73,8 @@ func (t *tenant) ownsBlock(b apitest.Block) bool {
 
 // sourcesInBucket returns the sources of the blocks with a tenant's name, even during a bucket outage.
 func (c *cluster) sourcesInBucket(name string) map[ulid.ULID]bool {
-	blocks, err := apitest.ListBlocks(c.bucket())
-	if err != nil {
-		blocks, _ = apitest.ListBlocks(filepath.Join(c.Dir, "mount.away", "bucket"))
-	}
+	synctest.Wait()
+	blocks, _ := apitest.ListBlocks(c.bucketFiles())
 	sources := map[ulid.ULID]bool{}
 	for _, b := range blocks {
 		for _, s := range b.Sources {
@@ -83,15 +86,12 @@ func (c *cluster) sourcesInBucket(name string) map[ulid.ULID]bool {
 	return sources
 }
 
-// mergeBlocks uploads a block with the samples and sources of the inputs. It checks their values first,
-// because the merge could discard a wrong duplicate.
-func (t *tenant) mergeBlocks(inputs []apitest.Block) error {
+// mergeBlocks uploads a block with the samples and sources of the inputs.
+func (c *cluster) mergeBlocks(inputs []apitest.Block) error {
 	out := apitest.Block{ID: ulid.MustNewDefault(time.Now()), External: inputs[0].External, MinTime: inputs[0].MinTime}
-	distinct, total := found{}, 0
 	for _, b := range inputs {
-		count, wrong := t.collectBlock(t.cluster.blockDir(b), distinct)
 		series, err := b.ReadSeries()
-		if total, err = total+count, errors.Join(wrong, err); err != nil {
+		if err != nil {
 			return fmt.Errorf("block %s: %w", b.ID, err)
 		}
 		out.Series, out.Sources = append(out.Series, series...), append(out.Sources, b.Sources...)
@@ -99,7 +99,6 @@ func (t *tenant) mergeBlocks(inputs []apitest.Block) error {
 	}
 	slices.SortFunc(out.Sources, ulid.ULID.Compare)
 	out.Sources = slices.Compact(out.Sources)
-	t.change(func() { t.deduplicated += total - len(distinct) })
-	t.cluster.gateway.compactions.Add(1)
-	return out.Write(t.cluster.bucket())
+	c.thanosCompactions.Add(1)
+	return out.Write(c.bucket())
 }

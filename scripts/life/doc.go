@@ -12,9 +12,15 @@
 // two change their shards, also during outages and backfills. Some actions add a temporary tenant.
 //
 // A simulated Compactor merges adjacent and overlapping blocks in the bucket, marks them and deletes
-// them later. Up to half of the nodes read the bucket through the test kit's Store Gateway. The others
-// have no gateway, so that the bucket cannot hide samples that the members fail to return. With
-// -history read, they read the bucket themselves.
+// them later. Up to half of the nodes read the bucket through the test kit's Store Gateway.
+// The flag -history, or else the seed, chooses the setting history:
+//
+//   - off (seeds 1, 6, 11 and so on): the other nodes do not read the bucket, so that it cannot hide
+//     samples that the members fail to return.
+//   - read (seeds 5, 10, 15 and so on): the other nodes read the bucket themselves.
+//   - manage: the nodes also compact, erase and delete blocks. Even seeds have three nodes, no Compactor
+//     and no gateway. Marked blocks stay for 3 hours, or for the real 48 hours in runs of 14 days or more.
+//     The test ages the files of marks and unfinished uploads, because the bucket uses the real clock.
 //
 // # Actions
 //
@@ -62,6 +68,7 @@
 //   - import: blocks of any age are imported, sometimes twice. Runs "bucket import --tenant".
 //   - series: series are deleted and erased. They are also deleted and undeleted during other actions' outages,
 //     backfills, moves and restores. Runs "series delete --now", "series undelete", "bucket erase", "series forget".
+//     With manage, the nodes erase without a command.
 //
 // # Invariants
 //
@@ -72,7 +79,7 @@
 //     have destroyed; a loss names only tenants that it can affect, and ends within 15 minutes;
 //     only a full disk causes a drop; no valid sample is refused; no node logs more than 2,000
 //     lines per hour.
-//   - on nodes with the gateway: complete results also have the expired and the imported samples; results
+//   - on nodes that read the bucket: complete results also have the expired and the imported samples; results
 //     become complete after the faults, except for the times of a loss or power cut; the last four hours
 //     can be read while the gateway is down.
 //   - during space and memory: full nodes drop their uploaded blocks, and each sample stays on a
@@ -85,6 +92,8 @@
 //     marked in the bucket; ended epochs expire; the Raft log is compacted and grows slowly without
 //     operator actions; the heap is within 20 % of its size after the first day; goroutines,
 //     connections, file descriptors and files are bounded.
+//   - with manage: no node ever reports a damaged replacement; at the end, the nodes have compacted blocks,
+//     each deletion of series gets erased, and no compaction, marked block or unfinished upload stays overdue.
 //
 // With LIFE=-production, three days take 19 CPU-minutes, and the heap check excludes ended epochs,
 // because one move of 4,096 slots adds 5 % to the heap.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/network"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
@@ -25,8 +26,6 @@ const gatewayInterval = 14 * time.Minute
 type storeGateway struct {
 	*apitest.Gateway
 	lags, lacks atomic.Bool
-	// These count the compactions, and the complete and the other results of queryHistory.
-	compactions, complete, incomplete atomic.Int64
 }
 
 // startThanos runs a Store Gateway and a Compactor on the bucket until the test ends.
@@ -39,14 +38,7 @@ func (c *cluster) startThanos() {
 	var running sync.WaitGroup
 	c.t.Cleanup(running.Wait)
 	running.Go(func() { timing.Every(ctx, gatewayInterval, c.syncGateway) })
-	running.Go(func() {
-		time.Sleep(137 * time.Nanosecond) // No check reads the bucket, and no action breaks it, at the instant of a round.
-		timing.Every(ctx, compactInterval, func() {
-			if err := c.compact(random); err != nil {
-				c.fail("in the bucket, %v", err)
-			}
-		})
-	})
+	c.everyAlone(compactInterval, 137*time.Nanosecond, func() error { return c.compact(random) })
 }
 
 func (c *cluster) syncGateway() {
@@ -66,8 +58,10 @@ func (c *cluster) restartGateway(flags apitest.Flags) {
 	c.syncGateway()
 }
 
-// readsBucket reports whether the node's queries read the bucket in either way.
-func (n *node) readsBucket() bool { return n.hasGateway.Load() || *historyFlag != "off" }
+// readsBucket reports whether a node's queries read the bucket in either way.
+func (c *cluster) readsBucket(n *node) bool {
+	return n.hasGateway.Load() || c.history != state.HistoryOff
+}
 
 // withGateway returns the given nodes that have a Store Gateway.
 func withGateway(nodes []*node) []*node {
@@ -85,21 +79,24 @@ func (c *cluster) assignGateway(n *node) {
 	}
 }
 
-// gatewayNode waits until the cluster is healthy, and returns a node with the gateway. If all such nodes
-// have been removed, it restarts another node with the gateway.
-func (c *cluster) gatewayNode() *node {
-	if len(withGateway(c.nodes)) == 0 {
+// historyNode waits until the cluster is healthy, and returns a node that reads the bucket, through the gateway if
+// one runs. If all nodes with the gateway have been removed, it restarts another node with the gateway.
+func (c *cluster) historyNode() *node {
+	if c.thanos && len(withGateway(c.nodes)) == 0 {
 		c.stop(c.nodes[0])
 		c.start(c.nodes[0])
 	}
 	c.await("the cluster is healthy", recoveryTimeout, c.checkHealthy)
+	if !c.thanos {
+		return c.nodes[0]
+	}
 	return withGateway(c.nodes)[0]
 }
 
 // failGateway gives the gateway each fault in turn while old samples are read. The last fault lasts for an
 // outage, which may also affect nodes or the bucket.
 func (x *chaos) failGateway() {
-	g, n := x.gateway, x.gatewayNode()
+	g, n := x.gateway, x.historyNode()
 	limit := time.Now().Add(-x.upTo(time.Since(testkit.Epoch) + maxLateness)).UnixMilli()
 	faults := []struct {
 		name  string
@@ -159,7 +156,7 @@ const historyTimeout = 90 * time.Minute
 // awaitHistory waits until each node that reads the bucket returns all samples of the tenants.
 func (c *cluster) awaitHistory(tenants ...*tenant) {
 	for _, n := range c.nodes {
-		if !n.readsBucket() {
+		if !c.readsBucket(n) {
 			continue
 		}
 		for _, t := range tenants {
@@ -168,7 +165,7 @@ func (c *cluster) awaitHistory(tenants ...*tenant) {
 	}
 }
 
-// checkHistory returns an error unless a node with the gateway returns all samples of the tenant. After a
+// checkHistory returns an error unless a node that reads the bucket returns all samples of the tenant. After a
 // loss or a power cut, the result must warn, but the imported times before the first write must be complete.
 func (t *tenant) checkHistory(n *node) error {
 	err := t.queryHistory(n, firstTime, time.Now())
@@ -178,14 +175,13 @@ func (t *tenant) checkHistory(n *node) error {
 	return err
 }
 
-// queryHistory is like queryPeriod for a node with the gateway, and counts the results.
+// queryHistory is like queryPeriod for a node that reads the bucket, and counts the results.
 func (t *tenant) queryHistory(n *node, begin, end time.Time) error {
 	err := t.queryPeriod(n, begin, end)
-	g := t.cluster.gateway
 	if err == nil {
-		g.complete.Add(1)
+		t.cluster.completeHistory.Add(1)
 	} else {
-		g.incomplete.Add(1)
+		t.cluster.incompleteHistory.Add(1)
 	}
 	return err
 }

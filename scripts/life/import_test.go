@@ -19,7 +19,7 @@ const importSpan, maxImportAge = 2 * time.Hour, 30 * day
 // importBlocks imports three blocks of a Prometheus or of Thanos Receive into the tenant that moves or the
 // tenant that gets deleted. They may be within the retention, beyond it, or older than the cluster.
 func (x *chaos) importBlocks() {
-	n, t, dir := x.gatewayNode(), x.tenants[pick(x, []int{1, len(x.tenants) - 1})], filepath.Join(x.Dir, "import")
+	n, t, dir := x.historyNode(), x.tenants[pick(x, []int{1, len(x.tenants) - 1})], filepath.Join(x.Dir, "import")
 	external, first := pick(x, []labels.Labels{labels.EmptyLabels(), labels.FromStrings("tenant_id", t.name, "receive_replica", "r0")}), len(t.imported)
 	for _, oldest := range []time.Duration{maxLateness, day, maxImportAge} {
 		b := t.foreignBlock(time.Now().Add(-x.upTo(oldest)))

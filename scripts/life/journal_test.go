@@ -1,6 +1,7 @@
 package life
 
 import (
+	"bytes"
 	"context"
 	"flag"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/logging"
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/ship"
 )
 
 var logFlag = flag.Bool("logs", false, "print the timeline and the logs of all nodes while the test runs")
@@ -34,6 +36,8 @@ const (
 type journal struct {
 	test  *testing.T
 	ticks atomic.Int64 // minutes elapsed on the virtual clock
+	// These count the log lines about work in the bucket. Unlike metrics, they survive restarts.
+	nodeCompactions, nodeErasures, nodeSweeps atomic.Int64
 
 	lock        sync.Mutex
 	timeline    []string
@@ -113,6 +117,21 @@ func (l *nodeLog) logger() *slog.Logger {
 	return slog.New(new(logging.Throttle).Handler(slog.NewTextHandler(l, nil)))
 }
 
+// noteBucketWork counts a log line of history: manage. No action damages the bucket, so a node must never report a
+// damaged replacement.
+func (l *nodeLog) noteBucketWork(line []byte) {
+	switch {
+	case bytes.Contains(line, []byte("compacted blocks in the bucket")):
+		l.journal.nodeCompactions.Add(1)
+	case bytes.Contains(line, []byte("erased deleted series from blocks in the bucket")):
+		l.journal.nodeErasures.Add(1)
+	case bytes.Contains(line, []byte("deleted blocks from the bucket")):
+		l.journal.nodeSweeps.Add(1)
+	case bytes.Contains(line, []byte(ship.ErrBadReplacement.Error())):
+		l.journal.fail("%s reports a damaged replacement: %s", l.node, line)
+	}
+}
+
 // Write counts one log line. The slog handler never calls it concurrently.
 func (l *nodeLog) Write(line []byte) (int, error) {
 	if l.killed.Load() {
@@ -121,6 +140,7 @@ func (l *nodeLog) Write(line []byte) (int, error) {
 	if *logFlag {
 		fmt.Fprintf(os.Stdout, "%s %s", l.node, line)
 	}
+	l.noteBucketWork(line)
 	if hour := time.Now().Truncate(time.Hour); !hour.Equal(l.hour) {
 		l.hour, l.lines = hour, 0
 	}

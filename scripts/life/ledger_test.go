@@ -51,7 +51,14 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	lacking, example, last := 0, "", int64(0)
+	from, to := want.from, want.to
+	for p := range samples {
+		from, to = min(from, p.at), max(to, p.at)
+	}
 	for _, s := range slices.Concat(t.ledger, t.imported) {
+		if s.at < from || s.at > to { // This skips most of a long run's ledger.
+			continue
+		}
 		due := s.acked != 0 && s.acked < want.ackedBefore && s.at > want.from && s.at <= want.to &&
 			(want.complete || !s.atRisk) && (want.imported || !s.imported)
 		copies := 1

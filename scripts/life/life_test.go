@@ -1,6 +1,7 @@
 package life
 
 import (
+	"cmp"
 	"flag"
 	"maps"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -22,7 +24,7 @@ var (
 	daysFlag       = flag.Int("days", 0, "number of simulated days; 0 runs each action once")
 	nodesFlag      = flag.Int("nodes", 0, "cluster size from 3 to 5; 0 derives it from the seed")
 	productionFlag = flag.Bool("production", false, "use the timing of a real cluster instead of stretched heartbeats")
-	historyFlag    = flag.String("history", "off", "the setting history; with read, the nodes without the gateway read the bucket themselves")
+	historyFlag    = flag.String("history", "", "the setting history: off, read or manage; by default it is derived from the seed")
 	actionsFlag    = flag.String("actions", "", "actions to run, such as kill,partition; none disables faults")
 )
 
@@ -47,23 +49,43 @@ func (c *cluster) startTenants() {
 	c.createTenant("brief", "default", "1", 9*time.Hour)
 }
 
-// TestLife runs a cluster through random faults and operator actions. By default, the run is short.
-func TestLife(t *testing.T) {
-	s, size, names := stretched, *nodesFlag, slices.Sorted(maps.Keys(actions))
+// settingsOfSeed returns the settings and the cluster size for TestLife. Seed 1 has history: off, which
+// TestSabotageIsCaught needs.
+func settingsOfSeed() (s settings, size int) {
+	s = stretched
 	if *productionFlag {
 		s = production
 	}
-	s.thanos = true
-	if size == 0 {
-		size = 3 + int((*seedFlag+2)%3)
+	modes := []string{state.HistoryRead, state.HistoryOff, state.HistoryManage, state.HistoryManage, state.HistoryManage}
+	s.history = cmp.Or(*historyFlag, modes[*seedFlag%uint64(len(modes))])
+	s.thanos = !s.isManaged() || *seedFlag%2 == 1
+	switch {
+	case !s.isManaged():
+		s.deleteDelay = compactorDeleteDelay
+	case *daysFlag < longRunDays:
+		s.deleteDelay = shortDeleteDelay
+	default:
+		s.deleteDelay = realDeleteDelay
 	}
+	size = 3
+	if s.thanos {
+		size += int((*seedFlag + 2) % 3)
+	}
+	return s, cmp.Or(*nodesFlag, size)
+}
+
+// TestLife runs a cluster through random faults and operator actions. By default, the run is short.
+func TestLife(t *testing.T) {
+	s, size := settingsOfSeed()
+	names := slices.Sorted(maps.Keys(actions))
 	if *actionsFlag != "" {
 		names = slices.DeleteFunc(strings.Split(*actionsFlag, ","), func(name string) bool { return name == "none" })
 	}
 	for _, name := range names {
 		require.Contains(t, slices.Collect(maps.Keys(actions)), name, "-actions")
 	}
-	t.Logf("seed %d: %d nodes, %d days", *seedFlag, size, *daysFlag)
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "gateway" && !s.thanos })
+	t.Logf("seed %d: %d nodes, %d days, history: %s, Thanos: %v", *seedFlag, size, *daysFlag, s.history, s.thanos)
 	simulate(t, s, size, func(c *cluster) {
 		c.startTenants()
 		stopQueries := c.queryContinuously(rand.New(rand.NewPCG(*seedFlag, 1)))
@@ -95,8 +117,11 @@ func TestLife(t *testing.T) {
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < time.Duration(*daysFlag)*day-2*blockDuration })
 			x.useAllSlots()
 		}
-		c.gatewayNode()
+		c.historyNode()
 		samples := c.finish()
+		if c.isManaged() {
+			c.awaitManaged()
+		}
 		c.awaitHistory(c.tenants...)
 		if *daysFlag > 1 {
 			last := c.measure()
@@ -110,7 +135,8 @@ func TestLife(t *testing.T) {
 		}
 		c.t.Logf("seed %d: %.0f hours, %d events, %d samples in the bucket, %d of %d answers checked, at most %d log lines in an hour and %d entries in Raft's log",
 			*seedFlag, time.Since(testkit.Epoch).Hours(), c.notes, samples, queries.checked, queries.all, c.busiestHour, c.checkRaftLogs())
-		c.t.Logf("seed %d: %d compactions, %d complete and %d other answers about old samples", *seedFlag, c.gateway.compactions.Load(), c.gateway.complete.Load(), c.gateway.incomplete.Load())
+		c.t.Logf("seed %d: %d compactions by Thanos; the nodes logged %d compactions, %d erasures and %d sweeps; %d complete and %d other answers about old samples",
+			*seedFlag, c.thanosCompactions.Load(), c.nodeCompactions.Load(), c.nodeErasures.Load(), c.nodeSweeps.Load(), c.completeHistory.Load(), c.incompleteHistory.Load())
 	})
 }
 

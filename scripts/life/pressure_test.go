@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -98,6 +99,7 @@ func (c *cluster) checkDropped(nodes []*node, at time.Time) error {
 
 // checkKept returns an error if an unexpired sample is neither on a node nor in the bucket.
 func (c *cluster) checkKept() error {
+	synctest.Wait() // A compaction could replace a block between the listing and the read.
 	for _, t := range c.tenants {
 		samples, now := found{}, time.Now().UnixMilli()
 		for _, n := range c.nodes {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -50,7 +51,8 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 			if tenants[random.IntN(len(tenants))].read(up[random.IntN(len(up))], span) == nil {
 				counts.checked++
 			}
-			if up = withGateway(up); len(up) > 0 {
+			up = slices.DeleteFunc(up, func(n *node) bool { return !c.readsBucket(n) })
+			if len(up) > 0 {
 				end := time.Now().Add(-time.Duration(history.Int64N(int64(time.Since(testkit.Epoch)))))
 				_ = tenants[history.IntN(len(tenants))].queryHistory(up[history.IntN(len(up))], end.Add(-maxLateness), end)
 			}
@@ -82,7 +84,7 @@ func (c *cluster) readAll(n *node) {
 // query is queryPeriod for the given duration up to now. It leaves out the expired times on a node that
 // reads the bucket, because they need more than a quorum of the current replicas.
 func (t *tenant) query(n *node, span time.Duration) error {
-	if n.readsBucket() {
+	if t.cluster.readsBucket(n) {
 		span = min(span, time.Since(time.UnixMilli(t.horizon())))
 	}
 	return t.queryPeriod(n, time.Now().Add(-span), time.Now())
@@ -96,7 +98,7 @@ var bucketWarning = regexp.MustCompile(`Store Gateway(s' blocks| serves| may not
 // dropped blocks must be complete from the time that it names. A node that reads the bucket must also return
 // the expired and the imported samples, unless it warns about the bucket.
 func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
-	now, readsBucket := time.Now().Truncate(time.Second), n.readsBucket()
+	now, readsBucket := time.Now().Truncate(time.Second), t.cluster.readsBucket(n)
 	begin, end = begin.Truncate(time.Second), end.Truncate(time.Second)
 	form := url.Values{"query": {fmt.Sprintf("m[%ds]", end.Sub(begin)/time.Second)}, "time": {strconv.FormatInt(end.Unix(), 10)}}
 	a, err := fleet.Ask(context.Background(), t.cluster.Client, http.MethodGet, "http://"+n.cfg.Write+"/api/v1/query?"+form.Encode(), map[string]string{"THANOS-TENANT": t.name}, nil)
@@ -114,7 +116,7 @@ func (t *tenant) queryPeriod(n *node, begin, end time.Time) error {
 		return incomplete
 	}
 	want, expired := expectation{from: begin.UnixMilli(), to: end.UnixMilli(), ackedBefore: now.UnixMilli(), complete: true, hidden: true}, t.horizon()
-	if want.imported = readsBucket && n.readsBucket(); !want.imported { // The node may have restarted.
+	if want.imported = readsBucket && t.cluster.readsBucket(n); !want.imported { // The node may have restarted.
 		want.from = max(want.from, expired)
 	}
 	var unproven error

@@ -102,16 +102,26 @@ func (x *chaos) loseDeleteOrUndo() (reported func()) {
 	}
 }
 
-// eraseSeries takes a deletion through all its stages, while a node crashes.
+// eraseSeries takes a deletion through all its stages, while a node crashes. With history: manage, the nodes must
+// erase it without a command.
 func (x *chaos) eraseSeries() {
 	x.deleteOrUndo()
 	t := pick(x, x.tenants)
 	d := x.deleteSeries(t, true)
 	x.sleep(x.upTo(5 * time.Minute))
 	x.crash(pick(x, x.nodes))
-	n, config := x.gatewayNode(), string(x.nodes[0].cfg.Bucket)
-	x.await("the deletion is erased", 2*blockTimeout, func() error {
-		out, err := x.try(n, "bucket", "erase", "--tenant", t.name, "--objstore.config", config)
+	if x.deleteDelay == realDeleteDelay { // Waiting would leave two days without faults, so awaitManaged checks the erasure.
+		return
+	}
+	n, config := x.historyNode(), string(x.nodes[0].cfg.Bucket)
+	timeout := 2 * blockTimeout
+	args := []string{"bucket", "erase", "--tenant", t.name, "--objstore.config", config}
+	if x.isManaged() {
+		timeout += x.deleteDelay
+		args = []string{"series", "deletions", "--tenant", t.name} // explains a timeout
+	}
+	x.await("the deletion is erased", timeout, func() error {
+		out, err := x.try(n, args...)
 		_ = t.queryHistory(n, firstTime, time.Now())
 		if !slices.ContainsFunc(n.run.Cluster.State().Tenant(t.name).GetDeletions().GetRecords(), func(r *clusterpb.SeriesDeletion) bool {
 			return strconv.FormatUint(r.GetId(), 10) == d.id && r.GetBucketErasedMs() != 0

@@ -84,14 +84,14 @@ type tenant struct {
 	// inherited holds the sources of the blocks that deleted tenants of the same name have left in the bucket.
 	inherited map[ulid.ULID]bool
 
-	mu           sync.Mutex
-	imported     []scrape // the part of the ledger that is never sent
-	deduplicated int      // number of duplicate samples that compactions have removed from the bucket
-	ledger       []scrape
-	deletions    []*deletion
-	next         int // index in the ledger field of the first scrape that still has to be sent
-	copies       int8
-	moved        bool // whether the tenant has ever changed its ring
+	mu        sync.Mutex
+	imported  []scrape          // the part of the ledger that is never sent
+	uploads   map[ulid.ULID]int // number of samples in each block that checkUploads has read
+	ledger    []scrape
+	deletions []*deletion
+	next      int // index in the ledger field of the first scrape that still has to be sent
+	copies    int8
+	moved     bool // whether the tenant has ever changed its ring
 	// retention is the tenant's current retention. The shorter field is a pending,
 	// reduced retention that takes effect at the time shorterAt, which is zero if no change is
 	// pending.
@@ -131,6 +131,7 @@ func (c *cluster) create(t *tenant, index int, flags ...string) {
 	c.operate(append([]string{"tenant", "create", t.name, "--retention", t.retention.String(), "--shards", t.shards}, flags...)...)
 	t.cluster, t.copies, t.salt, t.created, t.wake = c, c.factors[t.ring], int64(c.notes), time.Now(), make(chan struct{}, 1)
 	t.lostUntil, t.inherited = c.unknownUntil, c.sourcesInBucket(t.name)
+	t.uploads = map[ulid.ULID]int{}
 	t.start()
 	c.locked(func() { c.tenants = slices.Insert(c.tenants, index, t) })
 }
