@@ -59,10 +59,16 @@ func (c *cluster) compact(random *rand.Rand) (err error) {
 	}
 	for _, b := range superseded {
 		if !b.IsMarkedFor(0) {
-			err = errors.Join(err, b.Mark(c.bucket(), time.Now()))
+			err = errors.Join(err, c.markSuperseded(b))
 		}
 	}
 	return err
+}
+
+// markSuperseded writes a deletion mark with Thanos' details, for which the nodes verify the replacement.
+func (c *cluster) markSuperseded(b apitest.Block) error {
+	mark := fmt.Appendf(nil, `{"id":%q,"version":1,"details":"outdated block","deletion_time":%d}`, b.ID, time.Now().Unix())
+	return os.WriteFile(filepath.Join(c.blockDir(b), "deletion-mark.json"), mark, 0o600)
 }
 
 // ownsBlock reports whether a block in the bucket belongs to the tenant, rather than to another tenant or

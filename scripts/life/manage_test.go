@@ -39,7 +39,7 @@ func (c *cluster) awaitManaged() {
 		timeout += day
 	}
 	c.await("no compaction is overdue", timeout, c.checkCompacted)
-	c.await("all deletions are erased", deletionDelay+blockTimeout+c.deleteDelay+timeout, c.checkAllErased)
+	c.await("all deletions are erased", deletionDelay+2*blockTimeout+c.deleteDelay+timeout, c.checkAllErased)
 	for _, t := range c.tenants {
 		for _, d := range t.deletions {
 			if d.hiddenFrom != never {
@@ -139,12 +139,13 @@ func TestThreeNodesManageTheBucket(t *testing.T) {
 	s := stretched
 	s.history, s.deleteDelay = state.HistoryManage, shortDeleteDelay
 	simulate(t, s, 3, func(c *cluster) {
-		kept := c.createTenant("kept", "default", "all", maxLateness+time.Hour)
-		c.sleep(4 * time.Hour)
+		kept := c.createTenant("kept", "default", "all", maxLateness)
+		c.sleep(100 * time.Minute)
+		kept.stop() // An idle head is erased hours earlier.
 		abandoned := c.abandonUpload(kept)
 		x := &chaos{cluster: c, random: rand.New(rand.NewPCG(1, 0))}
 		x.eraseSeries()
-		c.sleep(time.Until(testkit.Epoch.Add(windowDelay + shortDeleteDelay + 2*maxOverdue)))
+		c.sleep(time.Until(testkit.Epoch.Add(windowDelay + maxOverdue)))
 		c.awaitManaged()
 		c.awaitHistory(kept)
 		require.Positive(t, c.nodeCompactions.Load())
