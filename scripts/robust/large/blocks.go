@@ -22,11 +22,14 @@ import (
 // largeFileBytes is the size that a block's index and chunks must each exceed with FullSize series.
 const largeFileBytes = 64 << 20
 
+const deletionMark = "deletion-mark.json"
+
 type block struct {
 	dir                    string
 	meta                   promtsdb.BlockMeta
 	indexBytes, chunkBytes int64
 	chunkFiles             int
+	marked                 bool // for deletion
 }
 
 // blocksUnder returns the complete blocks at any depth under a directory.
@@ -59,7 +62,8 @@ func statBlock(dir string) (block, error) {
 	if err != nil {
 		return block{}, err
 	}
-	b := block{dir: dir, meta: meta, indexBytes: index.Size(), chunkFiles: len(files)}
+	_, noMark := os.Stat(filepath.Join(dir, deletionMark))
+	b := block{dir: dir, meta: meta, indexBytes: index.Size(), chunkFiles: len(files), marked: noMark == nil}
 	for _, file := range files {
 		info, err := file.Info()
 		if err != nil {
@@ -70,7 +74,7 @@ func statBlock(dir string) (block, error) {
 	return b, nil
 }
 
-// awaitLargeBlock waits for a block with all series, a large index and large chunks. Nodes split
+// awaitLargeBlock waits for a new block with all series, a large index and large chunks. Nodes split
 // the chunks into files of 64 MiB.
 func (r *run) awaitLargeBlock(ctx context.Context, owner, dir string) (found block, err error) {
 	least := largeFileBytes * int64(r.cfg.Series) / FullSize
@@ -80,7 +84,7 @@ func (r *run) awaitLargeBlock(ctx context.Context, owner, dir string) (found blo
 			return err
 		}
 		i := slices.IndexFunc(all, func(b block) bool {
-			return b.meta.Stats.NumSeries == uint64(r.cfg.Series) && min(b.indexBytes, b.chunkBytes) > least
+			return !r.isHistory(b) && b.meta.Stats.NumSeries == uint64(r.cfg.Series) && min(b.indexBytes, b.chunkBytes) > least
 		})
 		if i < 0 {
 			return fmt.Errorf("none of the %d blocks of %s has all series, and an index and chunks above %d MiB", len(all), owner, least>>20)

@@ -20,12 +20,16 @@ func replicaChunks(ctx context.Context, n *fleet.Node, metric int) chunkSource {
 	return func(each chunkFunc) error { return load.Chunks(ctx, n, tenant, load.Name(metric), each) }
 }
 
-func countSamples(source chunkSource) (n int, err error) {
-	err = source(func(_ int, chunk []load.Sample) error {
-		n += len(chunk)
+// countSamples counts distinct samples, because two erasures at once leave two copies of a block.
+func countSamples(source chunkSource) (int, error) {
+	seen := map[[2]int64]bool{}
+	err := source(func(series int, chunk []load.Sample) error {
+		for _, s := range chunk {
+			seen[[2]int64{int64(series), s.At}] = true
+		}
 		return nil
 	})
-	return n, err
+	return len(seen), err
 }
 
 // expectation describes the samples that every replica must have.

@@ -33,15 +33,15 @@ func (r *run) deleteMetric(ctx context.Context, metric int, end time.Time, flags
 	if err := r.Fleet.Nodes[0].CLIJSON(ctx, &out, append(args, flags...)...); err != nil {
 		return deletion{}, err
 	}
-	return out.Deletion, r.checkVisible(ctx, metric, end, 0)
+	return out.Deletion, r.checkVisible(ctx, load.Name(metric), end, 0)
 }
 
-// checkVisible checks the number of a metric's series in the first complete query result.
-func (r *run) checkVisible(ctx context.Context, metric int, at time.Time, want int) error {
+// checkVisible checks the number of matching series in the first complete query result.
+func (r *run) checkVisible(ctx context.Context, selector string, at time.Time, want int) error {
 	return r.await(ctx, func() error {
-		got, err := r.Fleet.Nodes[1].Sum(ctx, tenant, "count("+load.Name(metric)+")", at)
+		got, err := r.Fleet.Nodes[1].Sum(ctx, tenant, "count("+selector+")", at)
 		if err == nil {
-			r.Require(got == int64(want), "a query returns %d series of %s, and should return %d", got, load.Name(metric), want)
+			r.Require(got == int64(want), "a query returns %d series of %s, and should return %d", got, selector, want)
 		}
 		return err
 	})
@@ -59,7 +59,7 @@ func (r *run) deleteAndUndo(ctx context.Context) error {
 	if _, err := r.Fleet.Nodes[0].CLI(ctx, "series", "undelete", "--tenant", tenant, strconv.Itoa(d.ID)); err != nil {
 		return err
 	}
-	return r.checkVisible(ctx, undoneMetric, end, r.cfg.Series/load.Names)
+	return r.checkVisible(ctx, load.Name(undoneMetric)+"{"+notImported+"}", end, r.cfg.Series/load.Names)
 }
 
 // deleteFinally deletes a metric up to the end of the uploaded block.
@@ -99,17 +99,22 @@ func (r *run) awaitErasureOnNodes(ctx context.Context) error {
 	return nil
 }
 
-// eraseBucket erases the uploaded and imported blocks, and checks that they keep another metric.
+// eraseBucket waits until the nodes have erased the history. It then finishes the erasure with the
+// command, and checks that the uploaded and imported blocks keep another metric.
 func (r *run) eraseBucket(ctx context.Context) error {
 	if r.uploaded.dir == "" {
 		return errNoUpload
+	}
+	keptSeries := r.cfg.Series - r.cfg.Series/load.Names
+	if err := r.await(ctx, func() error { return r.checkHistoryBlocks(keptSeries * historyScrapes) }); err != nil {
+		return err
 	}
 	for range 2 { // the second run finds that the originals are gone
 		_, err := r.Fleet.Nodes[0].CLI(ctx, "bucket", "erase", "--objstore.config", r.bucketConfig(), "--scratch-dir", r.Dir)
 		if err != nil {
 			return err
 		}
-		if err := r.removeMarkedBlocks(); err != nil {
+		if err := r.removeMarkedBlocks(ctx); err != nil {
 			return err
 		}
 	}
@@ -125,10 +130,14 @@ func (r *run) eraseBucket(ctx context.Context) error {
 	return r.checkDeletionState(ctx, "erased")
 }
 
-// removeMarkedBlocks deletes blocks from the bucket as Thanos' Compactor does.
-func (r *run) removeMarkedBlocks() error {
-	marks, err := filepath.Glob(filepath.Join(r.bucketDir(), "*", "deletion-mark.json"))
+// removeMarkedBlocks deletes blocks from the bucket without the nodes' delay of 48 hours. The nodes
+// first list the bucket, so that their queries no longer need these blocks.
+func (r *run) removeMarkedBlocks(ctx context.Context) error {
+	marks, err := filepath.Glob(filepath.Join(r.bucketDir(), "*", deletionMark))
 	if err != nil {
+		return err
+	}
+	if err := r.importHistory(ctx, 0); err != nil {
 		return err
 	}
 	for _, mark := range marks {

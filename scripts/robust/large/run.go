@@ -8,6 +8,7 @@
 //	run.go       the cluster, the sender and the report
 //	steps.go     queries, blocks and faults
 //	deletion.go  deletions with undo and with erasure
+//	history.go   old blocks, which the nodes compact and read in the bucket
 //	blocks.go    reads the blocks of nodes and of the bucket
 //	count.go     compares stored samples with acknowledged samples
 package large
@@ -34,6 +35,7 @@ const (
 	budgetBytes  = machineBytes / 5 * 4 // the default budget on such a machine
 
 	tenant          = "large"
+	labelCount      = 10
 	perRequest      = 2000 // Prometheus' default
 	scrapesPerBlock = 8    // about 85 bytes of chunk per series
 
@@ -57,10 +59,11 @@ type run struct {
 	load  *load.Load
 	meter *testbed.Meter
 
-	began       time.Time  // time of the first scrape, at the start of a block's range
-	stopSender  func() int // waits for the requests that are due
-	uploaded    block      // the first large block in the bucket
-	erasedUntil int64      // end of the final deletion in Unix milliseconds, or 0 before it
+	began        time.Time  // time of the first scrape, at the start of a block's range
+	historyBegan time.Time  // when the creation of the history began
+	stopSender   func() int // waits for the requests that are due
+	uploaded     block      // the first large block in the bucket
+	erasedUntil  int64      // end of the final deletion in Unix milliseconds, or 0 before it
 }
 
 type step struct {
@@ -78,7 +81,7 @@ func (c Config) Run(ctx context.Context, bed *testbed.Run) (err error) {
 		return err
 	}
 	defer r.Stop()
-	config := load.Config{Tenants: []string{tenant}, Series: c.Series, Labels: 10, PerRequest: perRequest, InFlight: 4, Value: value}
+	config := load.Config{Tenants: []string{tenant}, Series: c.Series, Labels: labelCount, PerRequest: perRequest, InFlight: 4, Value: value}
 	r.load, err = load.New(config, load.TargetsOf(r.Fleet.Nodes))
 	if err != nil {
 		return err
@@ -87,7 +90,7 @@ func (c Config) Run(ctx context.Context, bed *testbed.Run) (err error) {
 	r.meter = r.NewMeter(r.load)
 	defer r.meter.Watch(ctx, true)()
 
-	if err := r.measure(ctx, step{"first scrapes", r.sendHistory}); err != nil {
+	if err := r.measure(ctx, step{"first scrapes", r.sendFirstScrapes}); err != nil {
 		return err
 	}
 	sending, cancel := context.WithCancel(ctx)
@@ -103,13 +106,18 @@ func (c Config) Run(ctx context.Context, bed *testbed.Run) (err error) {
 }
 
 // steps lists the steps. The final deletion comes early, because its erasure waits for several head
-// compactions. The undone deletion comes last, so that the restart replays it from the WAL.
+// compactions. The undone deletion comes last, so that the restart replays it from the WAL. The history
+// is imported while the first head fills, and is compacted before the first fault.
 func (r *run) steps(abortSender func()) []step {
 	return []step{
 		{"query of all series", r.queryAllSeries},
+		{"import of history", r.createHistory},
+		{"imported history", r.readImportedHistory},
 		{"head compaction", r.awaitHeadCompaction},
 		{"upload", r.awaitUpload},
 		{"import", r.importBlock},
+		{"compaction in the bucket", r.awaitBucketCompaction},
+		{"compacted history", r.readCompactedHistory},
 		{"final deletion", r.deleteFinally},
 		{"killed node and repair", r.killNode},
 		{"backlog", r.sendBacklog},
@@ -125,6 +133,7 @@ func (r *run) steps(abortSender func()) []step {
 		}},
 		{"restart", r.restartAll},
 		{"count", r.countReplicas},
+		{"history after the restart", r.readHistory},
 	}
 }
 

@@ -21,10 +21,12 @@ const (
 	outageScrapes  = 2
 	// importLabel distinguishes the imported series from the written series.
 	importLabel = "imported"
+	// notImported hides the imported block, which is within the lookback of queries if blocks are short.
+	notImported = importLabel + `=""`
 )
 
-// sendHistory creates the series, and fills the current block's range so that the first block is large.
-func (r *run) sendHistory(ctx context.Context) error {
+// sendFirstScrapes creates the series, and fills the current block's range so that the first block is large.
+func (r *run) sendFirstScrapes(ctx context.Context) error {
 	now := time.Now().UnixMilli()
 	r.began = time.UnixMilli(now - now%r.cfg.Block.Milliseconds())
 	for round := 0; round < scrapesPerBlock && r.scrapeTime(round) <= time.Now().UnixMilli(); round++ {
@@ -39,15 +41,20 @@ func (r *run) scrapeTime(round int) int64 {
 	return (r.began.Add(time.Duration(round)*r.scrapeInterval()).UnixMilli() + load.LateBits) &^ load.LateBits
 }
 
+// sum is like Node.Sum, but retries once: a busy machine can time out while it first sorts the series.
+func (r *run) sum(ctx context.Context, n *fleet.Node, expr string, at time.Time) (int64, error) {
+	got, err := n.Sum(ctx, tenant, expr, at)
+	if err != nil && strings.Contains(err.Error(), ": 503 ") {
+		r.Say("retrying once: %v", err)
+		return n.Sum(ctx, tenant, expr, at)
+	}
+	return got, err
+}
+
 // queryAllSeries asks for the largest metrics, as an operator does during an incident.
 func (r *run) queryAllSeries(ctx context.Context) error {
-	const expr = `topk(3, count by (__name__) ({__name__=~".+"}))`
-	n := r.Fleet.Nodes[0]
-	got, err := n.Sum(ctx, tenant, expr, time.Now())
-	if err != nil && strings.Contains(err.Error(), ": 503 ") { // a busy machine can time out while it first sorts the series
-		r.Say("retrying once: %v", err)
-		got, err = n.Sum(ctx, tenant, expr, time.Now())
-	}
+	const expr = `topk(3, count by (__name__) ({__name__=~".+", ` + notImported + `}))`
+	got, err := r.sum(ctx, r.Fleet.Nodes[0], expr, time.Now())
 	if err != nil {
 		return err
 	}
