@@ -2,7 +2,8 @@
 // samples, on three and five nodes with replication factor 3, and then counts the samples with a
 // query. With --reads it measures queries, with --dashboard a dashboard under write load, and with
 // --scaling how the cost of writes grows with the cluster. It also measures Prometheus, Thanos and
-// VictoriaMetrics if they are on the PATH. With --bursts it compares two muster binaries.
+// VictoriaMetrics if they are on the PATH. With --bursts it compares two muster binaries. With
+// --history it checks the cost of reads and compactions in the bucket against fixed limits.
 //
 // # Comparing two binaries
 //
@@ -61,6 +62,7 @@ type options struct {
 	dashboard       bool
 	pairs           bool
 	scaling         string
+	history         string
 	fsync           int
 	bursts          string
 	baseline        string
@@ -93,6 +95,7 @@ func main() {
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
 	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
+	flag.StringVar(&o.history, "history", "", "check the cost of work in the bucket: reads, compaction, or reads,compaction; needs Linux, minio and thanos")
 	flag.IntVar(&o.fsync, "fsync", 0, "compare the writes of this many tenants with and without durability: fsync, by alternating bursts")
 	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts or --scaling")
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
@@ -134,6 +137,9 @@ func run(ctx context.Context, o options) (err error) {
 		defer os.RemoveAll(o.dir)
 	}
 	fmt.Printf("machine: %s; %s; servers and generator share it\n", machine(), runtime.Version())
+	if o.history != "" {
+		return measureHistory(ctx, o)
+	}
 	if o.fsync > 0 {
 		return measureFsync(ctx, o)
 	}

@@ -62,7 +62,7 @@ func (p *peer) start(ctx context.Context, address, binary string, args ...string
 		return err
 	}
 	p.processes, p.pids = append(p.processes, cmd), append(p.pids, cmd.Process.Pid)
-	return fleet.AwaitWithin(ctx, time.Minute, 100*time.Millisecond, func(ctx context.Context) error {
+	return fleet.AwaitWithin(ctx, 5*time.Minute, 100*time.Millisecond, func(ctx context.Context) error {
 		_, err := (&server{url: "http://" + address}).get(ctx, "/-/ready", io.Discard)
 		return err
 	})
