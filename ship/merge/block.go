@@ -252,27 +252,18 @@ func (c *checksum) add(ls labels.Labels, metas []chunks.Meta) {
 
 // readBack checks all checksums in the block's files, and that it has the series that were written.
 func (r Result) readBack(ctx context.Context, segmentBytes int64) error {
-	if _, err := blockdir.Check(ctx, r.Dir, r.ULID); err != nil {
+	read := newChecksum(segmentBytes)
+	isOutside := func(m chunks.Meta) bool { return m.MinTime < r.MinTime || m.MaxTime >= r.MaxTime }
+	_, err := blockdir.CheckEach(ctx, r.Dir, r.ULID, func(ls labels.Labels, metas []chunks.Meta) {
+		if !slices.ContainsFunc(metas, isOutside) { // queries would miss such a chunk
+			read.add(ls, metas)
+		}
+	})
+	if err != nil {
 		return fmt.Errorf("%w: %w", errMismatch, err)
 	}
-	block, err := blockdir.Open(r.Dir)
-	if err != nil {
-		return err
-	}
-	defer block.Close()
-	var throttle pace.Throttle
-	read := newChecksum(segmentBytes)
-	set := block.Querier.Select(ctx, true, &storage.SelectHints{Start: r.MinTime, End: r.MaxTime - 1, DisableTrimming: true}, labels.MustNewMatcher(labels.MatchEqual, "", ""))
-	for set.Next() {
-		throttle.Wait()
-		metas, err := storage.ExpandChunks(set.At().Iterator(nil))
-		if err = errors.Join(err, ctx.Err()); err != nil {
-			return err
-		}
-		read.add(set.At().Labels(), metas)
-	}
-	if set.Err() == nil && read.hash.Sum64() != r.Checksum {
+	if read.hash.Sum64() != r.Checksum {
 		return fmt.Errorf("%w: its files have other series or chunks than were written", errMismatch)
 	}
-	return set.Err()
+	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
@@ -47,11 +48,17 @@ func Probe(dir string, id ulid.ULID) (Block, error) {
 
 // Check reads an entire finished block and verifies all checksums.
 func Check(ctx context.Context, dir string, id ulid.ULID) (Block, error) {
+	return CheckEach(ctx, dir, id, nil)
+}
+
+// CheckEach is like Check, and also passes each series to visit, which may be nil. The series are in
+// label order, and their chunks are valid only during the call.
+func CheckEach(ctx context.Context, dir string, id ulid.ULID, visit func(labels.Labels, []chunks.Meta)) (Block, error) {
 	b, err := Probe(dir, id)
 	if err != nil {
 		return b, err
 	}
-	err = b.readAll(ctx)
+	err = b.readAll(ctx, visit)
 	if ctx.Err() != nil {
 		return b, ctx.Err()
 	}
@@ -130,7 +137,7 @@ func readFile(ctx context.Context, name string) error {
 
 // readAll reads every series and chunk of the block. It first reads the files with ordinary I/O,
 // because the TSDB m-maps them, and a disk error in a mapped file crashes the process.
-func (b Block) readAll(ctx context.Context) error {
+func (b Block) readAll(ctx context.Context, visit func(labels.Labels, []chunks.Meta)) error {
 	var throttle pace.Throttle
 	files, err := b.probeFiles()
 	if err != nil {
@@ -152,7 +159,8 @@ func (b Block) readAll(ctx context.Context) error {
 		return err
 	}
 	defer ix.Close()
-	samples, err := open.Chunks()
+	pool := chunkenc.NewPool()
+	samples, err := chunks.NewDirReader(filepath.Join(b.Dir, ChunksName), pool)
 	if err != nil {
 		return err
 	}
@@ -160,12 +168,20 @@ func (b Block) readAll(ctx context.Context) error {
 	if err := readPostings(ctx, ix); err != nil {
 		return err
 	}
-	return eachSeries(ctx, ix, func(metas []chunks.Meta) error {
+	return eachSeries(ctx, ix, func(series *labels.ScratchBuilder, metas []chunks.Meta) error {
 		throttle.Step(ctx)
-		for _, m := range metas {
-			if _, _, err := samples.ChunkOrIterable(m); err != nil {
+		for i, m := range metas {
+			chunk, _, err := samples.ChunkOrIterable(m)
+			if err != nil {
 				return err
 			}
+			metas[i].Chunk = chunk
+		}
+		if visit != nil {
+			visit(series.Labels(), metas)
+		}
+		for _, m := range metas {
+			_ = pool.Put(m.Chunk) // fails only for an encoding that the pool cannot have returned
 		}
 		return nil
 	})
@@ -195,8 +211,8 @@ func readPostings(ctx context.Context, ix promtsdb.IndexReader) error {
 	return nil
 }
 
-// eachSeries calls f with the chunks of each series.
-func eachSeries(ctx context.Context, ix promtsdb.IndexReader, f func([]chunks.Meta) error) error {
+// eachSeries calls f with the labels and chunks of each series.
+func eachSeries(ctx context.Context, ix promtsdb.IndexReader, f func(*labels.ScratchBuilder, []chunks.Meta) error) error {
 	name, value := index.AllPostingsKey()
 	all, err := ix.Postings(ctx, name, value)
 	if err != nil {
@@ -211,7 +227,7 @@ func eachSeries(ctx context.Context, ix promtsdb.IndexReader, f func([]chunks.Me
 		if err := ix.Series(all.At(), &builder, &metas); err != nil {
 			return err
 		}
-		if err := f(metas); err != nil {
+		if err := f(&builder, metas); err != nil {
 			return err
 		}
 	}
@@ -236,7 +252,7 @@ func DamagedTimes(dir string, id ulid.ULID) (mint, maxt int64) {
 	}
 	defer ix.Close()
 	mint, maxt = math.MaxInt64, math.MinInt64
-	err = eachSeries(context.Background(), ix, func(metas []chunks.Meta) error {
+	err = eachSeries(context.Background(), ix, func(_ *labels.ScratchBuilder, metas []chunks.Meta) error {
 		for _, m := range metas {
 			mint, maxt = min(mint, m.MinTime), max(maxt, m.MaxTime)
 		}
