@@ -156,6 +156,16 @@ func (c *cluster) idle(d time.Duration) {
 // checkRaftLogs stops the nodes, and checks that their Raft logs are compacted.
 func (c *cluster) checkRaftLogs() (longest uint64) {
 	t := c.timing.WithDefaults()
+	// Uploads and compactions add bursts of entries, and Raft may take two intervals to start a snapshot.
+	c.await("Raft has had time for a snapshot", blockTimeout, func() error {
+		state := c.nodes[0].run.Cluster.State
+		before := state().Revision()
+		time.Sleep(2 * t.SnapshotInterval)
+		if added := state().Revision() - before; added > t.SnapshotThreshold {
+			return fmt.Errorf("the log has just grown by %d entries", added)
+		}
+		return nil
+	})
 	for _, n := range c.nodes {
 		c.stop(n)
 		logs, err := raftboltdb.NewBoltStore(filepath.Join(n.cfg.DataDir, "raft", "raft.db"))
