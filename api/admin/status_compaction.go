@@ -67,7 +67,7 @@ func (o *Status) addCompaction(healths []*clusterpb.Health, now int64) {
 		}
 		if unerased := c.GetUnerased(); unerased != nil {
 			next := Step{When: "on a machine with room for two blocks", Command: "muster bucket erase --objstore.config-file /etc/muster/objstore.yml"}
-			o.warn([]Step{next}, "%s cannot erase deleted series from %d of the bucket's blocks, including blocks of tenant %s: run `muster bucket erase`", node, unerased.GetCount(), unerased.GetExample())
+			o.warn([]Step{next}, "%s cannot erase deleted series from %d of the bucket's blocks, including blocks of tenant %s: check its free disk space, or run `muster bucket erase`", node, unerased.GetCount(), unerased.GetExample())
 		}
 	}
 	if len(denied) > 0 {

@@ -86,8 +86,9 @@ func (w *Worker) compact(ctx context.Context, t *tenant, job Job) {
 		t.finished = append(t.finished, finishedJob{job.Inputs, w.cfg.Now().UnixMilli()})
 		delete(t.failed, job.Key)
 	case isDivided(job, err):
-		// Another attempt would download all indexes again.
-		t.failed[job.Key] = failure{err: err, retryAt: time.Now().Add(30 * maxBackoff)}
+		// A full disk may pass. Too many labels do not, and each attempt downloads all indexes.
+		backoff := max(4*t.failed[job.Key].backoff, time.Hour)
+		t.failed[job.Key] = failure{err, backoff, time.Now().Add(backoff)}
 		w.cfg.Log.Info("compacting smaller windows instead", "tenant", t.id, "mint", job.Key.start, "reason", err)
 	default:
 		t.failed[job.Key] = t.failed[job.Key].again(fmt.Errorf("compact tenant %s: %w", t.id, err))
