@@ -69,7 +69,7 @@ func (h *historyBench) measureReads(ctx context.Context) error {
 	}
 	fmt.Printf("start of the gateway: %d requests, %d MB, CPU %v\n", proxy.Requests.Load(), proxy.Bytes.Load()/1e6, gateway.usage().CPU())
 	r := &historyReads{historyBench: h, proxy: proxy, direct: &server{name: "direct"}, viaGateway: &server{name: "gateway", pids: gateway.pids}}
-	for s, args := range map[*server][]string{r.direct: nil, r.viaGateway: {"--store-gateway.address", free[1]}} {
+	for s, args := range map[*server][]string{r.direct: nil, r.viaGateway: {"--store-gateway.address", free[1], "--store-gateway.timeout", "5m"}} {
 		args = append(args, "--memory-budget", "1GiB", "--objstore.config", proxy.Config())
 		f, err := fleet.Start(ctx, fleet.Config{Binary: h.binary, Dir: filepath.Join(h.dir, s.name), Nodes: 1, Factor: 1, Args: args})
 		if err != nil {
@@ -187,12 +187,12 @@ func (r *historyReads) readYear(ctx context.Context, panel string) error {
 	const step = 12 * time.Hour
 	costs := map[string]historyCost{}
 	for _, state := range []string{"cold", "warm"} {
-		direct, viaGateway, err := r.compare(ctx, historyPath("rate("+panel+"[12h])", year, step))
+		c, err := r.query(ctx, r.direct, historyPath("rate("+panel+"[12h])", year, step))
 		if err != nil {
 			return fmt.Errorf("year panel: %w", err)
 		}
-		fmt.Printf("year panel, %s\n  direct:           %v\n  node and gateway: %v\n", state, direct, viaGateway)
-		costs[state] = direct
+		fmt.Printf("year panel, %s: %v\n", state, c)
+		costs[state] = c
 	}
 	r.require("requests of the cold panel", float64(costs["cold"].requests), maxColdRequests)
 	r.require("MB of the cold panel", float64(costs["cold"].bytes)/1e6, maxColdMB)
@@ -220,10 +220,13 @@ func (r *historyReads) readMonth(ctx context.Context, panel string, pods []label
 		{"sum of 250 rates", "sum(rate(" + adjacent + "[1h]))"},
 	} {
 		var directCPU, gatewayCPU []time.Duration
-		for range r.times {
+		for i := range r.times {
 			direct, viaGateway, err := r.compare(ctx, historyPath(q.expr, month, time.Hour))
 			if err != nil {
 				return fmt.Errorf("%s: %w", q.name, err)
+			}
+			if i == 0 {
+				fmt.Printf("  first run, direct: %v\n  first run, node and gateway: %v\n", direct, viaGateway)
 			}
 			directCPU = append(directCPU, direct.cpu)
 			gatewayCPU = append(gatewayCPU, viaGateway.cpu)
