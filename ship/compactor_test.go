@@ -191,7 +191,8 @@ func TestAnEraserDownloadsEachIndexOnceForTheSameDeletions(t *testing.T) {
 	// downloads runs a round. It does not count the blocks that this round uploads and reads back.
 	downloads := func(all ...Deletion) (blocks []ulid.ULID) {
 		b.bucket.refuse = func(op, name string) error {
-			if id, _ := blockOf(name); op == "get" && path.Base(name) == indexName && !slices.Contains(b.bucket.names, name) {
+			id, _ := blockOf(name)
+			if op == "get" && path.Base(name) == indexName && !slices.Contains(b.bucket.names, name) {
 				blocks = append(blocks, id)
 			}
 			return nil

@@ -76,7 +76,8 @@ func overlappingBlock(t *testing.T, random *rand.Rand, firstHour int64) string {
 			app, err := s.Chunk.Chunk.Appender()
 			require.NoError(t, err)
 			for _, at := range times {
-				if h := tsdbutil.GenerateTestHistogram(at/60_000 + offset); kind == 0 {
+				h := tsdbutil.GenerateTestHistogram(at/60_000 + offset)
+				if kind == 0 {
 					_, _, app, err = app.AppendHistogram(nil, 0, at, h, true)
 				} else {
 					_, _, app, err = app.AppendFloatHistogram(nil, 0, at, h.ToFloat(nil), true)
@@ -171,7 +172,8 @@ func (b *comparedBucket) read(begin, end int64, ms ...*labels.Matcher) []string 
 func eachSampleLine(lines []string, f func(key, text string)) {
 	var series string
 	for _, line := range lines {
-		if at, text, _ := strings.Cut(line, " "); line[0] == '{' {
+		at, text, _ := strings.Cut(line, " ")
+		if line[0] == '{' {
 			series = line
 		} else {
 			f(series+at, text)

@@ -152,7 +152,8 @@ func (b raceBed) stage(races []race) {
 	})
 	listed := b.list()
 	for _, r := range races {
-		if outputs := listed.Of(r.tenant)[5:]; r.thanos {
+		outputs := listed.Of(r.tenant)[5:]
+		if r.thanos {
 			require.Len(b, outputs, 2, r.tenant)
 			require.Equal(b, r.skew < 0, catalogue.IsRewriteID(outputs[0].ID), r.tenant)
 		}
