@@ -85,7 +85,7 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 			b.CoveredBy = ulid.ULID{}
 		}
 		for _, o := range spanning {
-			if !b.CoveredBy.IsZero() || !mayContain(o, b) {
+			if !b.CoveredBy.IsZero() || !mayComeFrom(o, b) || !spans(o, b) {
 				continue
 			}
 			inner, innerErr := n.sourcesOf(ctx, b)
@@ -109,10 +109,10 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 	return nil
 }
 
-// mayContain reports whether the catalogue's entries allow that the block out has all sources of the block in.
-func mayContain(out, in *catalogue.Block) bool {
+// spans reports whether the catalogue's entries allow that the block out has all sources of the block in.
+func spans(out, in *catalogue.Block) bool {
 	spansSources := out.Sources >= in.Sources && out.FirstMs <= in.FirstMs && in.LastMs <= out.LastMs
-	return spansSources && out.MinTime <= in.MinTime && in.MaxTime <= out.MaxTime && mayComeFrom(out, in)
+	return spansSources && out.MinTime <= in.MinTime && in.MaxTime <= out.MaxTime
 }
 
 // mayComeFrom reports whether a compaction of the block in can give the external labels of the block out. A

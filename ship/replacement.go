@@ -23,6 +23,15 @@ type verification struct {
 // verificationLifetime is how long a verification applies to further inputs and sweeps.
 const verificationLifetime = time.Hour
 
+// maxVerifiedBytes is larger than any output of a node. Of larger replacements, only the files' sizes are checked.
+const maxVerifiedBytes = MaxRewriteBytes * 5 / 4
+
+// mayReplace reports whether the block out may have the samples of the block in. Either may lack the replica label,
+// which a Thanos Compactor can ignore.
+func mayReplace(out, in *catalogue.Block) bool {
+	return spans(out, in) && (mayComeFrom(out, in) || mayComeFrom(in, out))
+}
+
 // isReplaced reports whether muster or a Thanos Compactor wrote the mark because another block has the samples.
 func (d deletion) isReplaced() bool {
 	return strings.HasPrefix(d.Details, replacedBy) || d.Details == "source of compacted block" || d.Details == "outdated block"
@@ -40,7 +49,7 @@ func (p *sweepPass) checkReplaced(ctx context.Context, b *catalogue.Block, mark 
 	}
 	fault := fmt.Errorf("%w: its mark has the details %q, but no block has its sources", ErrBadReplacement, mark.Details)
 	for _, other := range p.listed.Of(b.Tenant) {
-		if other.Resolution != b.Resolution || !mayContain(&other, b) || !other.Precedes(b) {
+		if other.Resolution != b.Resolution || !mayReplace(&other, b) || !other.Precedes(b) {
 			continue
 		}
 		intact, err := p.hasSamplesOf(ctx, other, inner)
@@ -73,20 +82,23 @@ func (p *sweepPass) hasSamplesOf(ctx context.Context, b catalogue.Block, inner c
 	return true, err
 }
 
-// verifyChecksums downloads and checks a block, unless that would take the disk space of a compaction.
+// verifyChecksums downloads and checks a block. Without the disk space it returns ErrTooLarge, so the inputs stay.
 func (p *sweepPass) verifyChecksums(ctx context.Context, b catalogue.Block) error {
 	if err := p.verifying.acquire(ctx); err != nil {
 		return err
 	}
 	defer p.verifying.release()
 	last, known := p.verified[b.ID]
-	if known || p.Limits.SpareBytes != nil && b.Bytes > p.Limits.InputBytes() {
+	if known || b.Bytes > maxVerifiedBytes {
 		return last.err
 	}
 	dir := filepath.Join(cmp.Or(p.Dir, os.TempDir()), "verify-"+rand.Text())
 	local := &download{Block: b, bucket: p.bucket, limits: p.Limits, dir: dir}
 	defer local.remove()
 	err := local.fetchAll(ctx)
+	if errors.Is(err, ErrTooLarge) {
+		return fmt.Errorf("verify its replacement %s: %w", b.ID, err)
+	}
 	if err == nil || errors.Is(err, errUnreadable) {
 		p.verified[b.ID] = verification{time.Now(), err}
 	}

@@ -117,22 +117,26 @@ func (p *sweepPass) postpone(id ulid.ULID, until time.Time) {
 
 // sweepTenant deletes blocks before their replacements. It keeps the replacements of a block that fails, because the
 // next attempt looks for them.
-func (p *sweepPass) sweepTenant(ctx context.Context, blocks []catalogue.Block) (first error) {
+func (p *sweepPass) sweepTenant(ctx context.Context, blocks []catalogue.Block) (worst error) {
 	slices.SortFunc(blocks, func(a, b catalogue.Block) int { return cmp.Or(cmp.Compare(a.Sources, b.Sources), b.ID.Compare(a.ID)) })
 	var failed []*catalogue.Block
 	for _, b := range blocks {
 		if ctx.Err() != nil {
 			break
 		}
-		if b.Sources > 0 && slices.ContainsFunc(failed, func(in *catalogue.Block) bool { return mayContain(&b, in) }) {
+		if b.Sources > 0 && slices.ContainsFunc(failed, func(in *catalogue.Block) bool { return mayReplace(&b, in) }) {
 			continue
 		}
-		if err := p.visit(ctx, &b); err != nil {
-			failed = append(failed, &b)
-			first = cmp.Or(first, fmt.Errorf("delete block %s: %w", b.ID, err))
+		err := p.visit(ctx, &b)
+		if err == nil {
+			continue
+		}
+		failed = append(failed, &b)
+		if !errors.Is(worst, ErrBadReplacement) {
+			worst = fmt.Errorf("delete block %s: %w", b.ID, err)
 		}
 	}
-	return first
+	return worst
 }
 
 func (p *sweepPass) visit(ctx context.Context, b *catalogue.Block) error {

@@ -193,7 +193,7 @@ var eraseAdvice = map[ship.Obstacle]string{
 	ship.BlockIncomplete:  "repeat the command once they are uploaded, or deleted after 48 hours",
 	ship.BlockAffected:    "the next run without --dry-run rewrites them",
 	ship.BlockDownsampled: "mark them for deletion with `thanos tools bucket mark`; the Compactor downsamples the raw blocks again if they still exist",
-	ship.BlockForeign:     "this cluster did not upload all their samples; if they belong to this tenant, pass copies to `muster bucket import`, and then mark them for deletion",
+	ship.BlockForeign:     "this cluster did not upload all their samples; if they belong to this tenant, pass copies to `muster bucket import`, and then mark them for deletion, or delete them if no Thanos Compactor runs",
 	ship.BlockDamaged:     "restore them, or delete them",
 	ship.BlockAmbiguous:   "they do not record whether a label was written with the prefix exported_; delete the series under both names",
 }
@@ -220,7 +220,7 @@ func stepsToErase(d ship.Deletion, left []ship.LeftBlock) (steps []string) {
 		steps = append(steps, fmt.Sprintf("%s blocks (%s): %s", reason, state.ShortList(blocks[reason]), eraseAdvice[ship.Obstacle(reason)]))
 	}
 	if len(overdue) > 0 {
-		steps = append(steps, fmt.Sprintf("overdue blocks (%s): neither a node nor a Thanos Compactor has deleted them in three days; restore a lost meta.json, or delete them", state.ShortList(overdue)))
+		steps = append(steps, fmt.Sprintf("overdue blocks (%s): neither a node nor a Thanos Compactor has deleted them in three days; check the Compactor's --delete-delay, restore a lost meta.json, or delete them", state.ShortList(overdue)))
 	}
 	return steps
 }

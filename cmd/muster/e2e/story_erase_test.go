@@ -24,6 +24,7 @@ func TestQueriesStayCompleteWhileTheBucketIsErased(t *testing.T) {
 		bucket, dir, scratch, g := t.TempDir(), t.TempDir(), t.TempDir(), apitest.NewGateway(t)
 		conf := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", bucket)
 		b := slottedBed(t, 2, 1, fewSlots, func(c *server.Config) { c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{g.Address}} })
+		b.cli(0, "settings", "set", "history=read")
 		b.cli(0, "tenant", "create", "a")
 		blockToImport(t, dir, 3, 5*time.Hour, ship.Thanos{})
 		blockToImport(t, dir, 1, 9*time.Hour, ship.Thanos{}) // has only the deleted series

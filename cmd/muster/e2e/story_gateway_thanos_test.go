@@ -154,6 +154,7 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 		c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{gateway}}
 	})}
 	b.save("bucket.yaml", conf)
+	b.cli(0, "settings", "set", "history=read")
 	bucket, window := openBucket(t, conf), time.Now().Truncate(2*time.Hour)
 	older, shipped := counter(window.Add(-96*time.Hour), 480), counter(window.Add(-72*time.Hour), 600)
 	for _, n := range b.nodes {

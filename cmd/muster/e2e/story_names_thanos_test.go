@@ -21,6 +21,7 @@ func TestWrittenNamesSurviveTheCompactorAndCountOnceInThanos(t *testing.T) {
 	conf, gateway := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", t.TempDir()), freeAddress(t, "127.0.0.1")
 	b := thanosBed{bed: slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{gateway}} })}
 	b.save("bucket.yaml", conf)
+	b.cli(0, "settings", "set", "history=read")
 	b.cli(0, "tenant", "create", "team-a", "--out-of-order-window", "4d", "--retention", "5d")
 	series := func(metric, name string, age time.Duration, n int) []sample {
 		all := counter(time.Now().Truncate(24*time.Hour).Add(-age), n)
