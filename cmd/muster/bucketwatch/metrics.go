@@ -57,9 +57,6 @@ func (w *Watcher) Collect(out chan<- prometheus.Metric) {
 }
 
 func (w *Watcher) collectCompaction(out chan<- prometheus.Metric) {
-	gauge := func(desc *prometheus.Desc, value int64, labels ...string) {
-		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), labels...)
-	}
 	s := w.compactionStatus()
 	var lagMs, denied int64
 	if s.GetPendingJobs() > 0 {
@@ -68,10 +65,12 @@ func (w *Watcher) collectCompaction(out chan<- prometheus.Metric) {
 	if s.GetDenied() != "" {
 		denied = 1
 	}
-	gauge(pendingDesc, s.GetPendingJobs())
-	gauge(lagDesc, lagMs/1000)
-	gauge(blockedDesc, denied, "denied")
-	gauge(blockedDesc, s.GetFailed().GetCount(), "failed")
-	gauge(blockedDesc, s.GetKept().GetCount(), "replacement")
-	gauge(blockedDesc, s.GetUnerased().GetCount(), "erasure")
+	out <- prometheus.MustNewConstMetric(pendingDesc, prometheus.GaugeValue, float64(s.GetPendingJobs()))
+	out <- prometheus.MustNewConstMetric(lagDesc, prometheus.GaugeValue, float64(lagMs)/1000)
+	blocked := map[string]int64{
+		"denied": denied, "failed": s.GetFailed().GetCount(), "replacement": s.GetKept().GetCount(), "erasure": s.GetUnerased().GetCount(),
+	}
+	for reason, count := range blocked {
+		out <- prometheus.MustNewConstMetric(blockedDesc, prometheus.GaugeValue, float64(count), reason)
+	}
 }
