@@ -23,7 +23,10 @@ import (
 )
 
 // Tenant is the tenant of all uploaded blocks, and TenantLabel is their only external label.
-const Tenant, TenantLabel = "history", "tenant_id"
+const (
+	Tenant      = "history"
+	TenantLabel = "tenant_id"
+)
 
 const user, region, bucketName = "bench", "us-east-1", "blocks"
 
