@@ -226,7 +226,7 @@ func (t *rewriter) publish(ctx context.Context, dir string, m Meta, proceed func
 		return verify(ctx, t.Bucket, m)
 	}
 	if !sentMeta { // a failed upload of meta.json may still have arrived
-		_ = each(ctx, files, func(ctx context.Context, f File) error { return deleteObject(ctx, t.Bucket, object(f)) }) // or a Sweeper does
+		_ = each(ctx, files, func(ctx context.Context, f File) error { return deleteObject(ctx, t.Bucket, object(f)) }) // a Sweeper deletes any remaining files
 	}
 	return err
 }

@@ -86,7 +86,7 @@ func (w *Worker) compact(ctx context.Context, t *tenant, job Job) {
 		t.finished = append(t.finished, finishedJob{job.Inputs, w.cfg.Now().UnixMilli()})
 		delete(t.failed, job.Key)
 	case isDivided(job, err):
-		// A full disk may pass. Too many labels do not, and each attempt downloads all indexes.
+		// The backoff has no limit, because a window with too many labels downloads all its indexes on each attempt.
 		backoff := max(4*t.failed[job.Key].backoff, time.Hour)
 		t.failed[job.Key] = failure{err, backoff, time.Now().Add(backoff)}
 		w.cfg.Log.Info("compacting smaller windows instead", "tenant", t.id, "mint", job.Key.start, "reason", err)

@@ -62,7 +62,7 @@ type Status struct {
 	Ready bool
 	// Denied is the error of the last test deletion.
 	Denied error
-	// DueMs is since when the oldest pending job has been due.
+	// DueMs is the time at which the oldest pending job became due, in Unix milliseconds.
 	PendingJobs, DueMs int64
 	Failures           []error
 	// Unerased has the tenant of each block that needs `muster bucket erase`.
