@@ -159,6 +159,7 @@ func (c *cluster) add() *node {
 		Bucket: fmt.Appendf(nil, "type: FILESYSTEM\nconfig:\n  directory: %s\n", c.bucket()),
 	}}
 	n.cfg.MemoryBudget, n.cfg.MemoryInUse = memoryBudget, n.memory.inUse
+	n.cfg.Collections = n.memory.collections
 	n.cfg.SeriesBytes = seriesBytes
 	n.cfg.Fsync = n.fsync
 	n.cfg.Purge.DeleteDelay = c.deleteDelay

@@ -169,6 +169,12 @@ type memoryReading struct {
 	read atomic.Pointer[func() int64] // nil means that the node uses no memory
 }
 
+// collections returns a new number whenever time has passed, because a reading is always current. The real garbage
+// collections can be hours of virtual time apart, whereas a node has one at least every two minutes.
+func (*memoryReading) collections() uint64 {
+	return uint64(time.Now().UnixNano())
+}
+
 func (m *memoryReading) inUse(bool) int64 {
 	if read := m.read.Load(); read != nil {
 		return (*read)()

@@ -86,6 +86,8 @@ type Config struct {
 	ProcessLimits    *oslimit.Limits // OS resource limits shared by all nodes in one process
 	// MemoryInUse replaces the write path's measurement of memory use; see admit.Config.
 	MemoryInUse func(collect bool) int64
+	// Collections replaces the number of garbage collections, after each of which MemoryInUse is current.
+	Collections func() uint64
 	// SeriesBytes enlarges the estimate of a tenant's memory; see tsdb.Config.
 	SeriesBytes func(tenant string) int64
 	// BootID and Fsync simulate power cuts; see tsdb.Config.

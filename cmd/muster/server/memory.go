@@ -19,6 +19,7 @@ func (n *Node) newThrottle() {
 	}
 	n.throttle = throttle.New(throttle.Config{
 		Node: n.cfg.Name, Budget: n.cfg.MemoryBudget, File: n.DataDir.Join("usual.json"), Arriving: n.quotas.Arriving, Log: n.component("ingest"),
+		Collections: n.cfg.Collections,
 		Reads: func() int64 {
 			bytes, _ := n.readMemory.Used()
 			return bytes
