@@ -128,7 +128,7 @@ func once(ctx context.Context, g *singleflight.Group, key string, f func() error
 	}
 }
 
-// ErrNoTenant is returned by RelabelTrial and EndSeries for a tenant that does not exist.
+// ErrNoTenant is returned for a tenant that does not exist.
 var ErrNoTenant = errors.New("tenant does not exist")
 
 // RelabelTrial prepares a dry run of relabelling rules. If rules is nil, it uses the tenant's

@@ -32,6 +32,10 @@ type scope struct {
 	operator bool // whether the request comes from an operator instead of the tenant
 	// membersOnly keeps the query from reading the bucket.
 	membersOnly bool
+	// forRule is true if the caller has passed its own concurrency limit and obtained a read point.
+	forRule bool
+	// skipsAbsent keeps the query from waiting for the members that Config.Absent returns.
+	skipsAbsent bool
 }
 
 // query holds the state of one attempt to answer a request; a retry gets a new query. It bases all
@@ -63,10 +67,16 @@ type query struct {
 }
 
 func (a *API) newQuery(s scope, account *budget.Account) *query {
-	return &query{
+	q := &query{
 		api: a, scope: s, state: a.cfg.State(), failedMembers: map[string]error{}, oldest: coverage.FarTime,
 		account: account, patterns: budget.Patterns{Account: account},
 	}
+	if s.skipsAbsent {
+		for _, node := range a.cfg.Absent() {
+			q.failedMembers[node] = errAbsent
+		}
+	}
+	return q
 }
 
 // Querier returns a querier for an inclusive time range in Unix milliseconds.
@@ -184,6 +194,7 @@ type completeness struct {
 	dropped       droppedSamples
 	bucketLosses  []*clusterpb.BucketLoss
 	lost          bool     // whether some samples would be unreadable even if every member responded
+	unavailable   bool     // whether some samples are unreadable only until members respond
 	silent        []string // nodes that did not respond
 	memberBusy    bool     // whether other reads kept a member from responding, so that a later retry may help
 	outdated      bool     // whether the cluster changed during the query, so that a retry may help

@@ -130,7 +130,9 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode d
 	readCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var read <-chan readPointResult
-	if !e.local {
+	if x.scope.forRule {
+		read = new(readPoint).request(readCtx)
+	} else if !e.local {
 		read = a.readPoint.request(readCtx)
 	}
 	q := a.newQuery(x.scope, account)
@@ -158,7 +160,7 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode d
 
 // enterGate waits until the concurrency limit lets the query run, unless it is already running.
 func (x *execution) enterGate(ctx context.Context) (err error) {
-	if x.leave != nil {
+	if x.leave != nil || x.scope.forRule {
 		return nil
 	}
 	if x.leave, err = x.api.gate.Start(ctx, x.scope.tenant); err != nil {

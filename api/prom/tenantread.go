@@ -171,6 +171,7 @@ func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []
 			continue
 		}
 		v.lost = v.lost || p.Verdict == coverage.Lost
+		v.unavailable = v.unavailable || p.Verdict == coverage.Unavailable
 		for _, r := range p.Holders() {
 			if r.Level == coverage.Damaged && r.Nodes.Len() > 0 && !r.Pending {
 				v.damaged[r.Store] = true

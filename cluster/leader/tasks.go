@@ -207,6 +207,7 @@ func (l *Term) round(ctx context.Context) {
 		{"distribute the CA key", func(ctx context.Context) error { return l.Certs.DistributeCAKey(ctx, l.e) }},
 		{"retire the old CA", func(ctx context.Context) error { return l.Certs.DropOldCAs(ctx, l.commit) }},
 		{"mark absent members", l.markAbsences},
+		{"choose the evaluators of rules", l.chooseEvaluators},
 		{"close epochs", l.closeEpochs},
 		{"fit automatic shards", l.fitShards},
 		{"close routes", l.closeRoutes},

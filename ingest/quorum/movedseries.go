@@ -76,7 +76,7 @@ func (f *fullTenants) has(id string, t view.Tenant) bool {
 // Otherwise they would fill the new replicas, and each change of shards would raise the tenant's total.
 // It returns the series to send; nil means all.
 func (w *write) refuseNewIfFull(ctx context.Context) []uint32 {
-	if !resharded(w.View, w.Tenant, arrivalTime) || !w.writer.full.has(w.ID, w.Tenant) {
+	if w.Exempt || !resharded(w.View, w.Tenant, arrivalTime) || !w.writer.full.has(w.ID, w.Tenant) {
 		return nil
 	}
 	all := seriesNumbers(len(w.Batch.Series))

@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/account"
@@ -37,6 +38,8 @@ type Request struct {
 	// Senders holds the HA sender ID of each series, or a single ID for all series. An ID of 0, or
 	// an empty slice, means no HA sender.
 	Senders []uint32
+	// Exempt is true if the series must be stored even beyond the tenant's series limit.
+	Exempt bool
 }
 
 // write sends one batch to its replicas and collects their responses.
@@ -100,6 +103,9 @@ func (q *Writer) write(ctx context.Context, r Request) *account.Result {
 		w.failures[r.Deferred.Error()]++
 		w.quorum.deferUndecided(nil)
 		return w.result()
+	}
+	if r.Exempt && r.Tenant.Limits.ActiveSeries > 0 {
+		w.active = slices.Repeat([]bool{true}, len(r.Batch.Series))
 	}
 	w.send(ctx, r.View, r.Tenant, w.refuseNewIfFull(ctx), 0)
 	w.await(ctx, q.cfg.QuorumTimeout)

@@ -152,6 +152,8 @@ type Command struct {
 	//	*Command_RecordUploads
 	//	*Command_DeleteSeries
 	//	*Command_ChangeDeletion
+	//	*Command_PutRules
+	//	*Command_SetEvaluators
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -702,6 +704,24 @@ func (x *Command) GetChangeDeletion() *ChangeDeletion {
 	return nil
 }
 
+func (x *Command) GetPutRules() *PutRules {
+	if x != nil {
+		if x, ok := x.Change.(*Command_PutRules); ok {
+			return x.PutRules
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetEvaluators() *SetEvaluators {
+	if x != nil {
+		if x, ok := x.Change.(*Command_SetEvaluators); ok {
+			return x.SetEvaluators
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -910,6 +930,14 @@ type Command_ChangeDeletion struct {
 	ChangeDeletion *ChangeDeletion `protobuf:"bytes,131,opt,name=change_deletion,json=changeDeletion,proto3,oneof"`
 }
 
+type Command_PutRules struct {
+	PutRules *PutRules `protobuf:"bytes,140,opt,name=put_rules,json=putRules,proto3,oneof"`
+}
+
+type Command_SetEvaluators struct {
+	SetEvaluators *SetEvaluators `protobuf:"bytes,141,opt,name=set_evaluators,json=setEvaluators,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -1011,6 +1039,10 @@ func (*Command_RecordUploads) isCommand_Change() {}
 func (*Command_DeleteSeries) isCommand_Change() {}
 
 func (*Command_ChangeDeletion) isCommand_Change() {}
+
+func (*Command_PutRules) isCommand_Change() {}
+
+func (*Command_SetEvaluators) isCommand_Change() {}
 
 // InitCluster creates the cluster with one active member and the ring `default`, which accepts
 // every tenant.
@@ -3471,8 +3503,10 @@ type RestoredTenant struct {
 	Spec   *TenantSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	Tokens []*TenantToken         `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	// Version of the live tenant; 0 if it does not exist.
-	Version       uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	Delete        bool   `protobuf:"varint,6,opt,name=delete,proto3" json:"delete,omitempty"`
+	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	Delete  bool   `protobuf:"varint,6,opt,name=delete,proto3" json:"delete,omitempty"`
+	// Absent if the tenant's rules are unchanged. Requires cluster version 7.
+	Rules         *PutRules `protobuf:"bytes,7,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3547,6 +3581,13 @@ func (x *RestoredTenant) GetDelete() bool {
 		return x.Delete
 	}
 	return false
+}
+
+func (x *RestoredTenant) GetRules() *PutRules {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
 }
 
 // RecoverCluster makes one node's control state authoritative after the other voters are lost. It
@@ -4836,11 +4877,138 @@ func (x *Assignment) GetStores() []uint32 {
 	return nil
 }
 
+// PutRules changes a tenant's rule files atomically. Command.expected_version refers to
+// Tenant.rules_version. Requires cluster version 7.
+type PutRules struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Tenant.incarnation; 0 matches any.
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The state machine fills in each file's tenant, incarnation, version, time and author.
+	Files []*RuleFile `protobuf:"bytes,3,rep,name=files,proto3" json:"files,omitempty"`
+	// Namespaces to delete.
+	Delete []string `protobuf:"bytes,4,rep,name=delete,proto3" json:"delete,omitempty"`
+	// Deletes all namespaces that are not in `files`.
+	Prune         bool `protobuf:"varint,5,opt,name=prune,proto3" json:"prune,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutRules) Reset() {
+	*x = PutRules{}
+	mi := &file_clusterpb_command_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutRules) ProtoMessage() {}
+
+func (x *PutRules) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutRules.ProtoReflect.Descriptor instead.
+func (*PutRules) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *PutRules) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *PutRules) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *PutRules) GetFiles() []*RuleFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *PutRules) GetDelete() []string {
+	if x != nil {
+		return x.Delete
+	}
+	return nil
+}
+
+func (x *PutRules) GetPrune() bool {
+	if x != nil {
+		return x.Prune
+	}
+	return false
+}
+
+// SetEvaluators replaces Cluster.evaluators. Requires cluster version 7.
+type SetEvaluators struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetEvaluators) Reset() {
+	*x = SetEvaluators{}
+	mi := &file_clusterpb_command_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetEvaluators) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetEvaluators) ProtoMessage() {}
+
+func (x *SetEvaluators) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetEvaluators.ProtoReflect.Descriptor instead.
+func (*SetEvaluators) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *SetEvaluators) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x94\x1e\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x9d\x1f\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -4914,7 +5082,9 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"dropBlocks\x12I\n" +
 	"\x0erecord_uploads\x18O \x01(\v2 .muster.cluster.v1.RecordUploadsH\x00R\rrecordUploads\x12G\n" +
 	"\rdelete_series\x18\x82\x01 \x01(\v2\x1f.muster.cluster.v1.DeleteSeriesH\x00R\fdeleteSeries\x12M\n" +
-	"\x0fchange_deletion\x18\x83\x01 \x01(\v2!.muster.cluster.v1.ChangeDeletionH\x00R\x0echangeDeletionB\b\n" +
+	"\x0fchange_deletion\x18\x83\x01 \x01(\v2!.muster.cluster.v1.ChangeDeletionH\x00R\x0echangeDeletion\x12;\n" +
+	"\tput_rules\x18\x8c\x01 \x01(\v2\x1b.muster.cluster.v1.PutRulesH\x00R\bputRules\x12J\n" +
+	"\x0eset_evaluators\x18\x8d\x01 \x01(\v2 .muster.cluster.v1.SetEvaluatorsH\x00R\rsetEvaluatorsB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\xa2\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -5091,14 +5261,15 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\fRestoredRing\x12.\n" +
 	"\x04ring\x18\x01 \x01(\v2\x1a.muster.cluster.v1.PutRingR\x04ring\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06delete\x18\x03 \x01(\bR\x06delete\"\xf3\x01\n" +
+	"\x06delete\x18\x03 \x01(\bR\x06delete\"\xa6\x02\n" +
 	"\x0eRestoredTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.muster.cluster.v1.TenantStateR\x05state\x121\n" +
 	"\x04spec\x18\x03 \x01(\v2\x1d.muster.cluster.v1.TenantSpecR\x04spec\x126\n" +
 	"\x06tokens\x18\x04 \x03(\v2\x1e.muster.cluster.v1.TenantTokenR\x06tokens\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06delete\x18\x06 \x01(\bR\x06delete\"~\n" +
+	"\x06delete\x18\x06 \x01(\bR\x06delete\x121\n" +
+	"\x05rules\x18\a \x01(\v2\x1b.muster.cluster.v1.PutRulesR\x05rules\"~\n" +
 	"\x0eRecoverCluster\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\x04R\x05known\x12'\n" +
@@ -5193,7 +5364,15 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"Assignment\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x16\n" +
-	"\x06stores\x18\x03 \x03(\rR\x06storesB2Z0github.com/muster-metrics/muster/proto/clusterpbb\x06proto3"
+	"\x06stores\x18\x03 \x03(\rR\x06stores\"\xa5\x01\n" +
+	"\bPutRules\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
+	"\x05files\x18\x03 \x03(\v2\x1b.muster.cluster.v1.RuleFileR\x05files\x12\x16\n" +
+	"\x06delete\x18\x04 \x03(\tR\x06delete\x12\x14\n" +
+	"\x05prune\x18\x05 \x01(\bR\x05prune\"%\n" +
+	"\rSetEvaluators\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodesB2Z0github.com/muster-metrics/muster/proto/clusterpbb\x06proto3"
 
 var (
 	file_clusterpb_command_proto_rawDescOnce sync.Once
@@ -5208,7 +5387,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_clusterpb_command_proto_goTypes = []any{
 	(ChangeDeletion_Action)(0), // 0: muster.cluster.v1.ChangeDeletion.Action
 	(*Command)(nil),            // 1: muster.cluster.v1.Command
@@ -5273,24 +5452,27 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*ShardCount)(nil),         // 60: muster.cluster.v1.ShardCount
 	(*AssignTargets)(nil),      // 61: muster.cluster.v1.AssignTargets
 	(*Assignment)(nil),         // 62: muster.cluster.v1.Assignment
-	(*Member)(nil),             // 63: muster.cluster.v1.Member
-	(*Settings)(nil),           // 64: muster.cluster.v1.Settings
-	(*Token)(nil),              // 65: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil),  // 66: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),           // 67: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),             // 68: muster.cluster.v1.MoveCause
-	(TenantState)(0),           // 69: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),         // 70: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),        // 71: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),        // 72: muster.cluster.v1.TenantToken
-	(*Store)(nil),              // 73: muster.cluster.v1.Store
-	(*Tenant)(nil),             // 74: muster.cluster.v1.Tenant
-	(ChoiceReason)(0),          // 75: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),       // 76: muster.cluster.v1.AcceptedLoss
-	(*SeriesSelector)(nil),     // 77: muster.cluster.v1.SeriesSelector
-	(*UploadProgress)(nil),     // 78: muster.cluster.v1.UploadProgress
-	(*BucketLoss)(nil),         // 79: muster.cluster.v1.BucketLoss
-	(*Drops)(nil),              // 80: muster.cluster.v1.Drops
+	(*PutRules)(nil),           // 63: muster.cluster.v1.PutRules
+	(*SetEvaluators)(nil),      // 64: muster.cluster.v1.SetEvaluators
+	(*Member)(nil),             // 65: muster.cluster.v1.Member
+	(*Settings)(nil),           // 66: muster.cluster.v1.Settings
+	(*Token)(nil),              // 67: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil),  // 68: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),           // 69: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),             // 70: muster.cluster.v1.MoveCause
+	(TenantState)(0),           // 71: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),         // 72: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),        // 73: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),        // 74: muster.cluster.v1.TenantToken
+	(*Store)(nil),              // 75: muster.cluster.v1.Store
+	(*Tenant)(nil),             // 76: muster.cluster.v1.Tenant
+	(ChoiceReason)(0),          // 77: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),       // 78: muster.cluster.v1.AcceptedLoss
+	(*SeriesSelector)(nil),     // 79: muster.cluster.v1.SeriesSelector
+	(*UploadProgress)(nil),     // 80: muster.cluster.v1.UploadProgress
+	(*BucketLoss)(nil),         // 81: muster.cluster.v1.BucketLoss
+	(*Drops)(nil),              // 82: muster.cluster.v1.Drops
+	(*RuleFile)(nil),           // 83: muster.cluster.v1.RuleFile
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	2,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -5344,54 +5526,58 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	56, // 48: muster.cluster.v1.Command.record_uploads:type_name -> muster.cluster.v1.RecordUploads
 	54, // 49: muster.cluster.v1.Command.delete_series:type_name -> muster.cluster.v1.DeleteSeries
 	55, // 50: muster.cluster.v1.Command.change_deletion:type_name -> muster.cluster.v1.ChangeDeletion
-	63, // 51: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	64, // 52: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	65, // 53: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	63, // 54: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	65, // 55: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	66, // 56: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	67, // 57: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	24, // 58: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	40, // 59: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	24, // 60: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	68, // 61: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	27, // 62: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	69, // 63: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	70, // 64: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	71, // 65: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	72, // 66: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	64, // 67: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	64, // 68: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	40, // 69: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	41, // 70: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	65, // 71: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	16, // 72: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	69, // 73: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	70, // 74: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	72, // 75: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	63, // 76: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	65, // 77: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	73, // 78: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
-	73, // 79: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
-	45, // 80: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
-	74, // 81: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
-	49, // 82: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	75, // 83: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	76, // 84: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	60, // 85: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	77, // 86: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
-	0,  // 87: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
-	78, // 88: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
-	57, // 89: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
-	79, // 90: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
-	59, // 91: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
-	80, // 92: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
-	62, // 93: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	94, // [94:94] is the sub-list for method output_type
-	94, // [94:94] is the sub-list for method input_type
-	94, // [94:94] is the sub-list for extension type_name
-	94, // [94:94] is the sub-list for extension extendee
-	0,  // [0:94] is the sub-list for field type_name
+	63, // 51: muster.cluster.v1.Command.put_rules:type_name -> muster.cluster.v1.PutRules
+	64, // 52: muster.cluster.v1.Command.set_evaluators:type_name -> muster.cluster.v1.SetEvaluators
+	65, // 53: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	66, // 54: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	67, // 55: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	65, // 56: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	67, // 57: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	68, // 58: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	69, // 59: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	24, // 60: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	40, // 61: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	24, // 62: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	70, // 63: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	27, // 64: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	71, // 65: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	72, // 66: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	73, // 67: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	74, // 68: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	66, // 69: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	66, // 70: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	40, // 71: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	41, // 72: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	67, // 73: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	16, // 74: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	71, // 75: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	72, // 76: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	74, // 77: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	63, // 78: muster.cluster.v1.RestoredTenant.rules:type_name -> muster.cluster.v1.PutRules
+	65, // 79: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	67, // 80: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	75, // 81: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
+	75, // 82: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
+	45, // 83: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
+	76, // 84: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
+	49, // 85: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	77, // 86: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	78, // 87: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	60, // 88: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	79, // 89: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
+	0,  // 90: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
+	80, // 91: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
+	57, // 92: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
+	81, // 93: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
+	59, // 94: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	82, // 95: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	62, // 96: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	83, // 97: muster.cluster.v1.PutRules.files:type_name -> muster.cluster.v1.RuleFile
+	98, // [98:98] is the sub-list for method output_type
+	98, // [98:98] is the sub-list for method input_type
+	98, // [98:98] is the sub-list for extension type_name
+	98, // [98:98] is the sub-list for extension extendee
+	0,  // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -5452,6 +5638,8 @@ func file_clusterpb_command_proto_init() {
 		(*Command_RecordUploads)(nil),
 		(*Command_DeleteSeries)(nil),
 		(*Command_ChangeDeletion)(nil),
+		(*Command_PutRules)(nil),
+		(*Command_SetEvaluators)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -5461,7 +5649,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   62,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -342,6 +342,8 @@ const (
 	TokenAccess_ACCESS_READ_WRITE TokenAccess = 0
 	TokenAccess_ACCESS_READ       TokenAccess = 1
 	TokenAccess_ACCESS_WRITE      TokenAccess = 2
+	// Reading, and changing the tenant's rules. Requires cluster version 7.
+	TokenAccess_ACCESS_RULES TokenAccess = 3
 )
 
 // Enum value maps for TokenAccess.
@@ -350,11 +352,13 @@ var (
 		0: "ACCESS_READ_WRITE",
 		1: "ACCESS_READ",
 		2: "ACCESS_WRITE",
+		3: "ACCESS_RULES",
 	}
 	TokenAccess_value = map[string]int32{
 		"ACCESS_READ_WRITE": 0,
 		"ACCESS_READ":       1,
 		"ACCESS_WRITE":      2,
+		"ACCESS_RULES":      3,
 	}
 )
 
@@ -1714,7 +1718,9 @@ type Tenant struct {
 	// Sorted and disjoint. Requires cluster version 6.
 	BucketLosses []*BucketLoss `protobuf:"bytes,121,rep,name=bucket_losses,json=bucketLosses,proto3" json:"bucket_losses,omitempty"`
 	// Omitted until series are deleted. Requires cluster version 6.
-	Deletions     *SeriesDeletions `protobuf:"bytes,122,opt,name=deletions,proto3" json:"deletions,omitempty"`
+	Deletions *SeriesDeletions `protobuf:"bytes,122,opt,name=deletions,proto3" json:"deletions,omitempty"`
+	// Revision at which a rule file was last changed or deleted; 0 if never. Requires cluster version 7.
+	RulesVersion  uint64 `protobuf:"varint,130,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1915,6 +1921,13 @@ func (x *Tenant) GetDeletions() *SeriesDeletions {
 		return x.Deletions
 	}
 	return nil
+}
+
+func (x *Tenant) GetRulesVersion() uint64 {
+	if x != nil {
+		return x.RulesVersion
+	}
+	return 0
 }
 
 // SeriesDeletions holds the records that hide some of a tenant's samples.
@@ -2640,7 +2653,9 @@ type TenantSpec struct {
 	// If absent, the default options apply. Requires cluster version 6.
 	Otlp *OTLPOptions `protobuf:"bytes,115,opt,name=otlp,proto3" json:"otlp,omitempty"`
 	// "write" or "fsync": what a replica does before it acknowledges samples. Requires cluster version 6.
-	Durability    *string `protobuf:"bytes,116,opt,name=durability,proto3,oneof" json:"durability,omitempty"`
+	Durability *string `protobuf:"bytes,116,opt,name=durability,proto3,oneof" json:"durability,omitempty"`
+	// Requires cluster version 7.
+	Rules         *RuleOptions `protobuf:"bytes,117,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2759,6 +2774,311 @@ func (x *TenantSpec) GetDurability() string {
 	return ""
 }
 
+func (x *TenantSpec) GetRules() *RuleOptions {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+// RuleOptions configures a tenant's recording and alerting rules. Each absent field uses its default.
+type RuleOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of a section in the nodes' Alertmanager configuration. Defaults to "default".
+	Alertmanager   *string         `protobuf:"bytes,1,opt,name=alertmanager,proto3,oneof" json:"alertmanager,omitempty"`
+	ExternalLabels *ExternalLabels `protobuf:"bytes,2,opt,name=external_labels,json=externalLabels,proto3" json:"external_labels,omitempty"`
+	ExternalUrl    *string         `protobuf:"bytes,3,opt,name=external_url,json=externalUrl,proto3,oneof" json:"external_url,omitempty"`
+	// A link in which {expr} stands for the alert's expression.
+	GeneratorUrl *string `protobuf:"bytes,4,opt,name=generator_url,json=generatorUrl,proto3,oneof" json:"generator_url,omitempty"`
+	// Whether the tenant may change its own rules.
+	SelfService   *bool `protobuf:"varint,5,opt,name=self_service,json=selfService,proto3,oneof" json:"self_service,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RuleOptions) Reset() {
+	*x = RuleOptions{}
+	mi := &file_clusterpb_state_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RuleOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RuleOptions) ProtoMessage() {}
+
+func (x *RuleOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RuleOptions.ProtoReflect.Descriptor instead.
+func (*RuleOptions) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RuleOptions) GetAlertmanager() string {
+	if x != nil && x.Alertmanager != nil {
+		return *x.Alertmanager
+	}
+	return ""
+}
+
+func (x *RuleOptions) GetExternalLabels() *ExternalLabels {
+	if x != nil {
+		return x.ExternalLabels
+	}
+	return nil
+}
+
+func (x *RuleOptions) GetExternalUrl() string {
+	if x != nil && x.ExternalUrl != nil {
+		return *x.ExternalUrl
+	}
+	return ""
+}
+
+func (x *RuleOptions) GetGeneratorUrl() string {
+	if x != nil && x.GeneratorUrl != nil {
+		return *x.GeneratorUrl
+	}
+	return ""
+}
+
+func (x *RuleOptions) GetSelfService() bool {
+	if x != nil && x.SelfService != nil {
+		return *x.SelfService
+	}
+	return false
+}
+
+// ExternalLabels are added to notifications. They are sorted by name.
+type ExternalLabels struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Labels        []*ExternalLabel       `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExternalLabels) Reset() {
+	*x = ExternalLabels{}
+	mi := &file_clusterpb_state_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExternalLabels) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExternalLabels) ProtoMessage() {}
+
+func (x *ExternalLabels) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExternalLabels.ProtoReflect.Descriptor instead.
+func (*ExternalLabels) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ExternalLabels) GetLabels() []*ExternalLabel {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+type ExternalLabel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExternalLabel) Reset() {
+	*x = ExternalLabel{}
+	mi := &file_clusterpb_state_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExternalLabel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExternalLabel) ProtoMessage() {}
+
+func (x *ExternalLabel) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExternalLabel.ProtoReflect.Descriptor instead.
+func (*ExternalLabel) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ExternalLabel) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ExternalLabel) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+// RuleFile is the content of one of a tenant's rule namespaces. Requires cluster version 7.
+type RuleFile struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Tenant.incarnation.
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Namespace   string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// A Prometheus rule file or a Kubernetes PrometheusRule. The state machine never parses it.
+	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	// Numbers of rules and of alerting rules, and the size with YAML aliases expanded, as measured by the proposer.
+	Rules         uint32 `protobuf:"varint,5,opt,name=rules,proto3" json:"rules,omitempty"`
+	AlertingRules uint32 `protobuf:"varint,6,opt,name=alerting_rules,json=alertingRules,proto3" json:"alerting_rules,omitempty"`
+	ExpandedBytes uint32 `protobuf:"varint,7,opt,name=expanded_bytes,json=expandedBytes,proto3" json:"expanded_bytes,omitempty"`
+	Version       uint64 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`
+	// Time (Unix milliseconds) and author of the last change, for display.
+	ChangedMs     int64  `protobuf:"varint,45,opt,name=changed_ms,json=changedMs,proto3" json:"changed_ms,omitempty"`
+	ChangedBy     string `protobuf:"bytes,46,opt,name=changed_by,json=changedBy,proto3" json:"changed_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RuleFile) Reset() {
+	*x = RuleFile{}
+	mi := &file_clusterpb_state_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RuleFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RuleFile) ProtoMessage() {}
+
+func (x *RuleFile) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RuleFile.ProtoReflect.Descriptor instead.
+func (*RuleFile) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *RuleFile) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *RuleFile) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *RuleFile) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *RuleFile) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *RuleFile) GetRules() uint32 {
+	if x != nil {
+		return x.Rules
+	}
+	return 0
+}
+
+func (x *RuleFile) GetAlertingRules() uint32 {
+	if x != nil {
+		return x.AlertingRules
+	}
+	return 0
+}
+
+func (x *RuleFile) GetExpandedBytes() uint32 {
+	if x != nil {
+		return x.ExpandedBytes
+	}
+	return 0
+}
+
+func (x *RuleFile) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *RuleFile) GetChangedMs() int64 {
+	if x != nil {
+		return x.ChangedMs
+	}
+	return 0
+}
+
+func (x *RuleFile) GetChangedBy() string {
+	if x != nil {
+		return x.ChangedBy
+	}
+	return ""
+}
+
 // Fsync records since when all replicas fsync a tenant's samples before they acknowledge them.
 type Fsync struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2773,7 +3093,7 @@ type Fsync struct {
 
 func (x *Fsync) Reset() {
 	*x = Fsync{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +3105,7 @@ func (x *Fsync) String() string {
 func (*Fsync) ProtoMessage() {}
 
 func (x *Fsync) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +3118,7 @@ func (x *Fsync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fsync.ProtoReflect.Descriptor instead.
 func (*Fsync) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Fsync) GetRevision() uint64 {
@@ -2833,7 +3153,7 @@ type OTLPOptions struct {
 
 func (x *OTLPOptions) Reset() {
 	*x = OTLPOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +3165,7 @@ func (x *OTLPOptions) String() string {
 func (*OTLPOptions) ProtoMessage() {}
 
 func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +3178,7 @@ func (x *OTLPOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OTLPOptions.ProtoReflect.Descriptor instead.
 func (*OTLPOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
@@ -2884,7 +3204,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3216,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3229,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -2959,7 +3279,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2971,7 +3291,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2984,7 +3304,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -3005,7 +3325,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3337,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3350,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -3056,7 +3376,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3388,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3401,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -3147,13 +3467,15 @@ type Limits struct {
 	LabelNameLength     *int64                 `protobuf:"varint,9,opt,name=label_name_length,json=labelNameLength,proto3,oneof" json:"label_name_length,omitempty"`
 	LabelValueLength    *int64                 `protobuf:"varint,10,opt,name=label_value_length,json=labelValueLength,proto3,oneof" json:"label_value_length,omitempty"`
 	Exemplars           *int64                 `protobuf:"varint,11,opt,name=exemplars,proto3,oneof" json:"exemplars,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Requires cluster version 7.
+	Rules         *int64 `protobuf:"varint,12,opt,name=rules,proto3,oneof" json:"rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3487,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3500,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -3258,6 +3580,13 @@ func (x *Limits) GetExemplars() int64 {
 	return 0
 }
 
+func (x *Limits) GetRules() int64 {
+	if x != nil && x.Rules != nil {
+		return *x.Rules
+	}
+	return 0
+}
+
 // Route is a period in which a tenant was served by the same slots of one ring.
 type Route struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3279,7 +3608,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3620,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3633,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -3380,7 +3709,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3721,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3734,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TenantToken) GetId() string {
@@ -3469,7 +3798,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3481,7 +3810,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3494,7 +3823,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -3572,7 +3901,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3584,7 +3913,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +3926,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Purge) GetTenant() string {
@@ -3668,7 +3997,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +4009,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +4022,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -3746,7 +4075,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +4087,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +4100,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -3953,7 +4282,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3965,7 +4294,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3978,7 +4307,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Token) GetId() string {
@@ -4069,7 +4398,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4081,7 +4410,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4094,7 +4423,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TokenUse) GetName() string {
@@ -4130,7 +4459,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4142,7 +4471,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4155,7 +4484,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -4226,7 +4555,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4238,7 +4567,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4251,7 +4580,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FieldChange) GetField() string {
@@ -4295,7 +4624,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4307,7 +4636,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4320,7 +4649,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Request) GetId() []byte {
@@ -4418,14 +4747,16 @@ type Cluster struct {
 	// created with cluster version 5.
 	AutoShards bool `protobuf:"varint,92,opt,name=auto_shards,json=autoShards,proto3" json:"auto_shards,omitempty"`
 	// The history of the default windows, oldest first. Requires cluster version 6.
-	Windows       []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
+	Windows []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
+	// Sorted names of the members that evaluate rules. Requires cluster version 7.
+	Evaluators    []string `protobuf:"bytes,130,rep,name=evaluators,proto3" json:"evaluators,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +4768,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,7 +4781,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Cluster) GetName() string {
@@ -4579,6 +4910,13 @@ func (x *Cluster) GetWindows() []*WindowPeriod {
 	return nil
 }
 
+func (x *Cluster) GetEvaluators() []string {
+	if x != nil {
+		return x.Evaluators
+	}
+	return nil
+}
+
 // RetentionRaise records an increase of the default retention, for the tenants that used it.
 type RetentionRaise struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -4591,7 +4929,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4941,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4954,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -4655,7 +4993,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +5005,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +5018,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -4746,7 +5084,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +5096,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +5109,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -4817,7 +5155,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4829,7 +5167,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4842,7 +5180,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -4908,7 +5246,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4920,7 +5258,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4933,7 +5271,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -4968,7 +5306,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4980,7 +5318,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4993,7 +5331,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LostTenant) GetId() string {
@@ -5024,7 +5362,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5374,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5387,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -5097,7 +5435,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5447,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5460,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -5208,6 +5546,7 @@ type Record struct {
 	//	*Record_Request
 	//	*Record_Footer
 	//	*Record_Purge
+	//	*Record_RuleFile
 	Of            isRecord_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5215,7 +5554,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5227,7 +5566,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5240,7 +5579,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -5376,6 +5715,15 @@ func (x *Record) GetPurge() *Purge {
 	return nil
 }
 
+func (x *Record) GetRuleFile() *RuleFile {
+	if x != nil {
+		if x, ok := x.Of.(*Record_RuleFile); ok {
+			return x.RuleFile
+		}
+	}
+	return nil
+}
+
 type isRecord_Of interface {
 	isRecord_Of()
 }
@@ -5436,6 +5784,10 @@ type Record_Purge struct {
 	Purge *Purge `protobuf:"bytes,20,opt,name=purge,proto3,oneof"`
 }
 
+type Record_RuleFile struct {
+	RuleFile *RuleFile `protobuf:"bytes,21,opt,name=rule_file,json=ruleFile,proto3,oneof"`
+}
+
 func (*Record_Header) isRecord_Of() {}
 
 func (*Record_Cluster) isRecord_Of() {}
@@ -5464,6 +5816,8 @@ func (*Record_Footer) isRecord_Of() {}
 
 func (*Record_Purge) isRecord_Of() {}
 
+func (*Record_RuleFile) isRecord_Of() {}
+
 type SnapshotHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Snapshot format version, currently 1.
@@ -5475,7 +5829,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5487,7 +5841,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5500,7 +5854,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5528,7 +5882,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5540,7 +5894,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5553,7 +5907,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -5690,7 +6044,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06others\x18\v \x03(\rR\x06others\":\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x82\t\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xa8\t\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -5721,7 +6075,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x17former_bucket_retention\x18P \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\x129\n" +
 	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\x12B\n" +
 	"\rbucket_losses\x18y \x03(\v2\x1d.muster.cluster.v1.BucketLossR\fbucketLosses\x12@\n" +
-	"\tdeletions\x18z \x01(\v2\".muster.cluster.v1.SeriesDeletionsR\tdeletions\"\x86\x01\n" +
+	"\tdeletions\x18z \x01(\v2\".muster.cluster.v1.SeriesDeletionsR\tdeletions\x12$\n" +
+	"\rrules_version\x18\x82\x01 \x01(\x04R\frulesVersion\"\x86\x01\n" +
 	"\x0fSeriesDeletions\x12;\n" +
 	"\arecords\x18\x01 \x03(\v2!.muster.cluster.v1.SeriesDeletionR\arecords\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1a\n" +
@@ -5779,7 +6134,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12\x1a\n" +
 	"\bprevious\x18\x05 \x01(\tR\bprevious\x12\x17\n" +
 	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\x12&\n" +
-	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xf6\x05\n" +
+	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\xac\x06\n" +
 	"\n" +
 	"TenantSpec\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x127\n" +
@@ -5795,14 +6150,43 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x04otlp\x18s \x01(\v2\x1e.muster.cluster.v1.OTLPOptionsR\x04otlp\x12#\n" +
 	"\n" +
 	"durability\x18t \x01(\tH\x06R\n" +
-	"durability\x88\x01\x01B\x0f\n" +
+	"durability\x88\x01\x01\x124\n" +
+	"\x05rules\x18u \x01(\v2\x1e.muster.cluster.v1.RuleOptionsR\x05rulesB\x0f\n" +
 	"\r_retention_msB\x19\n" +
 	"\x17_out_of_order_window_msB\x13\n" +
 	"\x11_future_window_msB\x13\n" +
 	"\x11_start_timestampsB\x16\n" +
 	"\x14_bucket_retention_msB\t\n" +
 	"\a_shardsB\r\n" +
-	"\v_durability\"\\\n" +
+	"\v_durability\"\xc1\x02\n" +
+	"\vRuleOptions\x12'\n" +
+	"\falertmanager\x18\x01 \x01(\tH\x00R\falertmanager\x88\x01\x01\x12J\n" +
+	"\x0fexternal_labels\x18\x02 \x01(\v2!.muster.cluster.v1.ExternalLabelsR\x0eexternalLabels\x12&\n" +
+	"\fexternal_url\x18\x03 \x01(\tH\x01R\vexternalUrl\x88\x01\x01\x12(\n" +
+	"\rgenerator_url\x18\x04 \x01(\tH\x02R\fgeneratorUrl\x88\x01\x01\x12&\n" +
+	"\fself_service\x18\x05 \x01(\bH\x03R\vselfService\x88\x01\x01B\x0f\n" +
+	"\r_alertmanagerB\x0f\n" +
+	"\r_external_urlB\x10\n" +
+	"\x0e_generator_urlB\x0f\n" +
+	"\r_self_service\"J\n" +
+	"\x0eExternalLabels\x128\n" +
+	"\x06labels\x18\x01 \x03(\v2 .muster.cluster.v1.ExternalLabelR\x06labels\"9\n" +
+	"\rExternalLabel\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xb2\x02\n" +
+	"\bRuleFile\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1c\n" +
+	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x14\n" +
+	"\x05rules\x18\x05 \x01(\rR\x05rules\x12%\n" +
+	"\x0ealerting_rules\x18\x06 \x01(\rR\ralertingRules\x12%\n" +
+	"\x0eexpanded_bytes\x18\a \x01(\rR\rexpandedBytes\x12\x18\n" +
+	"\aversion\x18\b \x01(\x04R\aversion\x12\x1d\n" +
+	"\n" +
+	"changed_ms\x18- \x01(\x03R\tchangedMs\x12\x1d\n" +
+	"\n" +
+	"changed_by\x18. \x01(\tR\tchangedBy\"\\\n" +
 	"\x05Fsync\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\x04R\tconfirmed\x12\x19\n" +
@@ -5838,7 +6222,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\n" +
 	"_separatorB\b\n" +
 	"\x06_regexB\x0e\n" +
-	"\f_replacement\"\x86\x06\n" +
+	"\f_replacement\"\xab\x06\n" +
 	"\x06Limits\x12(\n" +
 	"\ractive_series\x18\x01 \x01(\x03H\x00R\factiveSeries\x88\x01\x01\x126\n" +
 	"\x15new_series_per_second\x18\x02 \x01(\x03H\x01R\x12newSeriesPerSecond\x88\x01\x01\x121\n" +
@@ -5852,7 +6236,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x12label_value_length\x18\n" +
 	" \x01(\x03H\tR\x10labelValueLength\x88\x01\x01\x12!\n" +
 	"\texemplars\x18\v \x01(\x03H\n" +
-	"R\texemplars\x88\x01\x01B\x10\n" +
+	"R\texemplars\x88\x01\x01\x12\x19\n" +
+	"\x05rules\x18\f \x01(\x03H\vR\x05rules\x88\x01\x01B\x10\n" +
 	"\x0e_active_seriesB\x18\n" +
 	"\x16_new_series_per_secondB\x15\n" +
 	"\x13_samples_per_secondB\x10\n" +
@@ -5864,7 +6249,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x12_label_name_lengthB\x15\n" +
 	"\x13_label_value_lengthB\f\n" +
 	"\n" +
-	"_exemplars\"\xbe\x01\n" +
+	"_exemplarsB\b\n" +
+	"\x06_rules\"\xbe\x01\n" +
 	"\x05Route\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -5976,7 +6362,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\xd0\x06\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\xf1\x06\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -5999,7 +6385,10 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x0fnames_in_bucket\x18[ \x03(\tR\rnamesInBucket\x12\x1f\n" +
 	"\vauto_shards\x18\\ \x01(\bR\n" +
 	"autoShards\x129\n" +
-	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\"X\n" +
+	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\x12\x1f\n" +
+	"\n" +
+	"evaluators\x18\x82\x01 \x03(\tR\n" +
+	"evaluators\"X\n" +
 	"\x0eRetentionRaise\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
 	"\x11expired_before_ms\x18\x02 \x01(\x03R\x0fexpiredBeforeMs\"\xbd\x01\n" +
@@ -6052,7 +6441,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18\b \x01(\x03R\texpiresMs\x12\x1d\n" +
 	"\n" +
-	"created_by\x18\t \x01(\tR\tcreatedBy\"\x90\x06\n" +
+	"created_by\x18\t \x01(\tR\tcreatedBy\"\xcc\x06\n" +
 	"\x06Record\x12;\n" +
 	"\x06header\x18\x01 \x01(\v2!.muster.cluster.v1.SnapshotHeaderH\x00R\x06header\x126\n" +
 	"\acluster\x18\x02 \x01(\v2\x1a.muster.cluster.v1.ClusterH\x00R\acluster\x129\n" +
@@ -6068,7 +6457,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x05event\x18\v \x01(\v2\x18.muster.cluster.v1.EventH\x00R\x05event\x126\n" +
 	"\arequest\x18\f \x01(\v2\x1a.muster.cluster.v1.RequestH\x00R\arequest\x12;\n" +
 	"\x06footer\x18\x0f \x01(\v2!.muster.cluster.v1.SnapshotFooterH\x00R\x06footer\x120\n" +
-	"\x05purge\x18\x14 \x01(\v2\x18.muster.cluster.v1.PurgeH\x00R\x05purgeB\x04\n" +
+	"\x05purge\x18\x14 \x01(\v2\x18.muster.cluster.v1.PurgeH\x00R\x05purge\x12:\n" +
+	"\trule_file\x18\x15 \x01(\v2\x1b.muster.cluster.v1.RuleFileH\x00R\bruleFileB\x04\n" +
 	"\x02of\"D\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1a\n" +
@@ -6104,11 +6494,12 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x10TENANT_SUSPENDED\x10\x01*;\n" +
 	"\x0fStartTimestamps\x12\x10\n" +
 	"\fSTART_IGNORE\x10\x00\x12\x16\n" +
-	"\x12START_ZERO_SAMPLES\x10\x01*G\n" +
+	"\x12START_ZERO_SAMPLES\x10\x01*Y\n" +
 	"\vTokenAccess\x12\x15\n" +
 	"\x11ACCESS_READ_WRITE\x10\x00\x12\x0f\n" +
 	"\vACCESS_READ\x10\x01\x12\x10\n" +
-	"\fACCESS_WRITE\x10\x02*C\n" +
+	"\fACCESS_WRITE\x10\x02\x12\x10\n" +
+	"\fACCESS_RULES\x10\x03*C\n" +
 	"\n" +
 	"TenantAuth\x12\x0e\n" +
 	"\n" +
@@ -6136,7 +6527,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -6169,36 +6560,40 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*FormerRetention)(nil),   // 28: muster.cluster.v1.FormerRetention
 	(*SenderGroup)(nil),       // 29: muster.cluster.v1.SenderGroup
 	(*TenantSpec)(nil),        // 30: muster.cluster.v1.TenantSpec
-	(*Fsync)(nil),             // 31: muster.cluster.v1.Fsync
-	(*OTLPOptions)(nil),       // 32: muster.cluster.v1.OTLPOptions
-	(*HAOptions)(nil),         // 33: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 34: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 35: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 36: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 37: muster.cluster.v1.Limits
-	(*Route)(nil),             // 38: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 39: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 40: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 41: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 42: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 43: muster.cluster.v1.Settings
-	(*Token)(nil),             // 44: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 45: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 46: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 47: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 48: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 49: muster.cluster.v1.Cluster
-	(*RetentionRaise)(nil),    // 50: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 51: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 52: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 53: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),       // 54: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),        // 55: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),        // 56: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 57: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 58: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 59: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 60: muster.cluster.v1.SnapshotFooter
+	(*RuleOptions)(nil),       // 31: muster.cluster.v1.RuleOptions
+	(*ExternalLabels)(nil),    // 32: muster.cluster.v1.ExternalLabels
+	(*ExternalLabel)(nil),     // 33: muster.cluster.v1.ExternalLabel
+	(*RuleFile)(nil),          // 34: muster.cluster.v1.RuleFile
+	(*Fsync)(nil),             // 35: muster.cluster.v1.Fsync
+	(*OTLPOptions)(nil),       // 36: muster.cluster.v1.OTLPOptions
+	(*HAOptions)(nil),         // 37: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 38: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 39: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 40: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 41: muster.cluster.v1.Limits
+	(*Route)(nil),             // 42: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 43: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 44: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 45: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 46: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 47: muster.cluster.v1.Settings
+	(*Token)(nil),             // 48: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 49: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 50: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 51: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 52: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 53: muster.cluster.v1.Cluster
+	(*RetentionRaise)(nil),    // 54: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 55: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 56: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 57: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),       // 58: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),        // 59: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),        // 60: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 61: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 62: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 63: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 64: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -6211,11 +6606,11 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	18, // 7: muster.cluster.v1.Epoch.targets:type_name -> muster.cluster.v1.Target
 	4,  // 8: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
 	30, // 9: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	38, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	38, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	39, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	42, // 10: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	42, // 11: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	43, // 12: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
 	27, // 13: muster.cluster.v1.Tenant.drops:type_name -> muster.cluster.v1.Drops
-	31, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
+	35, // 14: muster.cluster.v1.Tenant.fsync:type_name -> muster.cluster.v1.Fsync
 	29, // 15: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
 	28, // 16: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
 	28, // 17: muster.cluster.v1.Tenant.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
@@ -6227,52 +6622,56 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	23, // 23: muster.cluster.v1.SeriesSelector.matchers:type_name -> muster.cluster.v1.SeriesMatcher
 	9,  // 24: muster.cluster.v1.SeriesMatcher.type:type_name -> muster.cluster.v1.SeriesMatcher.Type
 	3,  // 25: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	37, // 26: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	35, // 27: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	41, // 26: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	39, // 27: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
 	5,  // 28: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	34, // 29: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	33, // 30: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	32, // 31: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
-	36, // 32: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	6,  // 33: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	19, // 34: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	42, // 35: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 36: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	30, // 37: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	28, // 38: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	28, // 39: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	8,  // 40: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	45, // 41: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	47, // 42: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	53, // 43: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	56, // 44: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	57, // 45: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	52, // 46: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	51, // 47: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	25, // 48: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	50, // 49: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	26, // 50: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	54, // 51: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	55, // 52: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	59, // 53: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	49, // 54: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	43, // 55: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	10, // 56: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	12, // 57: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	13, // 58: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	14, // 59: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	19, // 60: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	40, // 61: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	44, // 62: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	46, // 63: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	48, // 64: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	60, // 65: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	41, // 66: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	38, // 29: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	37, // 30: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	36, // 31: muster.cluster.v1.TenantSpec.otlp:type_name -> muster.cluster.v1.OTLPOptions
+	31, // 32: muster.cluster.v1.TenantSpec.rules:type_name -> muster.cluster.v1.RuleOptions
+	32, // 33: muster.cluster.v1.RuleOptions.external_labels:type_name -> muster.cluster.v1.ExternalLabels
+	33, // 34: muster.cluster.v1.ExternalLabels.labels:type_name -> muster.cluster.v1.ExternalLabel
+	40, // 35: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	6,  // 36: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
+	19, // 37: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	46, // 38: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 39: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	30, // 40: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	28, // 41: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	28, // 42: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	8,  // 43: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	49, // 44: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	51, // 45: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	57, // 46: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	60, // 47: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	61, // 48: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	56, // 49: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	55, // 50: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	25, // 51: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
+	54, // 52: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	26, // 53: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	58, // 54: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	59, // 55: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	63, // 56: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	53, // 57: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	47, // 58: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 59: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 60: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 61: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 62: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 63: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	44, // 64: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	48, // 65: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	50, // 66: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	52, // 67: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	64, // 68: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	45, // 69: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	34, // 70: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -6281,12 +6680,13 @@ func file_clusterpb_state_proto_init() {
 		return
 	}
 	file_clusterpb_state_proto_msgTypes[20].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[23].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[24].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[26].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[21].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[27].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[33].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[48].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[28].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[31].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[37].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[52].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -6301,6 +6701,7 @@ func file_clusterpb_state_proto_init() {
 		(*Record_Request)(nil),
 		(*Record_Footer)(nil),
 		(*Record_Purge)(nil),
+		(*Record_RuleFile)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6308,7 +6709,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   51,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -26,6 +26,7 @@ type Values struct {
 	LabelNameLength     int64 // maximum length in bytes
 	LabelValueLength    int64 // maximum length in bytes
 	Exemplars           int64
+	Rules               int64 // recording and alerting rules
 }
 
 var unset = &clusterpb.Limits{}
@@ -53,6 +54,7 @@ func Resolve(own, all *clusterpb.Limits) Values {
 		LabelNameLength:     first(own.LabelNameLength, all.LabelNameLength, 1024),
 		LabelValueLength:    first(own.LabelValueLength, all.LabelValueLength, 4096),
 		Exemplars:           first(own.Exemplars, all.Exemplars, 100_000),
+		Rules:               first(own.Rules, all.Rules, 2000),
 	}
 }
 
@@ -78,5 +80,6 @@ func Fields(l *clusterpb.Limits) []Field {
 		{"label_name_length", l.LabelNameLength},
 		{"label_value_length", l.LabelValueLength},
 		{"exemplars", l.Exemplars},
+		{"rules", l.Rules},
 	}
 }

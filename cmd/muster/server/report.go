@@ -52,6 +52,7 @@ type localReport struct {
 	backfiller *repair.Backfiller
 	watermarks *repair.Watermarks
 	eraser     *deletedseries.Eraser
+	ruler      func() *clusterpb.RulerStatus
 }
 
 // connectReport gives this node's health report references to the components that it describes. This
@@ -121,6 +122,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	}
 	r.reportShortage(out)
 	r.reportThrottled(out)
+	out.Ruler = r.ruler()
 	out.RecentDrops = r.dropper.Recent(maxReportedTenants)
 }
 

@@ -1,0 +1,128 @@
+package prom
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/muster-metrics/muster/cluster/ruler"
+)
+
+var errAbsent = errors.New("the member does not report to the leader")
+
+// RuleReads implements ruler.Reader. The ruler obtains one read point for all queries of a group, and has its own
+// concurrency limit. Memory is shared with other queries.
+type RuleReads struct{ API *API }
+
+// Instant implements ruler.Reader. An incomplete result fails only its rule if it remains incomplete while the
+// tenant's recent samples are readable.
+func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Time) (promql.Vector, string, error) {
+	evaluate := func(a *API, ctx context.Context, q *query, req *http.Request) (*response, error) {
+		return a.evaluate(ctx, q, req, func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {
+			return engine.NewInstantQuery(ctx, from, opts, text, at)
+		})
+	}
+	for retried := false; ; retried = true {
+		out, v, err := r.run(ctx, scope{tenant: tenant}, evaluate, url.Values{"query": {text}})
+		if err != nil {
+			return nil, "", err
+		}
+		vector, err := copyVector(out.data.(result))
+		out.close()
+		if len(v.missing) == 0 {
+			return vector, strings.Join(v.warnings(), "; "), err
+		}
+		if v.outdated || v.memberBusy {
+			return nil, "", unavailable(v)
+		}
+		if err := r.CheckRecent(ctx, tenant, at); err != nil {
+			return nil, "", err
+		}
+		if retried || v.lost || v.bucketFailed {
+			return nil, "", errors.New(incompleteText(v.state, v.silent, v.missing))
+		}
+	}
+}
+
+// CheckRecent implements ruler.Reader.
+func (r RuleReads) CheckRecent(ctx context.Context, tenant string, at time.Time) error {
+	none := labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "muster:no_such_series")
+	return r.Select(ctx, tenant, at.Add(-ruler.MaxCatchUp).UnixMilli(), at.UnixMilli(), func(storage.Series) error { return nil }, none)
+}
+
+// Select implements ruler.Reader.
+func (r RuleReads) Select(ctx context.Context, tenant string, mint, maxt int64, visit func(storage.Series) error, ms ...*labels.Matcher) error {
+	read := func(_ *API, ctx context.Context, q *query, _ *http.Request) (*response, error) {
+		from := &querier{query: q, mint: mint, maxt: maxt}
+		defer from.Close()
+		set := from.Select(ctx, false, nil, ms...)
+		for set.Next() {
+			if err := visit(set.At()); err != nil {
+				return nil, err
+			}
+		}
+		return &response{}, cmp.Or(set.Err(), q.Failure(), ctx.Err())
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.API.limits().Timeout)
+	defer cancel()
+	out, v, err := r.run(ctx, scope{tenant: tenant, membersOnly: true}, read, url.Values{})
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", ruler.ErrUnavailable, err)
+	}
+	if err != nil {
+		return err
+	}
+	out.close()
+	if len(v.missing) > 0 && (!v.lost || v.unavailable) {
+		return unavailable(v)
+	}
+	return nil
+}
+
+// run asks absent members only if the result is uncertain without them. A frozen member would otherwise delay
+// every rule by its timeout.
+func (r RuleReads) run(ctx context.Context, s scope, h handler, form url.Values) (*response, completeness, error) {
+	s.forRule = true
+	s.skipsAbsent = r.API.cfg.Absent != nil
+	request := &http.Request{Form: form}
+	out, v, err := r.API.run(ctx, s, endpoint{handler: h}, request, nil)
+	if err != nil || !s.skipsAbsent || len(v.silent) == 0 || len(v.missing) == 0 && len(v.powerCuts) == 0 && !v.undecided {
+		return out, v, err
+	}
+	out.close()
+	s.skipsAbsent = false
+	return r.API.run(ctx, s, endpoint{handler: h}, request, nil)
+}
+
+func unavailable(v completeness) error {
+	return fmt.Errorf("%w: %s", ruler.ErrUnavailable, incompleteText(v.state, v.silent, v.missing))
+}
+
+// copyVector returns a result in memory that the query does not own.
+func copyVector(r result) (promql.Vector, error) {
+	switch value := r.Result.(type) {
+	case promql.Scalar:
+		return promql.Vector{{T: value.T, F: value.V}}, nil
+	case promql.Vector:
+		vector := make(promql.Vector, len(value))
+		for i, s := range value {
+			vector[i] = promql.Sample{Metric: s.Metric.Copy(), T: s.T, F: s.F}
+			if s.H != nil {
+				vector[i].H = s.H.Copy()
+			}
+		}
+		return vector, nil
+	default:
+		return nil, fmt.Errorf("the expression returns a %s, but a rule needs an instant vector or a scalar", r.ResultType)
+	}
+}

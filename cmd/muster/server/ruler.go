@@ -1,0 +1,60 @@
+package server
+
+import (
+	"sync"
+	"time"
+
+	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/ruler"
+	"github.com/muster-metrics/muster/cluster/ruler/notify"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// minRuleConcurrency leaves room for other tenants' rules beside a slow rule.
+const minRuleConcurrency = 8
+
+// newRuler builds the components that evaluate rules and send their alerts.
+func (n *Node) newRuler() {
+	log := n.component("rules")
+	n.notifier = notify.New(notify.Config{Alertmanagers: n.cfg.Alertmanagers, State: n.Cluster.State, Timing: n.cfg.Timing, Log: log, Reg: n.Reg})
+	gate := querylimit.NewGate(func() int { return max(int(n.Cluster.State().QuerySettings().Concurrency), minRuleConcurrency) })
+	n.Ruler = ruler.New(ruler.Config{
+		Node: n.cfg.Name, State: n.Cluster.State, Barrier: n.Cluster.Barrier, Now: n.now, Ready: n.Ready.Err,
+		Reader: prom.RuleReads{API: n.prom}, Write: n.ingest.WriteSamples, Notify: n.notifier.Send, Admit: gate.Start,
+		MemoryBytes: n.cfg.MemoryBudget / 8, Timing: n.cfg.Timing, Log: log, Reg: n.Reg,
+	})
+	n.Cluster.OnChange(func(consensus.Change) { n.Ruler.Wake() })
+	n.report.ruler = n.reportRuler
+}
+
+func (n *Node) reportRuler() *clusterpb.RulerStatus {
+	status := n.Ruler.Report()
+	status.Ready = n.Ready.Err() == nil && n.Ready.refusesWrites() == ""
+	n.notifier.Report(status)
+	return status
+}
+
+// absentMembers returns a function that lists the other members that have stopped reporting to the leader. It caches
+// the list, because the leader's view of the members is too costly for each query.
+func (n *Node) absentMembers() func() []string {
+	var mu sync.Mutex
+	var nodes []string
+	var listedAt time.Time
+	return func() []string {
+		mu.Lock()
+		defer mu.Unlock()
+		if time.Since(listedAt) < time.Second {
+			return nodes
+		}
+		nodes, listedAt = nil, time.Now()
+		for _, h := range n.Cluster.Health() {
+			if name := h.GetReport().GetNode(); name != n.cfg.Name && !health.HeardWithin(h, health.RecentContact(h)) {
+				nodes = append(nodes, name)
+			}
+		}
+		return nodes
+	}
+}
