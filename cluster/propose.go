@@ -343,7 +343,7 @@ func (p *proposals) readPoint() (uint64, error) {
 		return 0, err
 	}
 	if e.Leads() {
-		return e.Barrier(ctx)
+		return e.ReadPoint(ctx)
 	}
 	var answer *clusterpb.BarrierResponse
 	_, err = p.finder.Call(ctx, e, func(ctx context.Context, c clusterpb.ControlClient) (err error) {

@@ -36,6 +36,7 @@ type Engine struct {
 	// stuck is the time, in Unix nanoseconds, since which every change has been refused because of
 	// a leadership transfer. It is 0 if changes are not blocked.
 	stuck atomic.Int64
+	reads readIndex
 }
 
 // Bootstrap makes this server the only voter of a new log.
