@@ -93,6 +93,10 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return deleteSeries(e, c.DeleteSeries)
 	case *clusterpb.Command_ChangeDeletion:
 		return changeDeletion(e, c.ChangeDeletion)
+	case *clusterpb.Command_PutRules:
+		return putRules(e, c.PutRules)
+	case *clusterpb.Command_SetEvaluators:
+		return setEvaluators(e, c.SetEvaluators)
 	case *clusterpb.Command_RecordUploads:
 		return recordUploads(e, c.RecordUploads)
 	case *clusterpb.Command_DropBlocks:

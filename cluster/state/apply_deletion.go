@@ -99,7 +99,7 @@ func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// undeleteTenant restores a deleted tenant with the same samples, tokens, limits and incarnation
+// undeleteTenant restores a deleted tenant with the same samples, rules, tokens, limits and incarnation
 // number (the revision of its creation). The tenant is assigned to the ring whose tenant patterns now
 // match it.
 func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Refusal) {
@@ -147,8 +147,9 @@ const (
 )
 
 // beginPurge schedules a deleted tenant's blocks in the bucket to be marked for deletion. It also
-// takes over unfinished work for earlier tenants with the same ID.
+// takes over unfinished work for earlier tenants with the same ID, and drops the tenant's rule files.
 func (e *edit) beginPurge(tenant string, through uint64, replicas []string) {
+	dropRuleFiles(e, tenant)
 	p := &clusterpb.Purge{Tenant: tenant, Through: through, SinceMs: e.timeMs, Replicas: slices.Clone(replicas)}
 	if old := e.next.Purge(tenant); old != nil && old.GetMarkedMs() == 0 {
 		for _, r := range old.GetReplicas() {

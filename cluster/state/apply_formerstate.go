@@ -141,7 +141,7 @@ func recoverTenant(e *edit, l *clusterpb.LostHistory, former *clusterpb.FormerTe
 		}
 	}
 	t.Route = &clusterpb.Route{Ring: ringID(during), From: t.GetIncarnation(), BeginMs: t.GetCreatedMs(), Shards: t.GetRoute().GetShards()}
-	t.Version, t.Windows = e.rev, nil
+	t.Version, t.Windows, t.RulesVersion = e.rev, nil, 0 // nodes do not report rule files
 	if during != to {
 		t = e.withRoute(t, ringID(to))
 	}

@@ -41,6 +41,7 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 		next.Incarnation, next.Server, next.Version = e.rev, e.rev, e.rev
 		e.setMember(next)
 		e.updateStoreOwner(next)
+		dropEvaluator(e, next.GetName())
 		others = append(others, next.GetName())
 	}
 	e.startNextIncarnation(c.GetKnown(), c.GetKnownMs(), c.GetCaCertificates(), m)

@@ -133,6 +133,7 @@ func leaveRing(e *edit, old *Ring, m *clusterpb.Member) (int, *clusterpb.Refusal
 }
 
 func (e *edit) dropMember(m *clusterpb.Member, forced bool) {
+	dropEvaluator(e, m.GetName())
 	i, found := findMember(e.next.members, m.GetName())
 	if !found {
 		return

@@ -22,12 +22,13 @@ func restoreState(e *edit, c *clusterpb.RestoreState) (uint64, *clusterpb.Refusa
 	if r := restoreRings(e, c.GetRings()); r != nil {
 		return 0, r
 	}
+	ruleBytes := e.next.ruleBytes
 	for _, t := range c.GetTenants() {
 		if r := restoreTenant(e, t); r != nil {
 			return 0, r
 		}
 	}
-	if r := firstRefusal(checkAllTenantsClaimed(e, c.GetRings()), e.reroute()); r != nil {
+	if r := firstRefusal(checkAllTenantsClaimed(e, c.GetRings()), e.reroute(), checkClusterRules(ruleBytes, e.next.ruleBytes)); r != nil {
 		return 0, r
 	}
 	for _, t := range c.GetTokens() {
@@ -101,7 +102,7 @@ func restoreRings(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 	return nil
 }
 
-// restoreTenant restores a tenant's status, settings and tokens from a snapshot. A deleted tenant
+// restoreTenant restores a tenant's status, settings, rules and tokens from a snapshot. A deleted tenant
 // comes back as a new tenant with the same ID, without its samples.
 func restoreTenant(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusal {
 	if r := checkTenantID("id", t.GetId()); r != nil {
@@ -116,6 +117,10 @@ func restoreTenant(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusal {
 		return r
 	}
 	if _, r := putTenant(e, &clusterpb.PutTenant{Id: t.GetId(), State: t.GetState(), Spec: t.GetSpec()}); r != nil {
+		return r
+	}
+	// limits.rules is not checked, because it may have been lowered before the snapshot was taken.
+	if r := changeRuleFiles(e, t.GetId(), t.GetRules()); r != nil {
 		return r
 	}
 	return restoreTenantTokens(e, t)

@@ -102,6 +102,7 @@ func deleteTenant(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Refusa
 		return 0, r
 	}
 	ts := e.removeTenant(t)
+	dropRuleFiles(e, t.GetId())
 	e.next.tombstones = insert(e, e.next.tombstones, []byte(ts.Tenant), kindTombstone, ts)
 	e.setEvent("tenant deleted", t.GetId(), fmt.Sprintf("incarnation %d", t.GetIncarnation()))
 	return 0, nil
@@ -262,5 +263,6 @@ func checkSpec(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	if d := s.GetDurability(); s != nil && s.Durability != nil && d != DurabilityWrite && d != DurabilityFsync {
 		return Invalid(prefix+"durability", "%sdurability %s: want %s or %s", prefix, Quote(d), DurabilityWrite, DurabilityFsync)
 	}
-	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()), checkShards(prefix, s), checkOTLP(prefix, s.GetOtlp()))
+	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()), checkShards(prefix, s), checkOTLP(prefix, s.GetOtlp()),
+		checkRuleOptions(prefix+"rules.", s.GetRules()))
 }

@@ -198,7 +198,9 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 	e.setTenant(next)
 	e.next.tenantHashes, _, _ = e.next.tenantHashes.Insert(bytes.Clone(tok.GetHash()), t.GetId())
 	detail := tok.GetId()
-	if isRestricted(tok) {
+	if TokenChangesRules(tok) {
+		detail += ", reads and changes rules"
+	} else if isRestricted(tok) {
 		detail += ", " + AccessText(tok.GetAccess()) + "-only"
 	}
 	e.setEvent("tenant token created", t.GetId(), detail)

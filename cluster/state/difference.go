@@ -12,7 +12,7 @@ import (
 
 // ObjectDifference is an object that a restore would change.
 type ObjectDifference struct {
-	// Kind is settings, ring, tenant or token.
+	// Kind is settings, ring, tenant, rules or token. The name of rules is TENANT/NAMESPACE.
 	Kind string `json:"kind"`
 	// Change is "+" if the object is recreated, "~" if it is modified, and "-" if it is deleted.
 	Change string `json:"change"`
@@ -21,7 +21,7 @@ type ObjectDifference struct {
 }
 
 // Difference lists the changes that a restore would make to the live state's settings, rings,
-// tenants and user tokens. Members, stores and slots are never restored.
+// tenants, rule files and user tokens. Members, stores and slots are never restored.
 type Difference struct {
 	Objects []ObjectDifference
 	// Notes are messages for the operator about objects that the restore skips and data that it
@@ -29,6 +29,8 @@ type Difference struct {
 	Notes []string
 
 	change clusterpb.RestoreState
+	// keptRules names the live rule files that the snapshot lacks and the restore keeps.
+	keptRules []string
 }
 
 // Empty reports whether there is nothing to restore.
@@ -173,12 +175,16 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 			}
 			d.change.Tenants = append(d.change.Tenants, is)
 			d.add("tenant", "+", t.GetId(), fmt.Sprintf("%s, %d tokens", TenantStateText(t.GetState()), len(t.GetTokens())))
+			is.Rules = d.rules(live, file, t.GetId(), prune)
 			return true
 		}
-		if detail := tenantChanges(old, t); detail != "" {
-			is.Version = old.GetVersion()
-			d.change.Tenants = append(d.change.Tenants, is)
+		detail := tenantChanges(old, t)
+		if detail != "" {
 			d.add("tenant", "~", t.GetId(), detail)
+		}
+		is.Version, is.Rules = old.GetVersion(), d.rules(live, file, t.GetId(), prune)
+		if detail != "" || is.GetRules() != nil {
+			d.change.Tenants = append(d.change.Tenants, is)
 		}
 		return true
 	})
@@ -201,6 +207,38 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 		return true
 	})
 	d.noteKept("tenants", kept, ", and their samples")
+	d.noteKept("rule namespaces", d.keptRules, "")
+}
+
+// rules returns the change that restores a tenant's rule files, or nil if none is needed.
+func (d *Difference) rules(live, file *State, id string, prune bool) *clusterpb.PutRules {
+	put := &clusterpb.PutRules{}
+	for _, f := range file.RuleFiles(id) {
+		name, count := id+"/"+f.GetNamespace(), Plural(int(f.GetRules()), "rule")
+		switch old := live.RuleFile(id, f.GetNamespace()); {
+		case old == nil:
+			d.add("rules", "+", name, count)
+		case old.GetText() != f.GetText():
+			d.add("rules", "~", name, fmt.Sprintf("%d -> %s", old.GetRules(), count))
+		default:
+			continue
+		}
+		put.Files = append(put.Files, f)
+	}
+	for _, f := range live.RuleFiles(id) {
+		switch name := id + "/" + f.GetNamespace(); {
+		case file.RuleFile(id, f.GetNamespace()) != nil:
+		case prune:
+			put.Delete = append(put.Delete, f.GetNamespace())
+			d.add("rules", "-", name, "")
+		default:
+			d.keptRules = append(d.keptRules, name)
+		}
+	}
+	if len(put.GetFiles())+len(put.GetDelete()) == 0 {
+		return nil
+	}
+	return put
 }
 
 // noteKept adds a message for the operator about objects that exist in the live state but not in

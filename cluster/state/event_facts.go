@@ -53,6 +53,7 @@ func specEventFields(prefix string, s *clusterpb.TenantSpec) []eventField {
 		starts = StartTimestampsText(s.GetStartTimestamps())
 	}
 	facts = append(facts, haEventFields(prefix+"ha.", s.GetHa())...)
+	facts = append(facts, ruleOptionEventFields(prefix+"rules.", s.GetRules())...)
 	experimental := ""
 	if q := s.GetQuery(); q != nil && q.ExperimentalFunctions != nil {
 		experimental = strconv.FormatBool(q.GetExperimentalFunctions())
@@ -141,7 +142,7 @@ func tokenEventFields(t *clusterpb.Token) []eventField {
 }
 
 // textIfSet formats an optional value, and returns "" if it is nil.
-func textIfSet(v *int64, format func(int64) string) string {
+func textIfSet[T any](v *T, format func(T) string) string {
 	if v == nil {
 		return ""
 	}

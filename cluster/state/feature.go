@@ -105,6 +105,8 @@ const (
 	BlockForms Feature = 7
 	// History enables the setting that makes nodes read the bucket without a Store Gateway.
 	History Feature = 7
+	// Rules enables recording and alerting rules, with their tenant fields and tokens.
+	Rules Feature = 7
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -131,79 +133,91 @@ type requirement struct {
 	field   string
 }
 
-func requirementsOf(cmd *clusterpb.Command) []requirement {
-	var out []requirement
-	needs := func(f Feature, field string, used bool) {
-		if used {
-			out = append(out, requirement{f, field})
-		}
+// requirements collects the features that a command uses.
+type requirements []requirement
+
+func (r *requirements) needs(f Feature, field string, used bool) {
+	if used {
+		*r = append(*r, requirement{f, field})
 	}
-	spec := func(prefix string, s *clusterpb.TenantSpec) {
-		needs(Relabelling, prefix+"relabel", s.GetRelabel() != nil)
-		needs(Relabelling, prefix+"start_timestamps", s != nil && s.StartTimestamps != nil)
-		needs(ExperimentalFunctions, prefix+"query.experimental_functions", s.GetQuery() != nil)
-		needs(SenderGroups, prefix+"ha", s.GetHa() != nil)
-		needs(BucketRetention, prefix+"bucket_retention", s != nil && s.BucketRetentionMs != nil)
-		needs(Shards, prefix+"shards", s != nil && s.Shards != nil)
-		needs(Durability, prefix+"durability", s != nil && s.Durability != nil)
-		needs(PromotedAttributes, prefix+"otlp.promote_resource_attributes", s.GetOtlp() != nil)
+}
+
+func (r *requirements) spec(prefix string, s *clusterpb.TenantSpec) {
+	r.needs(Relabelling, prefix+"relabel", s.GetRelabel() != nil)
+	r.needs(Relabelling, prefix+"start_timestamps", s != nil && s.StartTimestamps != nil)
+	r.needs(ExperimentalFunctions, prefix+"query.experimental_functions", s.GetQuery() != nil)
+	r.needs(SenderGroups, prefix+"ha", s.GetHa() != nil)
+	r.needs(BucketRetention, prefix+"bucket_retention", s != nil && s.BucketRetentionMs != nil)
+	r.needs(Shards, prefix+"shards", s != nil && s.Shards != nil)
+	r.needs(Durability, prefix+"durability", s != nil && s.Durability != nil)
+	r.needs(PromotedAttributes, prefix+"otlp.promote_resource_attributes", s.GetOtlp() != nil)
+	r.needs(Rules, prefix+"rules", s.GetRules() != nil)
+	r.needs(Rules, prefix+"limits.rules", s.GetLimits() != nil && s.GetLimits().Rules != nil)
+}
+
+func (r *requirements) settings(s *clusterpb.Settings) {
+	if s == nil {
+		return
 	}
-	settings := func(s *clusterpb.Settings) {
-		if s == nil {
-			return
-		}
-		needs(QueryLimits, "query_timeout", s.QueryTimeoutMs != nil)
-		needs(QueryLimits, "query_samples", s.QuerySamples != nil)
-		needs(QueryLimits, "query_concurrency", s.QueryConcurrency != nil)
-		needs(DelayedDeletion, "deletion_delay", s.DeletionDelayMs != nil)
-		needs(History, "history", s.GetHistory() != "")
-		needs(Relabelling, "split_tenant_label", s.GetSplitTenantLabel() != "")
-		spec("tenant_defaults.", s.GetTenantDefaults())
-	}
+	r.needs(QueryLimits, "query_timeout", s.QueryTimeoutMs != nil)
+	r.needs(QueryLimits, "query_samples", s.QuerySamples != nil)
+	r.needs(QueryLimits, "query_concurrency", s.QueryConcurrency != nil)
+	r.needs(DelayedDeletion, "deletion_delay", s.DeletionDelayMs != nil)
+	r.needs(History, "history", s.GetHistory() != "")
+	r.needs(Relabelling, "split_tenant_label", s.GetSplitTenantLabel() != "")
+	r.spec("tenant_defaults.", s.GetTenantDefaults())
+}
+
+func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 	switch c := cmd.GetChange().(type) {
 	case *clusterpb.Command_UndeleteTenant, *clusterpb.Command_EndDeletionDelays, *clusterpb.Command_ReportPurge:
-		needs(DelayedDeletion, "undelete", true)
+		r.needs(DelayedDeletion, "undelete", true)
 	case *clusterpb.Command_UpdateMember:
-		needs(Healing, "away", c.UpdateMember.Away != nil)
+		r.needs(Healing, "away", c.UpdateMember.Away != nil)
 	case *clusterpb.Command_BeginMove:
-		needs(Healing, "cause", c.BeginMove.GetCause() >= clusterpb.MoveCause_MOVE_RETURN)
+		r.needs(Healing, "cause", c.BeginMove.GetCause() >= clusterpb.MoveCause_MOVE_RETURN)
 	case *clusterpb.Command_ChooseSenders:
-		needs(SenderGroups, "ha", true)
-		needs(RecordedFills, "filled_until", slices.ContainsFunc(c.ChooseSenders.GetChoices(), func(one *clusterpb.SenderChoice) bool { return one.GetFilledUntilMs() != 0 }))
+		r.needs(SenderGroups, "ha", true)
+		r.needs(RecordedFills, "filled_until", slices.ContainsFunc(c.ChooseSenders.GetChoices(), func(one *clusterpb.SenderChoice) bool { return one.GetFilledUntilMs() != 0 }))
 	case *clusterpb.Command_ReportFormerState:
-		needs(RecoveredEpochs, "reporting a former state", true)
+		r.needs(RecoveredEpochs, "reporting a former state", true)
 	case *clusterpb.Command_AcceptLoss:
-		needs(AcceptedLosses, "accept-loss", true)
+		r.needs(AcceptedLosses, "accept-loss", true)
 	case *clusterpb.Command_AssignTargets:
-		needs(Backfill, "targets", true)
+		r.needs(Backfill, "targets", true)
 	case *clusterpb.Command_ConfirmFsync:
-		needs(Durability, "durability", true)
+		r.needs(Durability, "durability", true)
 	case *clusterpb.Command_DeleteSeries, *clusterpb.Command_ChangeDeletion:
-		needs(DeletedSeries, "deleting series", true)
+		r.needs(DeletedSeries, "deleting series", true)
+	case *clusterpb.Command_PutRules, *clusterpb.Command_SetEvaluators:
+		r.needs(Rules, "evaluating rules", true)
 	case *clusterpb.Command_RecordUploads:
-		needs(BucketLosses, "recording uploads", true)
+		r.needs(BucketLosses, "recording uploads", true)
 	case *clusterpb.Command_DropBlocks:
-		needs(DroppedBlocks, "dropping blocks", true)
+		r.needs(DroppedBlocks, "dropping blocks", true)
 	case *clusterpb.Command_FitShards:
-		needs(Shards, "shards", true)
+		r.needs(Shards, "shards", true)
 	case *clusterpb.Command_CreateToken:
-		needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
+		r.needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
 	case *clusterpb.Command_CreateTenantToken:
-		needs(RestrictedTokens, "access", isRestricted(c.CreateTenantToken.GetToken()))
+		r.needs(Rules, "access", TokenChangesRules(c.CreateTenantToken.GetToken()))
+		r.needs(RestrictedTokens, "access", isRestricted(c.CreateTenantToken.GetToken()))
 	case *clusterpb.Command_DeleteTenant:
-		needs(DelayedDeletion, "now", c.DeleteTenant.GetNow() || len(c.DeleteTenant.GetReplicas()) > 0)
+		r.needs(DelayedDeletion, "now", c.DeleteTenant.GetNow() || len(c.DeleteTenant.GetReplicas()) > 0)
 	case *clusterpb.Command_PutTenant:
-		spec("", c.PutTenant.GetSpec())
-		needs(DelayedRetention, "now", c.PutTenant.GetNow())
+		r.spec("", c.PutTenant.GetSpec())
+		r.needs(DelayedRetention, "now", c.PutTenant.GetNow())
 	case *clusterpb.Command_PutSettings:
-		settings(c.PutSettings.GetSettings())
-		needs(DelayedRetention, "now", c.PutSettings.GetNow())
+		r.settings(c.PutSettings.GetSettings())
+		r.needs(DelayedRetention, "now", c.PutSettings.GetNow())
 	case *clusterpb.Command_RestoreState:
-		settings(c.RestoreState.GetSettings())
+		r.settings(c.RestoreState.GetSettings())
 		for _, t := range c.RestoreState.GetTenants() {
-			spec("", t.GetSpec())
-			needs(RestrictedTokens, "tokens.access", slices.ContainsFunc(t.GetTokens(), isRestricted))
+			r.spec("", t.GetSpec())
+			r.needs(Rules, "restoring rules", t.GetRules() != nil)
+			r.needs(Rules, "tokens.access", slices.ContainsFunc(t.GetTokens(), TokenChangesRules))
+			r.needs(RestrictedTokens, "tokens.access", slices.ContainsFunc(t.GetTokens(), isRestricted))
 		}
 	}
-	return out
+	return r
 }

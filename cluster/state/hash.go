@@ -25,6 +25,7 @@ const (
 	kindEvent     kind = 11
 	kindRequest   kind = 12
 	kindPurge     kind = 20
+	kindRuleFile  kind = 21
 )
 
 // object is a protobuf message in the state. These messages contain no maps, so their encoding is

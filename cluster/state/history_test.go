@@ -284,6 +284,7 @@ func checkSound(t testing.TB, s *State) {
 			}
 		}
 	}
+	checkRulesSound(t, s)
 	tokens := 0
 	s.WalkTenants("", func(tn *clusterpb.Tenant) bool {
 		for _, tok := range tn.GetTokens() {

@@ -107,7 +107,13 @@ func anyChange(rt *rapid.T, s *State, now int64) proto.Message {
 		}
 		return &clusterpb.TenantSpec{OutOfOrderWindowMs: number("ooo"), FutureWindowMs: number("future"), Limits: &clusterpb.Limits{Exemplars: number("exemplars")}}
 	}
-	switch rapid.IntRange(0, 36).Draw(rt, "change") {
+	switch rapid.IntRange(0, 39).Draw(rt, "change") {
+	case 37, 38:
+		put := putFiles(tenant(), ruleFile(pick("namespace", "x", "y/z", ""), sampled[uint32](rt, "rules", 1, 2, 1500), 0))
+		put.Prune, put.Delete = rapid.Bool().Draw(rt, "prune"), sampled(rt, "delete", nil, nil, []string{"x"})
+		return put
+	case 39:
+		return &clusterpb.SetEvaluators{Nodes: []string{node(), node()}}
 	case 36:
 		return &clusterpb.AcceptLate{LatenessMs: rapid.Int64Range(0, 24).Draw(rt, "late") * hour, ForMs: rapid.Int64Range(0, 24).Draw(rt, "for") * hour}
 	case 24:
@@ -347,6 +353,8 @@ func everyChange() []proto.Message {
 			Tenants:  []*clusterpb.TenantBucketLosses{{Tenant: "a", Incarnation: 20, Losses: []*clusterpb.BucketLoss{{BeginMs: 1, EndMs: Day}}}},
 		},
 		&clusterpb.DropBlocks{Tenants: []*clusterpb.TenantDrops{{Tenant: "a", Incarnation: 20, Drops: &clusterpb.Drops{BeforeMs: Day}}}},
+		putFiles("a", ruleFile("node", 2, 0)),
+		&clusterpb.SetEvaluators{Nodes: []string{"n1", "n2"}},
 		&clusterpb.ConfirmFsync{Through: 20},
 		&clusterpb.FitShards{Tenants: []*clusterpb.ShardCount{{Tenant: "a", Route: 20, Shards: 2}}},
 		&clusterpb.ChooseSenders{Choices: []*clusterpb.SenderChoice{{Tenant: "a", Group: "eu", Preferred: "one"}}},

@@ -15,7 +15,8 @@ import (
 //	header: format 1, revision
 //	cluster, settings, members by name, removed members by name
 //	stores by number, rings by ID with their tables
-//	tenants, tombstones and purges by tenant ID, tokens by ID
+//	tenants, tombstones and purges by tenant ID
+//	rule files by tenant ID and namespace, tokens by ID
 //	events and recorded requests by revision
 //	footer: number of preceding records, State.Hash
 //
@@ -78,6 +79,9 @@ func (s *State) records(f func(*clusterpb.Record)) {
 		f(&clusterpb.Record{Of: &clusterpb.Record_Purge{Purge: p}})
 		return true
 	})
+	for _, file := range listFrom(s.ruleFiles, nil) {
+		f(&clusterpb.Record{Of: &clusterpb.Record_RuleFile{RuleFile: file}})
+	}
 	for _, t := range s.Tokens() {
 		f(&clusterpb.Record{Of: &clusterpb.Record_Token{Token: t}})
 	}

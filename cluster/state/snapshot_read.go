@@ -68,6 +68,7 @@ type snapshotReader struct {
 	tenantHashes *iradix.Txn[string]
 	tombstones   *iradix.Txn[*clusterpb.Tombstone]
 	purges       *iradix.Txn[*clusterpb.Purge]
+	ruleFiles    *iradix.Txn[*clusterpb.RuleFile]
 	tokens       *iradix.Txn[*clusterpb.Token]
 	tokenHashes  *iradix.Txn[string]
 	events       *iradix.Txn[*clusterpb.Event]
@@ -83,6 +84,7 @@ func newSnapshotReader() *snapshotReader {
 		tenantHashes: s.tenantHashes.Txn(),
 		tombstones:   s.tombstones.Txn(),
 		purges:       s.purges.Txn(),
+		ruleFiles:    s.ruleFiles.Txn(),
 		tokens:       s.tokens.Txn(),
 		tokenHashes:  s.tokenHashes.Txn(),
 		events:       s.events.Txn(),
@@ -125,6 +127,9 @@ func (rd *snapshotReader) add(rec *clusterpb.Record) error {
 		return readKeyed(rd, rd.tombstones, kindTombstone, []byte(of.Tombstone.GetTenant()), of.Tombstone)
 	case *clusterpb.Record_Purge:
 		return readKeyed(rd, rd.purges, kindPurge, []byte(of.Purge.GetTenant()), of.Purge)
+	case *clusterpb.Record_RuleFile:
+		rd.next.ruleBytes += ruleFileRoom(of.RuleFile)
+		return readKeyed(rd, rd.ruleFiles, kindRuleFile, ruleFileKey(of.RuleFile.GetTenant(), of.RuleFile.GetNamespace()), of.RuleFile)
 	case *clusterpb.Record_Token:
 		rd.tokenHashes.Insert(of.Token.GetHash(), of.Token.GetId())
 		return readKeyed(rd, rd.tokens, kindToken, []byte(of.Token.GetId()), of.Token)
@@ -216,6 +221,7 @@ func (rd *snapshotReader) finish(f *clusterpb.SnapshotFooter) error {
 	s := &rd.next
 	s.tenants, s.tenantHashes = rd.tenants.CommitOnly(), rd.tenantHashes.CommitOnly()
 	s.tombstones, s.purges = rd.tombstones.CommitOnly(), rd.purges.CommitOnly()
+	s.ruleFiles = rd.ruleFiles.CommitOnly()
 	s.tokens, s.tokenHashes = rd.tokens.CommitOnly(), rd.tokenHashes.CommitOnly()
 	s.events = rd.events.CommitOnly()
 	s.requests, s.answered = rd.requests.CommitOnly(), rd.answered.CommitOnly()

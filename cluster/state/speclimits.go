@@ -8,7 +8,8 @@ import (
 
 // CheckSpecLimits refuses a tenant setting above its maximum, with a message that includes the
 // unit. Apply refuses the same values, but its message is hashed and cannot be changed. prefix is
-// prepended to the field name.
+// prepended to the field name. It also checks the options for rules, so that a URL with a password never
+// enters the Raft log.
 func CheckSpecLimits(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	for _, f := range specFields(s) {
 		switch {
@@ -19,5 +20,5 @@ func CheckSpecLimits(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal 
 			return Invalid(prefix+f.name, "%s%s must be at most %dd", prefix, f.name, f.most/Day)
 		}
 	}
-	return nil
+	return checkRuleOptions(prefix+"rules.", s.GetRules())
 }

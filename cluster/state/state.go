@@ -47,6 +47,8 @@ type (
 		tenantHashes *iradix.Tree[string]               // index from token hash to tenant ID, including deleted tenants
 		tombstones   *iradix.Tree[*clusterpb.Tombstone] // keyed by tenant ID
 		purges       *iradix.Tree[*clusterpb.Purge]     // keyed by tenant ID
+		ruleFiles    *iradix.Tree[*clusterpb.RuleFile]  // keyed by ruleFileKey, including tenants that can be undeleted
+		ruleBytes    int64                              // the room that ruleFiles take
 	}
 	tokenSet struct {
 		tokens      *iradix.Tree[*clusterpb.Token] // keyed by token ID
@@ -97,6 +99,7 @@ func EmptyState() *State {
 			tenantHashes: iradix.New[string](),
 			tombstones:   iradix.New[*clusterpb.Tombstone](),
 			purges:       iradix.New[*clusterpb.Purge](),
+			ruleFiles:    iradix.New[*clusterpb.RuleFile](),
 		},
 		tokenSet: tokenSet{
 			tokens:      iradix.New[*clusterpb.Token](),

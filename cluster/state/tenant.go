@@ -172,7 +172,7 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 func (c TenantConfig) window() int64 { return c.OutOfOrderWindow + c.FutureWindow }
 
 // firstSet returns the first non-nil value, or the default if all are nil.
-func firstSet(otherwise int64, values ...*int64) int64 {
+func firstSet[T any](otherwise T, values ...*T) T {
 	for _, v := range values {
 		if v != nil {
 			return *v

@@ -132,7 +132,7 @@ func TestTenantTokens(t *testing.T) {
 func TestTenantConfigFillsInDefaults(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	if c := h.state.TenantConfig(nil); c.Retention != 15*Day || c.OutOfOrderWindow != 2*hour || c.FutureWindow != 10*minute ||
-		c.Limits != (limits.Values{LabelNamesPerSeries: 64, LabelNameLength: 1024, LabelValueLength: 4096, Exemplars: 100_000}) {
+		c.Limits != (limits.Values{LabelNamesPerSeries: 64, LabelNameLength: 1024, LabelValueLength: 4096, Exemplars: 100_000, Rules: 2000}) {
 		t.Fatalf("defaults %+v", c)
 	}
 	s := DefaultSettings()

@@ -38,6 +38,7 @@ var accessNames = map[clusterpb.TokenAccess]string{
 	clusterpb.TokenAccess_ACCESS_READ_WRITE: "read-write",
 	clusterpb.TokenAccess_ACCESS_READ:       "read",
 	clusterpb.TokenAccess_ACCESS_WRITE:      "write",
+	clusterpb.TokenAccess_ACCESS_RULES:      "rules",
 }
 
 // AccessText returns the name of a tenant token's access, or "" if the value is unknown.
@@ -59,7 +60,13 @@ func TokenAllows(t *clusterpb.TenantToken, write bool) bool {
 	if write {
 		needed = clusterpb.TokenAccess_ACCESS_WRITE
 	}
-	return !isRestricted(t) || t.GetAccess() == needed
+	return !isRestricted(t) || t.GetAccess() == needed || !write && TokenChangesRules(t)
+}
+
+// TokenChangesRules reports whether a tenant token may change rules. Read-write tokens may not, because
+// every sender can have one.
+func TokenChangesRules(t *clusterpb.TenantToken) bool {
+	return t.GetAccess() == clusterpb.TokenAccess_ACCESS_RULES
 }
 
 func isRestricted(t *clusterpb.TenantToken) bool {
