@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/prom/estimate"
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
@@ -73,6 +74,9 @@ func (c Config) withDefaults() Config {
 
 // API serves the Prometheus HTTP query API, for one tenant or for all tenants.
 type API struct {
+	// Rules provides /api/v1/rules and /api/v1/alerts, which are empty if it is nil. Set it before the first request.
+	Rules *rules.API
+
 	cfg     Config
 	log     *slog.Logger
 	members *read.Client
@@ -179,12 +183,12 @@ var endpoints = []endpoint{
 	{name: "metadata", handler: (*API).metadata},
 	{name: "format_query", handler: (*API).formatQuery, post: true, local: true},
 	{name: "parse_query", handler: (*API).parseQuery, post: true, local: true},
-	{name: "status/buildinfo", handler: statusHandler((*API).buildInfo), local: true},
+	{name: "status/buildinfo", handler: (*API).buildInfo, local: true},
 	{name: "status/config", handler: statusHandler((*API).configuration), local: true},
 	{name: "status/flags", handler: statusHandler((*API).flags), local: true},
 	{name: "status/runtimeinfo", handler: statusHandler((*API).runtimeInfo), local: true},
-	{name: "rules", handler: emptyList("groups"), local: true},
-	{name: "alerts", handler: emptyList("alerts"), local: true},
+	{name: "rules", handler: (*API).ruleGroups, local: true},
+	{name: "alerts", handler: (*API).alerts, local: true},
 }
 
 // endpointOf returns the endpoint for a URL path, and whether there is one.

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -25,17 +26,15 @@ func statusHandler(describe func(a *API, s scope) (any, error)) handler {
 	}
 }
 
-// emptyList returns a handler that responds with an empty list of rules or alerts, which muster
-// does not support.
-func emptyList(field string) handler {
-	return statusHandler(func(*API, scope) (any, error) { return map[string][]string{field: {}}, nil })
-}
-
-func (a *API) buildInfo(scope) (any, error) {
-	return map[string]string{
+func (a *API) buildInfo(ctx context.Context, q *query, _ *http.Request) (*response, error) {
+	info := map[string]any{
 		"version": prometheusVersion(), "revision": "muster " + a.cfg.Version, "branch": "", "buildUser": "", "buildDate": "",
 		"goVersion": runtime.Version(),
-	}, nil
+	}
+	if !q.scope.operator && rules.CheckSelfService(ctx, q.state, q.scope.tenant) == nil {
+		info["features"] = map[string]string{"ruler_config_api": "true"} // Grafana then offers to edit rules
+	}
+	return &response{data: info}, nil
 }
 
 // configOf returns the queried tenant's settings, or the tenant defaults for a query across all

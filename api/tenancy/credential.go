@@ -33,13 +33,13 @@ const howToAuthenticate = "send it as Authorization: Bearer TOKEN, or as the bas
 // byToken returns the tenant that owns the request's token, if the token allows the write or read.
 // The token is looked up by its SHA-256 hash and then compared in constant time, so that timing
 // reveals nothing about any token.
-func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time, write bool) (string, *refusal) {
+func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time, write bool) (identity, *refusal) {
 	text, ok := bearer(r)
 	switch {
 	case !ok && hasTenantToken(r):
-		return "", refuse(http.StatusUnauthorized, "the tenant token must be in one Authorization header: %s", howToAuthenticate).asFinal()
+		return identity{}, refuse(http.StatusUnauthorized, "the tenant token must be in one Authorization header: %s", howToAuthenticate).asFinal()
 	case !ok:
-		return "", refuse(http.StatusUnauthorized, "no tenant token: %s", howToAuthenticate).finalUnless(t.namesTenant(r))
+		return identity{}, refuse(http.StatusUnauthorized, "no tenant token: %s", howToAuthenticate).finalUnless(t.namesTenant(r))
 	}
 	hash := pki.Hash(text)
 	tenant := st.TenantByToken(hash)
@@ -50,12 +50,13 @@ func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time,
 		}
 	}
 	if known == nil {
-		return "", t.unknownToken(st, r, text, hash)
+		return identity{}, t.unknownToken(st, r, text, hash)
 	}
 	if end := known.GetExpiresMs(); end != 0 && end <= now.UnixMilli() {
-		return "", refuse(http.StatusUnauthorized, "the tenant token %s expired at %s", known.GetId(), time.UnixMilli(end).UTC().Format(time.RFC3339))
+		return identity{}, refuse(http.StatusUnauthorized, "the tenant token %s expired at %s", known.GetId(), time.UnixMilli(end).UTC().Format(time.RFC3339))
 	}
-	return tenant.GetId(), cmp.Or(t.checkHeaders(r, tenant.GetId()), checkAccess(tenant.GetId(), known, write))
+	who := identity{tenant: tenant.GetId(), authenticated: true, token: known}
+	return who, cmp.Or(t.checkHeaders(r, tenant.GetId()), checkAccess(tenant.GetId(), known, write))
 }
 
 // checkAccess refuses a write with a read-only token and a read with a write-only token. The

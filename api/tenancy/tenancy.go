@@ -103,7 +103,7 @@ func (t *Authenticator) guard(kind string, write bool, writeRefusal func(http.Re
 			return
 		}
 		if who.authenticated {
-			r = r.WithContext(context.WithValue(r.Context(), authenticatedKey{}, true))
+			r = r.WithContext(context.WithValue(r.Context(), authenticatedKey{}, who.token))
 		}
 		next(w, r, who.tenant)
 	})
@@ -115,9 +115,17 @@ type identity struct {
 	// authenticated is true if a credential, and not just a header, identified the
 	// tenant.
 	authenticated bool
+	token         *clusterpb.TenantToken // nil unless the credential is a token
 }
 
+// authenticatedKey is the context key for identity.token, which is a typed nil for a certificate.
 type authenticatedKey struct{}
+
+// Token returns the token that identified the request's tenant, or nil if a header or a certificate did.
+func Token(ctx context.Context) *clusterpb.TenantToken {
+	token, _ := ctx.Value(authenticatedKey{}).(*clusterpb.TenantToken)
+	return token
+}
 
 // Authenticated reports whether a credential identified the request's tenant. Such a request may
 // not write to any other tenant.
@@ -181,11 +189,10 @@ func (t *Authenticator) identify(st *state.State, r *http.Request, write bool) (
 	settings, now := st.Settings(), t.now()
 	switch auth := settings.GetTenantAuth(); auth {
 	case clusterpb.TenantAuth_AUTH_TOKEN:
-		who.authenticated = true
-		who.tenant, refused = t.byToken(st, r, now, write)
+		who, refused = t.byToken(st, r, now, write)
 	case clusterpb.TenantAuth_AUTH_HEADER:
-		if who.authenticated = hasTenantToken(r); who.authenticated {
-			who.tenant, refused = t.byToken(st, r, now, write)
+		if hasTenantToken(r) {
+			who, refused = t.byToken(st, r, now, write)
 		} else {
 			who.tenant = cmp.Or(t.tenantHeader(r), settings.GetDefaultTenant())
 		}
@@ -193,7 +200,7 @@ func (t *Authenticator) identify(st *state.State, r *http.Request, write bool) (
 		who.authenticated = true
 		if !hasTenantToken(r) {
 			who.tenant, refused = t.byCertificate(r, settings.GetTenantCertificateField())
-		} else if who.tenant, refused = t.byToken(st, r, now, write); refused == nil {
+		} else if who, refused = t.byToken(st, r, now, write); refused == nil {
 			refused = checkCertificate(r, settings.GetTenantCertificateField(), who.tenant)
 		}
 	default:
