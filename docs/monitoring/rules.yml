@@ -159,3 +159,21 @@ groups:
         expr: increase(muster_snapshot_failures_total[1d]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} could not back up the control state to {{ $labels.place }}: muster snapshot save FILE"}
+
+  - name: muster-rules
+    rules:
+      - alert: MusterRuleGroupsFail
+        expr: sum by (job) (muster_rule_groups_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.job }}: {{ $value }} rule groups have a failing rule: muster rules list"}
+      - alert: MusterRuleGroupsLate
+        expr: sum by (job) (muster_rule_groups_late) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.job }}: {{ $value }} rule groups are late or skip evaluations: muster rules list"}
+      - alert: MusterNotificationsFail
+        expr: increase(muster_rule_notifications_failed_total[10m]) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} cannot deliver alerts to an Alertmanager: muster cluster status"}

@@ -37,6 +37,9 @@ tests:
       - {series: 'muster_tsdb_damaged_blocks{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_tsdb_adopted_unreadable_blocks{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="local"}', values: 2x300}
+      - {series: 'muster_rule_groups_failing{job="muster", instance="n1"}', values: 0x300}
+      - {series: 'muster_rule_groups_late{job="muster", instance="n1"}', values: 0x300}
+      - {series: 'muster_rule_notifications_failed_total{job="muster", instance="n1"}', values: 4x300}
       - {series: 'muster_repair_lacking_minutes{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_backfill_progress_ratio{job="muster", instance="n1"}', values: 1x300}
       - {series: 'muster_backfill_progress_ratio{job="muster", instance="fetches-for-long"}', values: 0.5x300}
@@ -98,6 +101,9 @@ tests:
       - {series: 'muster_tsdb_damaged_blocks{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_tsdb_adopted_unreadable_blocks{job="muster", instance="n1"}', values: 2x600}
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="bucket"}', values: 0+1x600}
+      - {series: 'muster_rule_groups_failing{job="muster", instance="n1"}', values: 1x600}
+      - {series: 'muster_rule_groups_late{job="muster", instance="n1"}', values: 2x600}
+      - {series: 'muster_rule_notifications_failed_total{job="muster", instance="n1"}', values: 0+1x600}
       - {series: 'muster_repair_lacking_minutes{job="muster", instance="n3"}', values: 14x600}
       - {series: 'muster_backfill_progress_ratio{job="muster", instance="n3"}', values: 0.5x600}
       - {series: 'muster_repair_samples_total{job="muster", instance="n3"}', values: 7x600}
@@ -141,6 +147,9 @@ tests:
           - {labels: '{alertname="MusterBlockDamaged"}', value: 1}
           - {labels: '{alertname="MusterAdoptedBlockUnreadable"}', value: 1}
           - {labels: '{alertname="MusterBackupFails"}', value: 1}
+          - {labels: '{alertname="MusterRuleGroupsFail"}', value: 1}
+          - {labels: '{alertname="MusterRuleGroupsLate"}', value: 1}
+          - {labels: '{alertname="MusterNotificationsFail"}', value: 1}
     alert_rule_test: # rendered summaries
       - eval_time: 9h30m
         alertname: MusterNodeLacksSamples
@@ -176,3 +185,15 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="MusterTenantThrottled", tenant="a"}', value: 1}
+
+  - name: a failing group alerts although it moves, and one failed notification does not
+    interval: 1m
+    input_series:
+      - {series: 'muster_rule_groups_failing{job="muster", instance="n1"}', values: 1x7 0x20}
+      - {series: 'muster_rule_groups_failing{job="muster", instance="n2"}', values: 0x7 1x20}
+      - {series: 'muster_rule_notifications_failed_total{job="muster", instance="n1"}', values: 0x7 1x20}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="MusterRuleGroupsFail"}', value: 1}
