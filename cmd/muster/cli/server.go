@@ -52,6 +52,8 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "store-gateway.tls-cert", Usage: "client certificate file for the Store Gateways"},
 		&cli.StringFlag{Name: "store-gateway.tls-key", Usage: "key file for --store-gateway.tls-cert"},
 		&cli.StringFlag{Name: "store-gateway.tls-server-name", Usage: "name in the Store Gateways' certificates", DefaultText: "the host of each address"},
+		&cli.StringSliceFlag{Name: "alertmanager.url", Usage: "URL of an Alertmanager for the alerts of all tenants, such as http://10.0.0.5:9093; repeat it for each Alertmanager", DefaultText: "alerts are not sent"},
+		&cli.StringFlag{Name: "alertmanager.config-file", Usage: "file that maps names to Prometheus alerting sections with static targets; a tenant uses the section in its rules.alertmanager, or default"},
 		&cli.DurationFlag{Name: "tsdb.block-duration", Value: 2 * time.Hour, Usage: "time range of a block; at least 10s, for tests"},
 		&cli.StringFlag{Name: "tsdb.retention.size", Usage: "size of this node's blocks and WALs, such as 500GiB, above which it deletes the oldest blocks of its largest tenants; with a bucket, only uploaded blocks", DefaultText: "no limit"},
 		&cli.StringFlag{Name: "tenant-header", Value: "THANOS-TENANT", Usage: "header that identifies the tenant when tenant_auth is header"},
@@ -188,7 +190,8 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if cfg.Join, err = bootstrap.SplitList(flagText(c, "join")); err != nil {
 		return cfg, fmt.Errorf("--join: %w", err)
 	}
-	return cfg, errors.Join(checkEntry(&cfg), cfg.StoreTLS.Validate())
+	alertmanagersErr := configureAlertmanagers(c, &cfg)
+	return cfg, errors.Join(checkEntry(&cfg), cfg.StoreTLS.Validate(), alertmanagersErr)
 }
 
 // storeGatewayConfig parses the --store-gateway flags.

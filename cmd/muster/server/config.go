@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/tlsconfig"
+	"github.com/muster-metrics/muster/cluster/ruler/notify"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
 	"github.com/muster-metrics/muster/cmd/muster/tracing"
@@ -57,6 +58,11 @@ type Config struct {
 	StoreTLS         StoreTLS
 	StoreGateway     StoreGatewayConfig // no gateway is used if it has no addresses
 	Tracing          *tracing.Config    // nil disables tracing
+
+	// Alertmanagers receive the alerts of the tenants' rules.
+	Alertmanagers notify.Alertmanagers
+	// ReadAlertmanagers reads their configuration file again. It is nil if there is no file.
+	ReadAlertmanagers func() (notify.Alertmanagers, error)
 
 	// Init makes the node create a cluster on its first start. Join lists the addresses of members
 	// through which the node joins an existing cluster, using the token in JoinTokenFile or the
