@@ -201,6 +201,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addGateways(healths, now)
 	o.addUnreadableBlocks(healths)
 	o.addCompaction(healths, now)
+	o.addRules(st, healths)
 	o.Bucket = bucketStatusOf(healths, now)
 	o.addUnusedBucketRetention(st, healths)
 	for _, name := range nodesWithoutBucket(healths) {
