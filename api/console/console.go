@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -53,6 +54,10 @@ type file struct {
 	compressed  []byte // gzip-compressed content; nil if compression does not help
 }
 
+// topComment matches an unindented comment that fills one line. Such comments are not sent, and their empty lines keep
+// the line numbers in a browser's errors right.
+var topComment = regexp.MustCompile(`(?m)^(// .*|/\*\* [^*\n]*\*/)$`)
+
 // files maps URL paths to the console's files. They are compressed once, on first use.
 var files = sync.OnceValue(func() map[string]file {
 	found := map[string]file{}
@@ -63,6 +68,9 @@ var files = sync.OnceValue(func() map[string]file {
 		text, err := web.ReadFile(name)
 		if err != nil {
 			return err
+		}
+		if path.Ext(name) == ".js" && path.Dir(name) != "web/lib" {
+			text = topComment.ReplaceAll(text, nil)
 		}
 		url := "/console" + strings.TrimPrefix(name, "web")
 		if name == "web/index.html" {

@@ -55,6 +55,8 @@ func (c Cluster) Handler() http.Handler {
 		"GET /api/v1/tenants/{id}/series-deletions": seriesDeletions,
 		"GET /api/v1/series-deletions":              seriesDeletions,
 		"GET /api/v1/usage":                         c.usage,
+		"GET /api/v1/rule-groups":                   c.ruleGroups,
+		"GET /api/v1/rules":                         rules,
 		"GET /api/v1/status/tsdb":                   func(r *http.Request) any { return c.cardinality(r.FormValue("tenant")) },
 		"GET /api/v1/history":                       func(r *http.Request) any { return c.history(r) },
 		"GET /api/v1/blocks":                        func(*http.Request) any { return c.blocks() },

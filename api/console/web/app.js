@@ -24,6 +24,7 @@ const views = [
   ['tenants', 'Tenants', 'tenants', later('tenants', 'Tenants'), later('tenant', 'Tenant')],
   ['cardinality', 'Cardinality', 'cardinality', later('cardinality', 'Cardinality')],
   ['senders', 'Senders', 'senders', later('senders', 'Senders')],
+  ['rules', 'Rules and alerts', 'rules', later('rules', 'Rules')],
   ['Queries'],
   ['query', 'Query', 'query', later('query', 'Query')],
   ['queries', 'Query activity', 'running', later('queries', 'Queries')],
