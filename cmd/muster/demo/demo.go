@@ -1,5 +1,5 @@
 // Package demo shows muster on one machine: three nodes as separate processes, a writer for
-// each of three tenants, a month of history, and the console.
+// each of three tenants, a month of history, a recording rule, and the console.
 // It prints how the cluster reacts when the user kills a node and starts it again.
 package demo
 
@@ -91,6 +91,12 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		return fmt.Errorf("import a month of history: %w", err)
 	}
+	if err := d.applyRules(ctx); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return fmt.Errorf("start the recording rule: %w", err)
+	}
 	d.printf("%s", d.introduction(status))
 	console, err := d.newConsole(ctx)
 	if err != nil {
@@ -180,7 +186,7 @@ func (d *demo) introduction(st fleet.Status) string {
 	fmt.Fprintf(out, "The cluster is HEALTHY, with failure tolerance %d. %s\n\n", st.Tolerance, st.Outlook)
 	fmt.Fprintf(out, "Try in another terminal:\n")
 	for _, line := range []string{
-		"cluster status", "tenant list", "query --all-tenants 'count(up) by (tenant_id)'", "query -t " + tenantA + " up",
+		"cluster status", "tenant list", "rules list", "query --all-tenants 'count(up) by (tenant_id)'", "query -t " + tenantA + " up",
 		"query -t " + tenantA + " 'max_over_time(" + historyMetric + "[30d])'",
 	} {
 		fmt.Fprintf(out, "  %s --data-dir %s %s\n", d.cfg.Binary, d.fleet.Nodes[0].Dir, line)
@@ -188,7 +194,9 @@ func (d *demo) introduction(st fleet.Status) string {
 	victim := d.fleet.Nodes[nodes-1]
 	fmt.Fprintf(out, "Then watch here and in the console while a node fails and is repaired:\n")
 	fmt.Fprintf(out, "  %-18s  # kills %s; writes and queries continue\n", fmt.Sprintf("kill -9 %d", victim.PID()), victim.Name)
-	fmt.Fprintf(out, "  %-18s  # starts it again; within a minute it fetches the samples that it missed\n\n", restartCommand())
+	fmt.Fprintf(out, "  %-18s  # starts it again; within a minute it fetches the samples that it missed\n", restartCommand())
+	fmt.Fprintf(out, "A rule on %s records %s for %s. Another node takes it over and runs the missed evaluations,\n", victim.Name, recordedMetric, tenantA)
+	fmt.Fprintf(out, "so its graph falls from 3 to 2 without a gap. In the console: Rules and alerts, Show 1 rule, Graph.\n\n")
 	fmt.Fprintf(out, "Blocks are uploaded to %s. The logs are in its parent directory. Press Ctrl-C to stop.\n", filepath.Join(d.dir, "bucket"))
 	return out.String()
 }

@@ -77,6 +77,11 @@ func TestTheDemoShowsAFailureAndItsRepair(t *testing.T) {
 	}
 	console := browse(t, d.prints(`Open the console in a browser: +(\S+)\n`))
 	console.sees("verdict", "Any one node may fail now")
+	console.goTo("rules")
+	console.sees("rule-group", "on n3")
+	console.click("open-group")
+	console.sees("rule", "job:up:sum")
+	console.goTo("")
 
 	shell(d.prints(`(kill -9 \d+) `))
 	killed := time.Now()
@@ -93,6 +98,14 @@ func TestTheDemoShowsAFailureAndItsRepair(t *testing.T) {
 	console.sees("verdict", "n3 has not responded")
 	console.goTo("moves")
 	console.sees("repairs", "n3")
+	testkit.Eventually(t, "the recording rule continues without a gap", func() error {
+		query := fmt.Sprintf("count_over_time(job:up:sum[25s] @ %d)", killed.Unix()+20)
+		out, err := exec.Command("sh", "-c", muster+" query -t tenant-a -o json '"+query+"'").Output()
+		if samples, _ := fleet.SumOf(out); samples != 5 {
+			return fmt.Errorf("%s: %w", out, err)
+		}
+		return nil
+	})
 
 	shell(d.prints(`n3 is down. Start it again with: (.*)\n`))
 	pid, err := strconv.Atoi(d.prints(`n3 is running again, as process (\d+)\n`))
