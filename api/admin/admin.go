@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
@@ -100,7 +101,9 @@ type Config struct {
 	// GuessesNames reports whether a tenant's blocks that overlap [mint, maxt] may not record their written
 	// label names. Nil means false.
 	GuessesNames func(tenant string, mint, maxt int64) bool
-	Log          *slog.Logger
+	// RuleGroups returns the state of a tenant's rule groups, or of all groups for "". It may be nil.
+	RuleGroups func(ctx context.Context, tenant string) []rules.GroupSummary
+	Log        *slog.Logger
 }
 
 // api holds the dependencies and helpers that all route handlers share.

@@ -272,6 +272,9 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 		"POST /api/v1/tenants/{id}/admin/tsdb/delete_series": operator, "PUT /api/v1/tenants/{id}/admin/tsdb/delete_series": operator,
 		"POST /api/v1/tenants/{id}/series-deletions/{deletion}/undo": operator, "POST /api/v1/tenants/{id}/series-deletions/{deletion}/forget": operator,
 		"GET /api/v1/erasures": admin, "POST /api/v1/erasures/{id}": admin,
+
+		"GET /api/v1/rule-groups": viewer, "GET /api/v1/tenants/{id}/rules": viewer, "PUT /api/v1/tenants/{id}/rules": operator,
+		"GET /api/v1/tenants/{id}/rules/{namespace}": viewer, "DELETE /api/v1/tenants/{id}/rules/{namespace}": operator,
 	}
 	routes := (&api{}).routes()
 	for pattern := range routes {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // maxBody is the maximum request body size in bytes. A ring definition with 10,000 tenant name
@@ -24,6 +25,9 @@ const maxBody = 4 << 20
 func bodyLimit(pattern string, r *http.Request) int64 {
 	if pattern == "POST /api/v1/snapshot" || pattern == "POST /api/v1/cluster/init" && r.Header.Get("Content-Type") == snapshotType {
 		return maxSnapshot
+	}
+	if pattern == "PUT /api/v1/tenants/{id}/rules" {
+		return 2 * state.MaxClusterRuleBytes // leaves room for JSON escapes
 	}
 	return maxBody
 }

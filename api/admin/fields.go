@@ -34,6 +34,7 @@ const (
 	DurationField FieldType = "duration"
 	ListField     FieldType = "list"
 	NamesField    FieldType = "list of names"
+	LabelsField   FieldType = "labels"
 )
 
 // SettingsFields are the fields of the cluster's settings.
@@ -95,6 +96,8 @@ func fieldsOfSchema(name, prefix string) []Field {
 			f.Type = NamesField
 		case kind == `"array"`:
 			f.Type = ListField
+		case kind == `"object"` && !s.ReadOnly:
+			f.Type = LabelsField
 		default:
 			f.Type = TextField
 		}

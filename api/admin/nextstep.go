@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// upgradeStep is the next step for a change that needs a higher cluster version.
+const upgradeStep = "upgrade all members; `muster cluster status` shows their releases"
+
 // nextStep suggests a CLI command for an error response that has no advice of its own. The exists
 // argument is true if the object named in the URL path exists.
 func nextStep(r *http.Request, code int, exists bool) string {
@@ -53,6 +56,9 @@ func commandsFor(path string) (list, one string) {
 		}
 		if words[2] == "series-deletions" || words[2] == "admin" {
 			return "muster tenant list", "muster series deletions --tenant " + words[1]
+		}
+		if words[2] == "rules" {
+			return "muster rules list --tenant " + words[1], "muster rules list --tenant " + words[1]
 		}
 		if words[2] == "undelete" {
 			return "muster tenant list --deleted", "muster tenant show " + words[1]

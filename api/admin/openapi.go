@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -97,12 +98,19 @@ func queryNames(names []string) string {
 	return strings.Join(own, ", ")
 }
 
+// namespacePath matches the escaped path of a rule namespace, whose name may contain slashes.
+var namespacePath = regexp.MustCompile(`^/api/v1/tenants/[^/]+/rules/[^/]+$`)
+
 // RejectUncleanPaths rejects API paths with empty, "." or ".." segments, which http.ServeMux would
 // redirect to a different object.
 func RejectUncleanPaths(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if rest, ours := strings.CutPrefix(r.URL.Path, "/api/v1/"); ours {
-			for segment := range strings.SplitSeq(rest, "/") {
+			segments := strings.Split(rest, "/")
+			if namespacePath.MatchString(r.URL.EscapedPath()) {
+				segments = strings.SplitN(rest, "/", 4)
+			}
+			for _, segment := range segments {
 				if segment == "" || segment == "." || segment == ".." {
 					send(w, http.StatusBadRequest, bad("path", "the path %q has an invalid segment %q", shorten(r.URL.Path), segment))
 					return

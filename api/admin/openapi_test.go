@@ -267,6 +267,7 @@ func TestOpenAPIMatchesTheAnswers(t *testing.T) {
 
 		d.tenantsAndRings(b)
 		d.seriesDeletions(b)
+		d.rules(b)
 		d.relabelTrial(b)
 		put("/settings", "/settings", get("/settings", "/settings").text)
 		post(b, "/tokens", "/tokens?dry_run=true", `{"role":"viewer"}`, 200)

@@ -16,6 +16,7 @@ func (a *api) routes() map[string]http.Handler {
 	maps.Copy(routes, (&ringAPI{a}).routes())
 	maps.Copy(routes, (&tenantAPI{a}).routes())
 	maps.Copy(routes, (&seriesAPI{a}).routes())
+	maps.Copy(routes, (&rulesAPI{a}).routes())
 	maps.Copy(routes, (&credentialAPI{a}).routes())
 	maps.Copy(routes, (&reportAPI{a}).routes())
 	return routes
@@ -108,6 +109,19 @@ func (a *seriesAPI) routes() map[string]http.Handler {
 		"GET /api/v1/series-deletions":                                 a.read(a.list),
 		"POST /api/v1/tenants/{id}/series-deletions/{deletion}/undo":   a.change(a.undo),
 		"POST /api/v1/tenants/{id}/series-deletions/{deletion}/forget": a.change(a.forget),
+	}
+}
+
+// rulesAPI serves the routes for recording and alerting rules.
+type rulesAPI struct{ *api }
+
+func (a *rulesAPI) routes() map[string]http.Handler {
+	return map[string]http.Handler{
+		"GET /api/v1/rule-groups":                       a.read(a.groups),
+		"GET /api/v1/tenants/{id}/rules":                a.read(a.files),
+		"PUT /api/v1/tenants/{id}/rules":                a.change(a.putRules),
+		"GET /api/v1/tenants/{id}/rules/{namespace}":    a.read(a.file),
+		"DELETE /api/v1/tenants/{id}/rules/{namespace}": a.change(a.deleteFile),
 	}
 }
 

@@ -29,7 +29,8 @@ type DeletedSeries struct {
 	Deletion *SeriesDeletion `json:"deletion,omitempty"`
 	// Matched is set for a dry run.
 	Matched *MatchedSeries `json:"matched,omitempty"`
-	// Warnings name the series that are hidden although the selectors may not match them.
+	// Warnings name the series that are hidden although the selectors may not match them, and the
+	// results of rules that stay.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -79,6 +80,9 @@ func (a *seriesAPI) deleteSeries(status int) http.Handler {
 			return
 		}
 		out := DeletedSeries{Outcome: outcomeOf(answer), Warnings: a.guessWarnings(c, selectors)}
+		if len(a.node.State().RuleFiles(c.GetTenant())) > 0 {
+			out.Warnings = append(out.Warnings, "the tenant has rules: samples that they recorded from these series stay, including ALERTS, unless a selector matches them too")
+		}
 		w.Header().Set("Muster-Revision", strconv.FormatUint(out.Revision, 10))
 		if dry {
 			a.preview(w, r, out, c, selectors)

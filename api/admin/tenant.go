@@ -46,6 +46,8 @@ type specObject struct {
 	HA *haObject `json:"ha,omitempty"`
 	// OTLP configures the conversion of OTLP metrics to series.
 	OTLP *otlpObject `json:"otlp,omitempty"`
+	// Rules configures recording and alerting rules.
+	Rules *rulesObject `json:"rules,omitempty"`
 	// Relabel lists the relabelling rules for the tenant's series. An empty list means no rules; if
 	// the field is omitted, the default rules apply.
 	Relabel *[]*clusterpb.RelabelRule `json:"relabel,omitempty"`
@@ -71,6 +73,7 @@ func specOf(s *clusterpb.TenantSpec) specObject {
 		OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)), Durability: s.Durability,
 		FutureWindow: durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps), Shards: shardsOf(s.Shards),
 		Limits: s.GetLimits(), Query: s.GetQuery(), HA: haOf(s.GetHa()), OTLP: otlpOf(s.GetOtlp()), Relabel: relabelOf(s.GetRelabel()),
+		Rules: rulesOf(s.GetRules()),
 	}
 }
 
@@ -106,6 +109,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future, Durability: o.Durability,
 		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha, Shards: shards, Otlp: o.OTLP.options(),
+		Rules: o.Rules.options(),
 	}
 	if r := state.CheckSpecLimits(prefix, spec); r != nil {
 		return nil, refusal(r)
@@ -330,7 +334,7 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 	if o.Access != nil {
 		var ok bool
 		if made.Access, ok = state.ParseAccess(*o.Access); !ok {
-			return change{}, bad("access", "access %q: want read, write or read-write", shorten(*o.Access))
+			return change{}, bad("access", "access %q: want read, write, read-write or rules", shorten(*o.Access))
 		}
 	}
 	if life != nil && *life > 0 {

@@ -24,7 +24,7 @@ func effectiveDefaults(st *state.State, t *clusterpb.Tenant) (map[string]any, er
 // effectiveSpec returns a tenant's settings with all defaults filled in.
 func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
 	c := st.TenantConfig(t)
-	l := &c.Limits
+	l, r := &c.Limits, st.RuleOptions(t)
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: &c.Retention, BucketRetentionMs: &c.BucketRetention, OutOfOrderWindowMs: &c.OutOfOrderWindow, FutureWindowMs: &c.FutureWindow,
 		StartTimestamps: clusterpb.StartTimestamps_START_IGNORE.Enum(), Relabel: c.Relabel, Shards: &c.Shards, Durability: &c.Durability,
@@ -35,6 +35,11 @@ func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
 			ActiveSeries: &l.ActiveSeries, NewSeriesPerSecond: &l.NewSeriesPerSecond, SamplesPerSecond: &l.SamplesPerSecond, BurstSamples: &l.BurstSamples,
 			RequestBytes: &l.RequestBytes, SeriesPerRequest: &l.SeriesPerRequest, SamplesPerRequest: &l.SamplesPerRequest,
 			LabelNamesPerSeries: &l.LabelNamesPerSeries, LabelNameLength: &l.LabelNameLength, LabelValueLength: &l.LabelValueLength, Exemplars: &l.Exemplars,
+			Rules: &l.Rules,
+		},
+		Rules: &clusterpb.RuleOptions{
+			Alertmanager: &r.Alertmanager, ExternalLabels: externalLabels(r.ExternalLabels), ExternalUrl: &r.ExternalURL,
+			GeneratorUrl: &r.GeneratorURL, SelfService: &r.SelfService,
 		},
 	}
 	if c.ZeroSamples {

@@ -17,7 +17,7 @@ import (
 type Token struct {
 	ID      string `json:"id"`
 	Tenant  string `json:"tenant,omitempty"`
-	Access  string `json:"access,omitempty"` // read, write or read-write; set only for tenant tokens
+	Access  string `json:"access,omitempty"` // read, write, read-write or rules; set only for tenant tokens
 	Role    string `json:"role,omitempty"`   // Role, UsedBy and Version are not set for tenant tokens
 	Created string `json:"created,omitempty"`
 	By      string `json:"created_by,omitempty"`

@@ -42,6 +42,9 @@ func (a *api) tenantWarnings(next *state.State, id string, o Tenant) []string {
 	w, t := warnings{subject: "tenant " + id + ": "}, next.Tenant(id)
 	config := next.TenantConfig(t)
 	a.checkSpec(&w, o.specObject, config)
+	if o.Rules != nil && o.Rules.Alertmanager != nil {
+		a.checkAlertmanager(&w, next, id)
+	}
 	if h := o.HA; h != nil && h.Enabled != nil && !*h.Enabled && (h.ReplicaLabel != nil || h.ClusterLabels != nil || h.Failover != nil || h.MaxGroups != nil) {
 		w.addf("the other ha fields have no effect while ha.enabled is false; `muster tenant set %s --ha` enables deduplication", id)
 	}

@@ -1,0 +1,55 @@
+package admin
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// rulesObject is the API representation of a tenant's options for rules. An omitted field uses the default,
+// and an empty value overrides the default.
+type rulesObject struct {
+	Alertmanager   *string           `json:"alertmanager,omitempty"`
+	ExternalLabels map[string]string `json:"external_labels,omitzero"`
+	ExternalURL    *string           `json:"external_url,omitempty"`
+	GeneratorURL   *string           `json:"generator_url,omitempty"`
+	SelfService    *bool             `json:"self_service,omitempty"`
+}
+
+func rulesOf(o *clusterpb.RuleOptions) *rulesObject {
+	if o == nil {
+		return nil
+	}
+	out := &rulesObject{Alertmanager: o.Alertmanager, ExternalURL: o.ExternalUrl, GeneratorURL: o.GeneratorUrl, SelfService: o.SelfService}
+	if o.GetExternalLabels() != nil {
+		out.ExternalLabels = map[string]string{}
+		for _, l := range o.GetExternalLabels().GetLabels() {
+			out.ExternalLabels[l.GetName()] = l.GetValue()
+		}
+	}
+	return out
+}
+
+// options converts the object to its protobuf form. It returns nil if no field is set.
+func (o *rulesObject) options() *clusterpb.RuleOptions {
+	if o == nil {
+		return nil
+	}
+	out := &clusterpb.RuleOptions{Alertmanager: o.Alertmanager, ExternalUrl: o.ExternalURL, GeneratorUrl: o.GeneratorURL, SelfService: o.SelfService}
+	if o.ExternalLabels != nil {
+		out.ExternalLabels = externalLabels(o.ExternalLabels)
+	}
+	if out.SizeVT() == 0 {
+		return nil
+	}
+	return out
+}
+
+func externalLabels(values map[string]string) *clusterpb.ExternalLabels {
+	out := &clusterpb.ExternalLabels{}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		out.Labels = append(out.Labels, &clusterpb.ExternalLabel{Name: name, Value: values[name]})
+	}
+	return out
+}
