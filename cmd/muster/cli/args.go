@@ -120,10 +120,10 @@ func checkArgs(path, usage string, args []string) error {
 	minArgs := len(strings.Fields(usage))
 	maxArgs := minArgs
 	switch {
-	case strings.HasPrefix(usage, "["):
-		minArgs = 0
 	case strings.HasSuffix(usage, "..."):
 		minArgs, maxArgs = 1, len(args)
+	case strings.HasPrefix(usage, "["):
+		minArgs = 0
 	}
 	switch {
 	case len(args) < minArgs || minArgs > 0 && slices.Contains(args, ""):

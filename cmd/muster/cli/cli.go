@@ -93,6 +93,7 @@ func newApp(std stdio) *cli.App {
 			ringCommand(std),
 			tenantCommand(std),
 			seriesCommand(std),
+			rulesCommand(std),
 			tokenCommand(std),
 			certCommand(std),
 			secretCommand(std),

@@ -100,6 +100,7 @@ type snapshotContent struct {
 	Tombstones int      `json:"tombstones"`
 	Tokens     int      `json:"tokens"`
 	Events     int      `json:"events"`
+	RuleFiles  int      `json:"rule_files,omitempty"`
 }
 
 func snapshotInspect(std stdio) *cli.Command {
@@ -135,6 +136,9 @@ func contentOf(file string, a *state.Archive) snapshotContent {
 	for _, r := range st.Rings() {
 		in.Rings = append(in.Rings, r.Spec.GetName())
 	}
+	for _, id := range st.RuleTenants() {
+		in.RuleFiles += len(st.RuleFiles(id))
+	}
 	return in
 }
 
@@ -147,6 +151,9 @@ func (s stdio) snapshot(in snapshotContent) {
 		list(in.Members, "none"), list(in.Rings, "none"), fmt.Sprint(in.Tenants), fmt.Sprint(in.Tombstones),
 		fmt.Sprintf("%d (hashes)", in.Tokens), fmt.Sprint(in.Events),
 	}})
+	if in.RuleFiles > 0 {
+		s.printf("%s\n", state.Plural(in.RuleFiles, "rule file"))
+	}
 	s.printf("%s, complete, sha256 %s\n", humanize.IBytes(uint64(in.Size)), in.SHA256)
 	if in.Local {
 		s.printf("this was the local state of %s; it may have been stale, because the leader was not contacted\n", in.Node)
@@ -156,11 +163,11 @@ func (s stdio) snapshot(in snapshotContent) {
 func snapshotRestore(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:      "restore",
-		Usage:     "atomically restore tenants, rings, settings and operator tokens; members and slots are unchanged",
+		Usage:     "atomically restore tenants, rules, rings, settings and operator tokens; members and slots are unchanged",
 		ArgsUsage: "FILE",
 		Flags: []cli.Flag{
 			dryRunFlag(), // this command has no --if-version flag, because each restored object has its own version
-			&cli.BoolFlag{Name: "prune", Usage: "delete tenants, with their samples, and rings that are not in the snapshot"},
+			&cli.BoolFlag{Name: "prune", Usage: "delete tenants, with their samples, and rule namespaces and rings that are not in the snapshot"},
 			&cli.StringFlag{Name: "confirm", Usage: "this cluster's name, to confirm restoring another cluster's snapshot"},
 		},
 		Action: func(c *cli.Context) error {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -41,6 +42,8 @@ func tenantFlags(create bool) []cli.Flag {
 			flags = append(flags, &cli.BoolFlag{Name: name, Usage: f.Description, DefaultText: text})
 		case admin.NamesField:
 			flags = append(flags, &cli.StringSliceFlag{Name: name, Usage: f.Description, DefaultText: text})
+		case admin.LabelsField:
+			flags = append(flags, &cli.StringSliceFlag{Name: name, Usage: "NAME=VALUE pairs: " + f.Description, DefaultText: text})
 		case admin.ListField:
 			flags = append(flags, &cli.StringFlag{Name: name, Usage: "file with " + f.Description + "; - reads stdin, and [] is the empty list", DefaultText: text})
 		default:
@@ -86,6 +89,12 @@ func tenantFromFlags(c *cli.Context) (map[string]any, error) {
 		switch f.Type {
 		case admin.NamesField:
 			value = fields.Distinct(fields.Names(flagText(c, flag)))
+		case admin.LabelsField:
+			labels, err := fields.Labels(flagText(c, flag))
+			if err != nil {
+				return nil, usageError(fmt.Errorf("--%s: %w", flag, err))
+			}
+			value = labels
 		case admin.ListField:
 			rules, err := readRelabelFile(c, c.String(flag))
 			if err != nil {

@@ -69,6 +69,9 @@ func createTenantToken(c *cli.Context, std stdio) error {
 	if len(kinds) > 1 && !slices.ContainsFunc(kinds, func(k string) bool { return k != "read" && k != "write" && k != "read-write" }) {
 		access = "read-write"
 	}
+	if access == "read,rules" || access == "rules,read" {
+		access = "rules"
+	}
 	restricted := c.IsSet("access") && access != "read-write"
 	if restricted { // older releases refuse the field
 		body["access"] = access
@@ -100,10 +103,13 @@ func createToken(c *cli.Context, std stdio, path string, body map[string]any) er
 	})
 }
 
-// accessSuffix returns the text that follows a read-only or write-only token's ID or role.
+// accessSuffix returns the text that follows a restricted token's ID or role.
 func accessSuffix(access string) string {
 	if access == "read" || access == "write" {
 		return ", " + access + "-only"
+	}
+	if access == "rules" {
+		return ", reads and changes rules"
 	}
 	return ""
 }

@@ -188,6 +188,7 @@ func (b *bed) files(t *testing.T) {
 		"norule.yaml": "- action: shout\n", "tenants.yaml": "- id: team-a\n  retention: 30d\n", "field.yaml": "- id: team-a\n  retentoin: 30d\n", "twice.yaml": "- id: team-a\n- id: team-a\n",
 		"value.yaml": "id: team-a\nretention: -1\n", "empty.yaml": "", "empty.json": "[]", "taken.key": "a key\n",
 		"hashrings.json":   `[{"hashring":"imported","tenants":["imported"],"endpoints":["10.0.0.1:19391"]}]`,
+		"rules.yaml":       "groups: []\n",
 		"foreign.snapshot": string(foreign(t)),
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(b.dir, name), []byte(text), 0o600))

@@ -66,6 +66,7 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 				continue
 			}
 			value := map[admin.FieldType]string{admin.DurationField: "30m", admin.NumberField: "500", admin.BoolField: "true", admin.ListField: "[]"}[f.Type]
+			shown := f.Path
 			switch {
 			case f.Values != nil:
 				value = f.Values[len(f.Values)-1]
@@ -73,14 +74,18 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 				value = "2"
 			case f.Path == "ha.failover":
 				value = "1m"
+			case f.Type == admin.LabelsField:
+				value, shown = "x=y", f.Path+".x"
+			case strings.HasSuffix(f.Path, "_url"):
+				value = "https://example.org/{expr}"
 			case value == "":
 				value = "x"
 			}
 			flag, setting := "--"+cli.TenantFlag(f)+"=", "tenant_defaults."+f.Path
 			b.cli(0, "tenant", "set", "a", flag+value)
-			require.NotEqual(t, f.Default, b.shownFields("tenant", "show", "a")[f.Path], f.Path)
+			require.NotEqual(t, f.Default, b.shownFields("tenant", "show", "a")[shown], f.Path)
 			b.cli(0, "tenant", "set", "a", flag+"default")
-			require.Equal(t, f.Default, b.shownFields("tenant", "show", "a")[f.Path], f.Path)
+			require.Equal(t, f.Default, b.shownFields("tenant", "show", "a")[shown], f.Path)
 
 			text := f.Path + ": default"
 			if outer, inner, isNested := strings.Cut(f.Path, "."); isNested {
@@ -89,12 +94,12 @@ func TestTheWordDefaultResetsEveryTenantField(t *testing.T) {
 			if f.Path != "ha.enabled" { // an ha section enables deduplication
 				b.cli(0, "tenant", "set", "a", flag+value)
 				b.cli(0, "tenant", "apply", "-f", yamlFile(t, "id: a\n"+text))
-				require.Equal(t, f.Default, b.shownFields("tenant", "show", "a")[f.Path], f.Path)
+				require.Equal(t, f.Default, b.shownFields("tenant", "show", "a")[shown], f.Path)
 			}
 			if f.Path != "state" {
 				b.cli(0, "settings", "set", setting+"="+value)
 				b.cli(0, "settings", "set", setting+"=default")
-				require.NotContains(t, b.shownFields("settings", "show"), setting)
+				require.NotContains(t, b.shownFields("settings", "show"), "tenant_defaults."+shown)
 			}
 		}
 		b.cli(0, "tenant", "set", "a", "--ha=default")

@@ -34,7 +34,7 @@ func TestReadOnlyAndWriteOnlyTokensAreCheckedOnEveryRoute(t *testing.T) {
 		for _, access := range []string{"", "all"} {
 			_, msg, code := b.try(0, "tenant", "token", "create", "a", "--access", access)
 			require.Equal(t, 2, code)
-			require.Contains(t, msg, "want read, write or read-write")
+			require.Contains(t, msg, "want read, write, read-write or rules")
 		}
 
 		send := func(method, path, token string) (int, string) {

@@ -93,6 +93,11 @@ func SettingValue(path, text string) (any, error) {
 			return list, nil
 		}
 		return v, nil
+	case admin.LabelsField:
+		if pairs, ok := v.(string); ok {
+			return Labels(pairs)
+		}
+		return v, nil
 	case admin.BoolField:
 		if b, ok := usertext.Bool(text); ok {
 			return b, nil

@@ -103,7 +103,7 @@ func checkBesideList(n *yaml.Node) error {
 func parseTenant(n *yaml.Node) (Tenant, error) {
 	t := Tenant{line: n.Line, Fields: map[string]string{"state": "active"}, ReadOnly: map[string]string{}, written: map[string]string{}}
 	err := eachField(n, "a tenant", func(key string, line int, value *yaml.Node) error {
-		if key == "limits" || key == "query" || key == "ha" || key == "otlp" {
+		if key == "limits" || key == "query" || key == "ha" || key == "otlp" || key == "rules" {
 			if isNull(value) || value.Value == Default {
 				return nil
 			}
@@ -141,6 +141,9 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 		return nil
 	case f.Type == admin.ListField:
 		t.Fields[path], err = NormalizeRelabel(value)
+		return err
+	case f.Type == admin.LabelsField:
+		t.Fields[path], err = normalizeLabels(path, value)
 		return err
 	case f.Type == admin.NamesField:
 		names := Names(value.Value)
@@ -198,7 +201,7 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!
 // isDefault reports whether a field has the value that resets it. In a field that holds names, the
 // word is a name if it is quoted, as it is in JSON.
 func isDefault(f admin.Field, n *yaml.Node) bool {
-	holdsNames := f.Type == admin.NamesField || f.Path == "ha.replica_label"
+	holdsNames := f.Type == admin.NamesField || f.Path == "ha.replica_label" || f.Path == "rules.alertmanager"
 	return n.Kind == yaml.ScalarNode && n.Value == Default && f.Path != "id" && (!holdsNames || n.Style == 0)
 }
 
@@ -276,12 +279,20 @@ func (t Tenant) IgnoredFields(actual Tenant) []string {
 	})
 }
 
+// shownValue returns a field's value, or "" if it is not set. An empty URL is quoted, because it overrides the default.
+func shownValue(fields map[string]string, path string) string {
+	if value, isSet := fields[path]; isSet && value == "" && strings.HasSuffix(path, "_url") {
+		return `""`
+	}
+	return fields[path]
+}
+
 // Differences describes each tenant field that differs from the given previous values, which are
 // nil for a new tenant.
 func (t Tenant) Differences(before map[string]string) []string {
 	var out []string
 	for _, p := range allKeys(before, t.Fields) {
-		switch was, is := before[p], t.Fields[p]; {
+		switch was, is := shownValue(before, p), shownValue(t.Fields, p); {
 		case was == is:
 		case p == "relabel":
 			out = append(out, "relabel "+countRules(was)+" -> "+countRules(is))
