@@ -54,8 +54,8 @@ func Check(st *state.State, tenant, namespace string, raw []byte) (*clusterpb.Ru
 		if err := c.checkGroup(g, file.Positions[g.Name]); err != nil {
 			return nil, err
 		}
+		checked.Rules += uint32(max(len(g.Rules), 1)) // an empty group is evaluated too
 		for _, r := range g.Rules {
-			checked.Rules++
 			if r.Alert != "" {
 				checked.AlertingRules++
 			}

@@ -114,7 +114,8 @@ func (a *analysis) list(list *parse.ListNode, dot value) {
 				a.charge(fixed(len(n.Text)))
 			}
 		case *parse.ActionNode:
-			if v := a.pipeline(n.Pipe, dot); len(n.Pipe.Decl) == 0 {
+			v := a.pipeline(n.Pipe, dot)
+			if len(n.Pipe.Decl) == 0 {
 				a.charge(v.size)
 			}
 		case *parse.IfNode:
