@@ -17,18 +17,9 @@ import (
 	"github.com/muster-metrics/muster/api/console"
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/reports"
-	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/ingest"
 )
-
-// rulesAPI returns the API that both ports share. The first call builds it, before any port opens.
-func (n *Node) rulesAPI() *rules.API {
-	if n.prom.Rules == nil {
-		n.prom.Rules = rules.New(n.Cluster, n.Ruler, n.members)
-	}
-	return n.prom.Rules
-}
 
 // writeRoutes returns the handler of the write port, which serves the tenants' writes and queries.
 func (n *Node) writeRoutes() http.Handler {
@@ -56,7 +47,7 @@ func (n *Node) writeRoutes() http.Handler {
 	for _, path := range prom.TenantQueryPaths() {
 		mux.Handle(path, own)
 	}
-	for pattern, serve := range n.rulesAPI().TenantRoutes() {
+	for pattern, serve := range n.prom.Rules.TenantRoutes() {
 		mux.Handle(pattern, n.tenancy.Query(serve))
 	}
 	mux.HandleFunc("/api/v1/admin/tsdb/delete_series", admin.RefuseTenantDeletion)
@@ -115,7 +106,7 @@ func (n *Node) operatorRoutes() http.Handler {
 		Bucket:           n.newBucketAdmin(),
 		TenantSeries:     n.usage.Series,
 		CountSeries:      n.prom.CountSeries,
-		RuleGroups:       n.rulesAPI().Summaries,
+		RuleGroups:       n.prom.Rules.Summaries,
 		GuessesNames:     n.guessesNames,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
 		ReadTimeout:      t.Wait, ChangeTimeout: t.Ask + t.Wait,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/ruler"
@@ -27,6 +28,7 @@ func (n *Node) newRuler() {
 		MemoryBytes: n.cfg.MemoryBudget / 8, Timing: n.cfg.Timing, Log: log, Reg: n.Reg,
 	})
 	n.Cluster.OnChange(func(consensus.Change) { n.Ruler.Wake() })
+	n.prom.Rules = rules.New(n.Cluster, n.Ruler, n.members)
 	n.report.ruler = n.reportRuler
 }
 
