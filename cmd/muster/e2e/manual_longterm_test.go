@@ -25,7 +25,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-const longTermPage = "docs/long-term-storage.md"
+const longTermPage, rulersPage = "docs/long-term-storage.md", "cmd/muster/e2e/testdata/rulers.md"
 
 // pageFollower follows the page on long-term storage. It places the page's files below the test's
 // directory, replaces its addresses with loopback addresses, and takes the place of systemd.
@@ -51,11 +51,12 @@ func TestLongTermStorageAsTheManualSetsItUp(t *testing.T) {
 	testkit.Eventually(t, "all replicas have the sample", func() error { return p.placed("team-a", 1) })
 	p.cutAndShip("team-a")
 
-	for _, heading := range []string{"Store Gateway and Compactor", "Connect the nodes", "Limit the history", "Grafana", "Rules", "Thanos Ruler"} {
+	for _, heading := range []string{"Store Gateway and Compactor", "Connect the nodes", "Limit the history", "Grafana", "Thanos Ruler"} {
 		p.follow(longTermPage, heading)
 	}
+	p.follow(rulersPage, "Thanos Ruler")
 	p.evaluatesRules("ruler", "thanos-rule-team-a")
-	p.follow(longTermPage, "Prometheus")
+	p.follow(rulersPage, "Prometheus")
 	p.evaluatesRules("prometheus", "prometheus")
 
 	// The imported block is compacted, and overlaps the cluster's block.

@@ -200,6 +200,7 @@ func (m manual) use(page, language, text string) {
 		// Skip blocks with example output, and commands that are run by TestAPIDocumentRuns,
 		// install_test.go or scripts/packages.
 	case page == "docs/long-term-storage.md": // this page is tested by TestLongTermStorageAsTheManualSetsItUp
+	case page == rulesPage: // this page is tested by TestRulesAsTheManualSetsThemUp
 	case language == "nginx", language == "haproxy": // load balancer configurations are tested in story_loadbalancer_test.go
 	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
 	case begins("curl "):
