@@ -14,7 +14,6 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // FSM applies Raft's log and publishes the control state that this node uses to serve requests.
@@ -59,9 +58,6 @@ type FSM struct {
 	// replay is the state built from the entries that Raft has delivered since it started. Only
 	// Raft's FSM goroutine uses it.
 	replay *state.State
-	// largeBytes is the size of the large entries since logIsLarge was last notified.
-	largeBytes int
-	logIsLarge timing.Notifier
 	// configuration is the latest committed Raft configuration.
 	configuration atomic.Pointer[raft.Configuration]
 
@@ -105,7 +101,6 @@ var (
 // canceled when the node closes.
 func NewFSM(ctx context.Context, log *slog.Logger, notify func()) *FSM {
 	f := &FSM{ctx: ctx, log: log, notify: notify, replay: state.EmptyState(), moved: make(chan struct{}), Versions: state.Versions{Oldest: state.OldestVersion, Newest: state.NewestVersion}}
-	f.logIsLarge = timing.NewNotifier()
 	f.Step = raftdir.ApplyFuncOf(f.Versions)
 	f.published.Store(state.EmptyState())
 	return f
@@ -235,7 +230,6 @@ func (f *FSM) applyNext(entry *raft.Log) (Change, state.Result, error) {
 	if err != nil {
 		return Change{}, state.Result{}, f.halt(entry.Index, err)
 	}
-	f.countEntry(len(entry.Data))
 	next = f.compare(next)
 	if result.Check {
 		f.checked.Store(&checkedHash{next.Revision(), next.Hash()})

@@ -163,7 +163,6 @@ func (h *Host) RunRaft(store *raftdir.Store) (*Engine, error) {
 	}
 	e.transport.raft.Store(e.Raft)
 	e.Go(e.transport.closeUnused)
-	e.Go(e.compactLargeLog)
 	return e, nil
 }
 

@@ -116,7 +116,9 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // retried.
 func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
-		err := t.NetworkTransport.AppendEntries(id, at, req, resp)
+		err := appendInParts(req, resp, func(part *raft.AppendEntriesRequest) error {
+			return t.NetworkTransport.AppendEntries(id, at, part, resp)
+		})
 		if err == nil || isHeartbeat(req) || !t.shouldRetry(id, req.Term) {
 			return err
 		}
