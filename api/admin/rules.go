@@ -176,15 +176,23 @@ func (a *rulesAPI) changeRules(r *http.Request, o RulesRequest) (change, error) 
 	if put.Files, err = checkUploads(st, id, o.Files); err != nil {
 		return change{}, err
 	}
+	changes, logged := namespaceChanges(st, put), cmd
+	if len(changes) == 0 && len(o.Delete) == 0 && isAccepted(st, cmd) { // a periodic apply must not fill Raft's log with the texts
+		logged = &clusterpb.Command{Change: &clusterpb.Command_PutRules{PutRules: &clusterpb.PutRules{Tenant: id, Incarnation: put.Incarnation}}}
+	}
 	return change{
-		command: cmd,
+		command: logged,
 		current: func(now *state.State) (object, error) { return a.files(r, now) },
 		answer: func(out Outcome) any {
-			changes := namespaceChanges(st, put)
 			hasEvent := !out.DryRun && a.node.State().Event(out.Revision) != nil
 			return ChangedRules{out, len(changes) == 0 && !hasEvent, changes, FieldWarnings{a.ruleWarnings(st, cmd)}}
 		},
 	}, nil
+}
+
+func isAccepted(st *state.State, cmd *clusterpb.Command) bool {
+	_, result := st.Apply(st.Revision()+1, cmd)
+	return result.Refusal == nil
 }
 
 // checkUploads parses and measures files. It stops at the cluster's room, which bounds the work for a request.
