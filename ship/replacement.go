@@ -23,9 +23,6 @@ type verification struct {
 // verificationLifetime is how long a verification applies to further inputs and sweeps.
 const verificationLifetime = time.Hour
 
-// maxVerifiedBytes is larger than any output of a node. Of larger replacements, only the files' sizes are checked.
-const maxVerifiedBytes = MaxRewriteBytes * 5 / 4
-
 // mayReplace reports whether the block out may have the samples of the block in. Either may lack the replica label,
 // which a Thanos Compactor can ignore.
 func mayReplace(out, in *catalogue.Block) bool {
@@ -43,8 +40,13 @@ func (p *sweepPass) checkReplaced(ctx context.Context, b *catalogue.Block, mark 
 	if !mark.isReplaced() || !p.IsWanted(b) {
 		return nil
 	}
-	inner, err := readMetaOrNone(ctx, p.bucket, b.ID, p.listed.Labels)
-	if err != nil || inner.Sources == 0 { // the deletion has begun
+	inner, err := catalogue.ReadMeta(ctx, p.bucket, b.ID, p.listed.Labels)
+	switch {
+	case errors.Is(err, catalogue.ErrNoMeta): // the deletion has begun
+		return nil
+	case errors.Is(err, catalogue.ErrBadMeta):
+		return fmt.Errorf("its replacement cannot be identified: %w: restore the file, or delete the block", err)
+	case err != nil:
 		return err
 	}
 	fault := fmt.Errorf("%w: its mark has the details %q, but no block has its sources", ErrBadReplacement, mark.Details)
@@ -89,7 +91,7 @@ func (p *sweepPass) verifyChecksums(ctx context.Context, b catalogue.Block) erro
 	}
 	defer p.verifying.release()
 	last, known := p.verified[b.ID]
-	if known || b.Bytes > maxVerifiedBytes {
+	if known {
 		return last.err
 	}
 	dir := filepath.Join(cmp.Or(p.Dir, os.TempDir()), "verify-"+rand.Text())

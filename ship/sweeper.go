@@ -180,7 +180,11 @@ func (p *sweepPass) hasDueMark(ctx context.Context, b *catalogue.Block) (bool, e
 	if old, err := p.isOld(ctx, path.Join(b.ID.String(), deletionMark)); err != nil || !old {
 		return false, err
 	}
-	return true, p.checkReplaced(ctx, b, mark)
+	if err := p.checkReplaced(ctx, b, mark); err != nil {
+		return false, err
+	}
+	current, err := readMark(ctx, p.bucket, b.ID, deletionMark) // a verification can take minutes
+	return current == mark, err
 }
 
 // isOwn reports whether this cluster has uploaded or marked a block.
