@@ -29,6 +29,8 @@ type group struct {
 	rules       []*rule
 	// batches divides the rules, in order, so that none reads the results of an earlier rule in its batch.
 	batches [][]*rule
+	// reads holds the metric names that the expressions select by equality.
+	reads map[string]bool
 	// ended holds the series of removed rules, until they have their stale markers.
 	ended []labels.Labels
 }
@@ -43,7 +45,8 @@ type expressionText struct {
 func (e expressionText) String() string { return e.text }
 
 func newGroup(d Definition, options state.RuleOptions, m *memory) *group {
-	g := &group{Definition: d, options: options, externalURL: &url.URL{}}
+	d.Spec = new(*d.Spec) // a pointer into the file would keep all groups of this version in memory
+	g := &group{Definition: d, options: options, externalURL: &url.URL{}, reads: map[string]bool{}}
 	if parsed, err := url.Parse(options.ExternalURL); err == nil {
 		g.externalURL = parsed
 	}
@@ -54,6 +57,11 @@ func newGroup(d Definition, options state.RuleOptions, m *memory) *group {
 		if err == nil { // otherwise each query reports the error
 			spec.Expr = expr.String()
 			selectors = parser.ExtractSelectors(expr)
+		}
+		for _, m := range slices.Concat(selectors...) {
+			if m.Name == model.MetricNameLabel && m.Type == labels.MatchEqual && m.Value != "" {
+				g.reads[m.Value] = true
+			}
 		}
 		r := g.newRule(spec)
 		r.held = &holding{memory: m, tenant: d.Tenant}

@@ -59,6 +59,7 @@ func (w *worker) runBatch(ctx context.Context, batch []*rule, s step, out *outpu
 		if err := w.reuseStored(ctx, out.samples, out.at); err != nil {
 			return err
 		}
+		out.keepUnended(series)
 	}
 	refused, err := w.write(ctx, out.samples, false)
 	if err != nil {
@@ -139,6 +140,25 @@ func (o *output) addResults(e *evaluation) map[uint64]labels.Labels {
 		}
 	}
 	return series
+}
+
+// keepUnended adds the series whose stale marker was replaced by a stored value, so that a later step ends them.
+func (o *output) keepUnended(series map[*evaluation]map[uint64]labels.Labels) {
+	for i, s := range o.samples {
+		if o.sources[i] != nil || isStale(s) {
+			continue
+		}
+		hash := s.Metric.Hash()
+		for e, current := range series {
+			if _, had := e.rule.series[hash]; had {
+				current[hash] = s.Metric
+			}
+		}
+	}
+}
+
+func isStale(s promql.Sample) bool {
+	return value.IsStaleNaN(s.F) || s.H != nil && value.IsStaleNaN(s.H.Sum)
 }
 
 func staleMarker(ls labels.Labels, at int64) promql.Sample {

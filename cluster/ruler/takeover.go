@@ -28,6 +28,8 @@ const (
 	maxCheckpointAge = 25 * time.Hour
 	// usualFailover is the longest delay, in multiples of Timing.Fresh, that does not indicate an outage of the cluster.
 	usualFailover = 10
+	// maxSuccessSearch limits the time that a takeover spends on earlier evaluations of failing rules.
+	maxSuccessSearch = 5 * time.Second
 )
 
 func (w *worker) checkpointLabels() labels.Labels {
@@ -133,25 +135,60 @@ func (w *worker) readAlerts(ctx context.Context, steps []step) error {
 			if byName[r.Name()] == nil {
 				byName[r.Name()] = map[uint64]time.Time{}
 			}
-			r.restored = byName[r.Name()]
+			r.restored, r.series = byName[r.Name()], map[uint64]labels.Labels{}
 		}
 	}
 	if len(byName) == 0 {
 		return nil
 	}
 	return w.cfg.Reader.Select(ctx, w.key.Tenant, last.sampleTime.Add(-MaxCatchUp).UnixMilli(), last.sampleTime.UnixMilli(), func(series storage.Series) error {
-		active := byName[series.Labels().Get(labels.AlertName)]
-		hash := series.Labels().Hash()
-		return eachSample(series, func(s promql.Sample) {
-			switch {
-			case !times[s.T]:
-			case value.IsStaleNaN(s.F):
-				delete(active, hash)
-			default:
-				active[hash] = w.group.withFraction(time.Unix(int64(s.F), 0).UTC())
+		var newest promql.Sample
+		err := eachSample(series, func(s promql.Sample) {
+			if times[s.T] {
+				newest = s
 			}
 		})
-	}, oneOf(model.MetricNameLabel, forStateMetric), oneOf(labels.AlertName, slices.Collect(maps.Keys(byName))...))
+		ls := series.Labels()
+		if r := w.group.writerOf(ls); r != nil && times[newest.T] {
+			r.restoreSeries(w.group, ls, newest)
+		}
+		return err
+	}, oneOf(model.MetricNameLabel, alertsMetric, forStateMetric), oneOf(labels.AlertName, slices.Collect(maps.Keys(byName))...))
+}
+
+// writerOf returns the last alerting rule that may have written a series, or nil. If an earlier rule still returns the
+// series, its sample wins over the stale marker.
+func (g *group) writerOf(series labels.Labels) *rule {
+	name := series.Get(labels.AlertName)
+	for _, r := range slices.Backward(g.rules) {
+		if r.alerting == nil || r.Name() != name {
+			continue
+		}
+		fits := true
+		r.Labels().Range(func(l labels.Label) {
+			overwritten := l.Name == labels.AlertName || l.Name == "alertstate"
+			fits = fits && (overwritten || strings.Contains(l.Value, "{{") || series.Get(l.Name) == l.Value)
+		})
+		if fits {
+			return r
+		}
+	}
+	return nil
+}
+
+// restoreSeries notes the newest sample of an alert's series. The replay may not return the series, because of late
+// samples or an error, but it still needs its stale marker.
+func (r *rule) restoreSeries(g *group, series labels.Labels, newest promql.Sample) {
+	hash := series.Hash()
+	if isStale(newest) {
+		delete(r.series, hash)
+		delete(r.restored, hash)
+		return
+	}
+	r.series[hash] = series.Copy()
+	if series.Get(model.MetricNameLabel) == forStateMetric {
+		r.restored[hash] = g.withFraction(time.Unix(int64(newest.F), 0).UTC())
+	}
 }
 
 // withFraction returns the evaluation time within the given second, if there is one.
@@ -172,22 +209,42 @@ func stepsSince(steps []step, since time.Time) []step {
 
 // replay evaluates the last step again without writing, to find the rules' series and alerts.
 func (w *worker) replay(ctx context.Context, steps []step) error {
-	results, err := w.evaluateAll(ctx, w.group.rules, func(r *rule) *evaluation { return w.replayRule(ctx, r, steps) })
+	deadline := time.Now().Add(maxSuccessSearch)
+	results, err := w.evaluateAll(ctx, w.group.rules, func(r *rule) *evaluation {
+		last := w.replayRule(ctx, r, steps)
+		e := last
+		// A failing rule still has the series and alerts of its last successful evaluation.
+		for n := len(steps) - 1; n > 0 && e.err != nil && !errors.Is(e.err, ErrUnavailable); n-- {
+			if w.last.Sub(e.step.at) > maxExtension || time.Now().After(deadline) {
+				break
+			}
+			e = w.replayRule(ctx, r, steps[:n])
+			if e.err == nil {
+				w.finishReplay(e)
+			}
+		}
+		return last
+	})
 	if err != nil {
 		return err
 	}
 	for _, e := range results {
-		var series map[uint64]labels.Labels
-		if e.err == nil {
-			series = map[uint64]labels.Labels{}
-		}
-		for _, s := range e.samples {
-			series[s.Metric.Hash()] = s.Metric
-		}
-		w.finish(e, series)
+		w.finishReplay(e)
 	}
 	w.rememberFiring()
 	return nil
+}
+
+func (w *worker) finishReplay(e *evaluation) {
+	var series map[uint64]labels.Labels
+	if e.err == nil {
+		series = map[uint64]labels.Labels{}
+		maps.Copy(series, e.rule.series)
+	}
+	for _, s := range e.samples {
+		series[s.Metric.Hash()] = s.Metric
+	}
+	w.finish(e, series)
 }
 
 func (w *worker) replayRule(ctx context.Context, r *rule, steps []step) *evaluation {

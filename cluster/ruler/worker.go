@@ -41,6 +41,7 @@ type worker struct {
 	interrupted bool          // whether the current evaluation has waited for a retry
 	overrun     time.Duration // by how much the recent evaluations have exceeded their intervals
 	behindSince time.Time     // since when notifications are held back; zero unless the group is catching up
+	sourceWait  time.Duration // how long the current catch-up has waited for other groups
 
 	// Only the worker's goroutine changes these fields.
 	mu       sync.Mutex
@@ -128,7 +129,11 @@ func (w *worker) advance(ctx context.Context) error {
 	due := w.nextDue(now)
 	w.update(func(p *progress) { p.due = due })
 	if due.After(now) {
+		w.sourceWait = 0
 		return sleep(ctx, min(due.Sub(now), w.cfg.Timing.Stretch(maxSleep)), w.changes)
+	}
+	if err := w.awaitSources(ctx, due); err != nil {
+		return err
 	}
 	if err := w.confirm(ctx); err != nil {
 		if err := w.awaitRecovery(ctx, err, w.checkRecent); err != nil {
@@ -249,7 +254,6 @@ func (w *worker) awaitBacklogs(ctx context.Context, outage time.Duration) error 
 	if outage <= 0 {
 		return nil
 	}
-	w.behindSince = time.Time{}
 	w.update(func(p *progress) { p.waitsFor = "waiting for the senders' backlogs after an outage" })
 	defer w.update(func(p *progress) { p.waitsFor = "" })
 	return sleep(ctx, min(outage, maxBacklogWait), nil)
@@ -260,7 +264,7 @@ func (w *worker) evaluateAll(ctx context.Context, batch []*rule, evaluate func(*
 	const concurrency = 10
 	isPending := func(e *evaluation) bool { return e == nil || errors.Is(e.err, ErrUnavailable) }
 	results := make([]*evaluation, len(batch))
-	for {
+	for backoff := time.Duration(0); ; backoff = min(2*backoff+minBackoff, maxBackoff) {
 		pending := make(chan int, len(batch))
 		for i, e := range results {
 			if isPending(e) {
@@ -286,6 +290,10 @@ func (w *worker) evaluateAll(ctx context.Context, batch []*rule, evaluate func(*
 		}
 		if w.interrupted && w.isOutdated() {
 			return nil, errAbandoned
+		}
+		w.update(func(p *progress) { p.waitsFor = results[failed].err.Error() })
+		if err := sleep(ctx, backoff, nil); err != nil { // a rule may remain unavailable although checkRecent succeeds
+			return nil, err
 		}
 		if err := w.awaitRecovery(ctx, results[failed].err, w.checkRecent); err != nil {
 			return nil, err

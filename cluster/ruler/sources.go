@@ -1,0 +1,52 @@
+package ruler
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/rulefmt"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
+)
+
+// maxSourceWait limits how long one catch-up waits for other groups, which may be stuck.
+const maxSourceWait = 5 * time.Minute
+
+// awaitSources keeps a group that catches up from overtaking its sources: the groups whose recorded series it reads.
+// It would find these series empty, and resolve its alerts. It waits only for earlier evaluations, so groups that
+// read each other cannot deadlock.
+func (w *worker) awaitSources(ctx context.Context, due time.Time) error {
+	if w.cfg.Now().Sub(due) <= lateAfter { // PromQL's lookback covers a short delay
+		return nil
+	}
+	defer w.update(func(p *progress) { p.waitsFor = "" })
+	isRead := func(r rulefmt.Rule) bool { return w.group.reads[r.Record] }
+	for _, d := range w.Definitions(w.cfg.State(), w.key.Tenant) {
+		if d.Key == w.key || !slices.ContainsFunc(d.Spec.Rules, isRead) {
+			continue
+		}
+		for w.sourceWait < maxSourceWait && w.isBehind(ctx, d, due) {
+			w.update(func(p *progress) {
+				p.waitsFor = fmt.Sprintf("waiting for the results of group %q in namespace %q", excerpt(d.Group), d.Namespace)
+			})
+			pause := w.cfg.Timing.Interval(minBackoff)
+			w.sourceWait += pause
+			if err := sleep(ctx, pause, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// isBehind reports whether a group is known to have an unfinished evaluation before the given time.
+func (w *worker) isBehind(ctx context.Context, d Definition, at time.Time) bool {
+	since, behind := at.Add(-d.Interval()).UnixMilli(), true
+	err := w.cfg.Reader.Select(ctx, d.Tenant, since, w.cfg.Now().UnixMilli(), func(series storage.Series) error {
+		return eachSample(series, func(s promql.Sample) { behind = behind && s.T < since })
+	}, oneOf(model.MetricNameLabel, CheckpointMetric), oneOf("group", d.Group), oneOf("namespace", d.Namespace))
+	return err == nil && behind
+}
