@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/muster-metrics/muster/cluster/ruler"
+	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
 var errAbsent = errors.New("the member does not report to the leader")
@@ -34,6 +35,12 @@ func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Tim
 	}
 	for retried := false; ; retried = true {
 		out, v, err := r.run(ctx, scope{tenant: tenant}, evaluate, url.Values{"query": {text}})
+		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) { // the query may have waited for frozen members
+			err = cmp.Or(r.CheckRecent(context.WithoutCancel(ctx), tenant, at), err)
+		}
+		if errors.Is(err, budget.ErrGateFull) {
+			err = fmt.Errorf("%w: %w", ruler.ErrUnavailable, err)
+		}
 		if err != nil {
 			return nil, "", err
 		}
@@ -76,7 +83,7 @@ func (r RuleReads) Select(ctx context.Context, tenant string, mint, maxt int64, 
 	ctx, cancel := context.WithTimeout(ctx, r.API.limits().Timeout)
 	defer cancel()
 	out, v, err := r.run(ctx, scope{tenant: tenant, membersOnly: true}, read, url.Values{})
-	if err != nil && ctx.Err() != nil {
+	if err != nil && ctx.Err() != nil || errors.Is(err, budget.ErrGateFull) {
 		return fmt.Errorf("%w: %w", ruler.ErrUnavailable, err)
 	}
 	if err != nil {
