@@ -16,12 +16,13 @@ import (
 
 // A Ruler evaluates the rule groups that this node owns.
 type Ruler struct {
-	cfg     Config
-	files   fileCache
-	memory  memory
-	metrics *metrics
-	changes timing.Notifier
-	running sync.WaitGroup
+	cfg        Config
+	files      fileCache
+	memory     memory
+	exemptions exemptions
+	metrics    *metrics
+	changes    timing.Notifier
+	running    sync.WaitGroup
 
 	mu         sync.Mutex
 	workers    map[Key]*worker

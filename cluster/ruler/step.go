@@ -28,7 +28,7 @@ func (w *worker) runStep(ctx context.Context, s step) error {
 	for _, ls := range g.ended {
 		out.add(nil, staleMarker(ls, out.at))
 	}
-	if _, err := w.write(ctx, out.samples, false); err != nil {
+	if _, err := w.writeResults(ctx, out.samples); err != nil {
 		return err
 	}
 	g.ended = nil
@@ -61,7 +61,7 @@ func (w *worker) runBatch(ctx context.Context, batch []*rule, s step, out *outpu
 		}
 		out.keepUnended(series)
 	}
-	refused, err := w.write(ctx, out.samples, false)
+	refused, err := w.writeResults(ctx, out.samples)
 	if err != nil {
 		return err
 	}
