@@ -24,7 +24,7 @@ func (b *bed) entriesOfReads() uint64 {
 }
 
 func TestReadsNeedAMajorityOfVotersButNoLogEntries(t *testing.T) {
-	for size, voters := range map[int]int{3: 3, 4: 3, 5: 5} {
+	for size, voters := range map[int]int{3: 3, 5: 3, 7: 5} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
 			withBed(t, func(t *testing.T, b *bed) {
 				b.timing.Spare = time.Hour // the non-voter must stay one
