@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/large"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/neighbours"
+	"github.com/muster-metrics/muster/scripts/robust/rules"
 	"github.com/muster-metrics/muster/scripts/robust/scenarios"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
@@ -120,6 +121,11 @@ func largeTenant(ctx context.Context, o options) error {
 // noisyNeighbour runs steady tenants beside a tenant that exhausts the memory in several ways.
 func noisyNeighbour(ctx context.Context, o options) error {
 	return o.onEachSize(ctx, "neighbours", neighbours.Run)
+}
+
+// ruleFailover kills, freezes and drains each node while it evaluates rules.
+func ruleFailover(ctx context.Context, o options) error {
+	return o.play(ctx, "rules", cmp.Or(o.nodes, 3), o.first, rules.Config{Series: cmp.Or(o.series, 100_000)}.Run)
 }
 
 // growthTime limits the duration of the growth measurement, excluding the final count of samples.

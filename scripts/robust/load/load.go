@@ -38,6 +38,8 @@ type Config struct {
 	// InFlight is the number of concurrent requests when sending as fast as possible with
 	// Load.Closed. The default is 8.
 	InFlight int
+	// Timeout limits each attempt to send a request. The default is one minute.
+	Timeout time.Duration
 	// Late lists up to seven delays for generating out-of-order samples. When sending at a fixed
 	// rate, one in LateEvery requests carries samples that are backdated by one of these delays,
 	// taken in turn.
@@ -162,7 +164,7 @@ func Quantile(took []time.Duration, q float64) time.Duration {
 func New(c Config, targets []Target) (*Load, error) {
 	c.InFlight = cmp.Or(c.InFlight, 8)
 	l := &Load{config: c, began: time.Now(), abandoned: map[string]int64{}, client: &http.Client{
-		Timeout:   time.Minute,
+		Timeout:   cmp.Or(c.Timeout, time.Minute),
 		Transport: &http.Transport{MaxIdleConnsPerHost: max(c.InFlight, c.Series/max(c.PerRequest, 1))},
 	}}
 	l.SetTargets(targets)

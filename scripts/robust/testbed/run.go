@@ -6,6 +6,7 @@
 //	meter.go   measures writes and nodes in phases
 //	slots.go   reads a node's slot table
 //	shards.go  sets and changes tenants' shards
+//	rules.go   applies rule files
 package testbed
 
 import (
