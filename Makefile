@@ -140,7 +140,7 @@ poison: ## test the write path in a build that overwrites buffers when they retu
 BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SERIES),--series $(SERIES)) $(if $(TIMES),--times $(TIMES)) $(BENCH)
 
 .PHONY: bench
-bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, scaling, reads or dashboard; ONLY=bursts compares with BASELINE; ONLY=history checks reads and compaction in the bucket, and needs thanos; NODES=1,3 SERIES=1000000 TIMES=3 BASELINE=path/to/older/muster
+bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, scaling, reads or dashboard; ONLY=rules or small-queries compares with Prometheus; ONLY=bursts compares with BASELINE; ONLY=history checks reads and compaction in the bucket, and needs thanos; NODES=1,3 SERIES=1000000 TIMES=3 BASELINE=path/to/older/muster
 	$(GO) build -o $(BUILD)/bench ./scripts/bench
 ifeq ($(ONLY),bursts)
 	$(BUILD)/bench --bursts $(or $(LOAD),large) --nodes 3 --times 10 --rounds 100 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
@@ -148,6 +148,10 @@ endif
 ifeq ($(ONLY),history)
 	@scripts/programs.sh $(BUILD) minio
 	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/bench --history reads,compaction --series 1000000 --times 5 $(BENCH_FLAGS)
+endif
+ifneq ($(filter rules small-queries,$(ONLY)),)
+	@scripts/programs.sh $(BUILD) prometheus
+	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/bench --$(ONLY) --nodes 3 --times 10 $(BENCH_FLAGS)
 endif
 ifeq ($(filter-out reads,$(ONLY)),)
 	$(BUILD)/bench --reads --nodes 1,3,5 $(BENCH_FLAGS)
@@ -168,7 +172,10 @@ endif
 .PHONY: robust
 robust: build ## kill, freeze and partition real nodes, and check their responses; SEEDS=4 SEED=1 DURATION=60s NODES=3..5; ONLY=leader,... selects parts (docs/testing.md)
 	$(GO) build -o $(BUILD)/robust ./scripts/robust
-	$(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(ROBUST)
+ifneq ($(findstring rules,$(ONLY)),)
+	@command -v alertmanager >/dev/null || scripts/programs.sh $(BUILD) prometheus-alertmanager
+endif
+	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(ROBUST)
 ifeq ($(ONLY),)
 	@echo; echo "control plane, one process: 1,000 nodes, 100,000 tenants:"
 	$(GO) test -run '^$$' -bench 'ApplyPutTenant|PutRing|Snapshot|Footprint' -benchmem ./cluster/state | grep -E '^(cpu|Benchmark)'

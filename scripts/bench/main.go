@@ -3,7 +3,8 @@
 // query. With --reads it measures queries, with --dashboard a dashboard under write load, and with
 // --scaling how the cost of writes grows with the cluster. It also measures Prometheus, Thanos and
 // VictoriaMetrics if they are on the PATH. With --bursts it compares two muster binaries. With
-// --history it checks the cost of reads and compactions in the bucket against fixed limits.
+// --history it checks the cost of reads and compactions in the bucket against fixed limits. With --rules
+// and --small-queries it compares the CPU time of rules and of small queries with Prometheus.
 //
 // # Comparing two binaries
 //
@@ -60,6 +61,9 @@ type options struct {
 
 	reads           bool
 	dashboard       bool
+	smallQueries    bool
+	rules           bool
+	profiles        string
 	pairs           bool
 	scaling         string
 	history         string
@@ -92,6 +96,9 @@ func main() {
 	flag.StringVar(&o.pids, "pids", "", "process IDs of the receivers in --urls")
 	flag.BoolVar(&o.reads, "reads", false, "measure queries instead of writes")
 	flag.BoolVar(&o.dashboard, "dashboard", false, "measure a dashboard while the series are written")
+	flag.BoolVar(&o.smallQueries, "small-queries", false, "compare the panels of one host and a lone query with Prometheus, by alternating bursts")
+	flag.BoolVar(&o.rules, "rules", false, "compare 1,000 rules with Prometheus, and measure 10,000 rules in 100 tenants")
+	flag.StringVar(&o.profiles, "profiles", "", "with --rules or --small-queries, a directory for the nodes' CPU profiles, which are taken after each measurement")
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
 	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
@@ -101,7 +108,7 @@ func main() {
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
-	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts")
+	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts or --small-queries")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")
 	installed, _ = exec.LookPath("thanos")
@@ -151,6 +158,12 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	if o.baseline != "" {
 		return errors.New("--baseline needs --bursts or --scaling, such as --bursts large")
+	}
+	if o.rules {
+		return besidePrometheus(ctx, o, measureRules)
+	}
+	if o.smallQueries {
+		return besidePrometheus(ctx, o, measureSmallQueries)
 	}
 	if o.reads {
 		fmt.Printf("reads: %d series, %d labels, %d samples each, %d times, replication factor %d\n\n", o.series, o.labels, readRounds, o.times, o.factor)

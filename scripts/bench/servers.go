@@ -74,15 +74,22 @@ func (p *peer) stop() {
 	}
 }
 
-// startPrometheus starts a Prometheus server that accepts remote write.
+// prometheusRuleFile is relative to options.dir.
+const prometheusRuleFile = "rules.yml"
+
+// startPrometheus starts a Prometheus server that accepts remote write, and evaluates prometheusRuleFile if it exists.
 func (p *peer) startPrometheus(ctx context.Context, o options) error {
+	config := filepath.Join(o.dir, "prometheus.yml")
+	if err := os.WriteFile(config, []byte("rule_files: ["+prometheusRuleFile+"]\n"), 0o600); err != nil {
+		return err
+	}
 	free, err := freeAddresses(ctx, 1)
 	if err != nil {
 		return err
 	}
 	p.name, p.dir, p.url = "Prometheus", filepath.Join(o.dir, "prometheus"), "http://"+free[0]
 	p.targets = []load.Target{{Name: p.name, URL: p.url + "/api/v1/write"}}
-	return p.start(ctx, free[0], o.prometheus, "--config.file="+os.DevNull, "--storage.tsdb.path="+p.dir,
+	return p.start(ctx, free[0], o.prometheus, "--config.file="+config, "--storage.tsdb.path="+p.dir,
 		"--web.listen-address="+free[0], "--web.enable-remote-write-receiver", quiet)
 }
 
