@@ -8,6 +8,7 @@
 //	upgrade.go     upgrades the cluster and checks it
 //	shards.go      changes the shards of upgraded tenants
 //	deletion.go    deletes series during and after the upgrade
+//	rules.go       applies rules during and after the upgrade
 //	removal.go     upgrades a cluster while a node is being removed
 //	archive.go     saves a release's data directory for the tests of later releases
 package rollout
@@ -182,6 +183,7 @@ func (u *upgrade) replaceAll(ctx context.Context) error {
 		u.Say("upgraded %s (%d of %d)", n.Name, i+1, u.Nodes)
 		if i+1 < u.Nodes {
 			u.checkDeletionRefused(ctx, n)
+			u.checkRulesRefused(ctx, n)
 		}
 	}
 	stop()
@@ -338,6 +340,9 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 		return now, err
 	}
 	if err := u.checkDeletion(ctx); err != nil {
+		return now, err
+	}
+	if err := u.checkRules(ctx); err != nil {
 		return now, err
 	}
 	u.agree(ctx)
