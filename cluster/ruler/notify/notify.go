@@ -72,7 +72,7 @@ func New(cfg Config) *Notifier {
 			Name: "muster_rule_notifications_failed_total", Help: "Alerts that did not reach an Alertmanager because a request failed, a queue was full or no Alertmanager is configured.",
 		}),
 	}
-	n.requests, n.abort = context.WithCancel(context.Background())
+	n.requests, n.abort = context.WithCancel(context.Background()) //nolint:gosec // Run calls abort
 	return n
 }
 
