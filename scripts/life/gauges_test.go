@@ -31,11 +31,13 @@ type gauges struct {
 	// epochKiB is the heap memory that the nodes use to remember past epochs. It depends on how
 	// many slots moved because of faults in the last two simulated days.
 	epochKiB int
+	// recordKiB is the heap memory that grows by design, and is not part of heapKiB; see recordBytes.
+	recordKiB int
 }
 
 func (g gauges) String() string {
-	return fmt.Sprintf("%d goroutines, %d KiB of heap (%d for epochs), %d descriptors, %d connections, %d files",
-		g.goroutines, g.heapKiB, g.epochKiB, g.descriptors, g.connections, g.files)
+	return fmt.Sprintf("%d goroutines, %d KiB of heap (%d for epochs) and %d of records, %d descriptors, %d connections, %d files",
+		g.goroutines, g.heapKiB, g.epochKiB, g.recordKiB, g.descriptors, g.connections, g.files)
 }
 
 // measure returns the lowest resource usage (goroutines, heap, files and so on) seen over one block
@@ -48,7 +50,7 @@ func (c *cluster) measure() gauges {
 		g := c.read()
 		low = gauges{
 			min(low.goroutines, g.goroutines), min(low.heapKiB, g.heapKiB), min(low.descriptors, g.descriptors),
-			min(low.connections, g.connections), min(low.files, g.files), min(low.epochKiB, g.epochKiB),
+			min(low.connections, g.connections), min(low.files, g.files), min(low.epochKiB, g.epochKiB), g.recordKiB,
 		}
 	}
 	c.note("%v", low)
@@ -76,7 +78,28 @@ func (c *cluster) read() gauges {
 		_ = filepath.WalkDir(n.cfg.DataDir, func(string, fs.DirEntry, error) error { g.files++; return nil })
 		g.epochKiB += c.checkEpochs(n) * int(reflect.TypeFor[ring.Epoch]().Size()) >> 10
 	}
+	g.recordKiB = c.recordBytes() >> 10
+	g.heapKiB -= g.recordKiB
 	return g
+}
+
+// recordBytes estimates the memory of the test's own ledgers, and of the nodes' events, which take months to reach
+// their limit.
+func (c *cluster) recordBytes() (bytes int) {
+	const maxEvents, eventOverhead = 10_000, 350 // an event's struct and tree node
+	for _, t := range c.tenants {
+		t.change(func() { bytes += cap(t.ledger) * int(reflect.TypeFor[scrape]().Size()) })
+	}
+	for _, n := range c.nodes {
+		events := n.run.Cluster.State().Events(0)
+		if len(events) > maxEvents {
+			c.fail("%s keeps %d events", n, len(events))
+		}
+		for _, e := range events {
+			bytes += eventOverhead + e.SizeVT()
+		}
+	}
+	return bytes
 }
 
 // checkCaches counts the descriptors of the bucket caches, which grow with the history up to their limit. It checks
