@@ -63,6 +63,10 @@ func bucketRetentionMarksOldBlocks(t *testing.T, nodes int) {
 		require.Contains(t, msg, want)
 	}
 	require.Contains(t, b.cli(2, "tenant", "show", "a"), `"bucket_retention": "1h"`)
+	testkit.Until(b.t, "the periodic count includes the upload", func() bool {
+		_, msg, _ := b.try(2, "tenant", "set", "a", "--retention", "1h", "--dry-run")
+		return strings.Contains(msg, "up to ") && !strings.Contains(msg, "up to 0 B")
+	})
 	_, msg, _ = b.try(2, "tenant", "set", "a", "--retention", "1h")
 	require.Regexp(t, `bucket retention of tenant a drops from unlimited to 1h.*\n  up to .* in [1-9] blocks`, msg)
 
