@@ -22,6 +22,7 @@ type chaos struct {
 	// deletesSeries lets other actions delete and undelete series.
 	deletesSeries bool
 	reported      func() // see loseDeleteOrUndo
+	lossAccepted  func() // see expectLoss
 }
 
 // actions maps names to the faults and operator actions that the simulation picks from. Each
@@ -142,6 +143,7 @@ func (x *chaos) partition() {
 		others = others[:1]
 	}
 	cut := func(cut bool) {
+		x.setFault(faultCutOff, cut, side...)
 		for _, a := range side {
 			for _, b := range others {
 				x.Cut(a.cfg.Advertise, b.cfg.Advertise, cut && kind != "<-/-")
@@ -192,6 +194,7 @@ func (x *chaos) drain() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	n := pick(x, x.nodes)
 	x.operate("ring", "set", "pair", "--write-quorum", "one")
+	x.setFault(faultDrained, true, n)
 	x.operate("cluster", "drain", n.cfg.Name, "--timeout", "1h")
 	if x.oneIn(3) {
 		x.operate("cluster", "undrain", n.cfg.Name)
@@ -201,6 +204,7 @@ func (x *chaos) drain() {
 	x.stop(n)
 	x.outage(fmt.Sprintf("%s is drained and stopped", n), true)
 	x.start(n)
+	x.setFault(faultDrained, false, n)
 	x.operate("ring", "set", "pair", "--write-quorum", "majority")
 }
 
@@ -235,6 +239,7 @@ func (x *chaos) remove() {
 func (x *chaos) discard(n *node) {
 	x.stop(n)
 	x.locked(func() { x.nodes = slices.DeleteFunc(x.nodes, func(m *node) bool { return m == n }) })
+	x.delayRules(x.tenants...)
 	require.NoError(x.t, os.RemoveAll(n.cfg.DataDir))
 }
 
@@ -244,6 +249,7 @@ func (x *chaos) moveTenant() {
 	t := x.tenants[1]
 	t.ring = map[string]string{"default": "pair", "pair": "default"}[t.ring]
 	t.change(func() { t.moved, t.copies = true, min(t.copies, x.factors["default"], x.factors["pair"]) })
+	x.delayRules(t)
 	x.operate("tenant", "set", t.name, "--ring", t.ring)
 }
 
@@ -280,6 +286,7 @@ func (x *chaos) deleteTenant() {
 		x.sleep(x.upTo(deletionDelay / 2))
 		x.operate("tenant", "undelete", t.name)
 		x.locked(func() { x.tenants = append(x.tenants, t) })
+		x.delayRules(t)
 		t.start()
 	case 1:
 		x.sleep(deletionDelay)
@@ -294,6 +301,7 @@ func (x *chaos) delete() *tenant {
 	t := x.tenants[len(x.tenants)-1]
 	t.stop()
 	x.locked(func() { x.tenants = x.tenants[:len(x.tenants)-1] })
+	x.delayRules(t)
 	x.operate("tenant", "delete", t.name)
 	return t
 }

@@ -53,11 +53,11 @@ func (c *cluster) checkUploads(blocks []apitest.Block) error {
 			if checked || !slices.Equal(b.Sources, []ulid.ULID{b.ID}) || !t.ownsBlock(b) {
 				continue
 			}
-			count, err := t.collectBlock(c.blockDir(b), found{})
-			if err != nil {
+			samples := found{}
+			if err := t.collectBlock(c.blockDir(b), samples); err != nil {
 				return fmt.Errorf("block %s: %w", b.ID, err)
 			}
-			t.change(func() { t.uploads[b.ID] = count })
+			t.change(func() { t.uploads[b.ID] = len(samples) })
 		}
 	}
 	return nil

@@ -66,6 +66,7 @@ func (c *cluster) recover() {
 	for _, t := range c.tenants {
 		t.change(func() { t.copies = c.factors[t.ring] })
 	}
+	c.endOutages()
 	c.note("recovered")
 }
 
@@ -229,7 +230,7 @@ func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
 	for _, t := range c.tenants {
 		samples := found{}
 		for _, dir := range blocks[t.name] {
-			if _, err := t.collectBlock(dir, samples); err != nil {
+			if err := t.collectBlock(dir, samples); err != nil {
 				return 0, fmt.Errorf("block %s: %w", filepath.Base(dir), err)
 			}
 		}
@@ -280,18 +281,18 @@ func (c *cluster) blocksByTenant() (map[string][]string, error) {
 	return blocks, nil
 }
 
-// collectBlock reads a block's samples into the given set, and returns their number.
-func (t *tenant) collectBlock(dir string, into found) (int, error) {
+// collectBlock reads a block's samples into the given set.
+func (t *tenant) collectBlock(dir string, into found) error {
 	block, err := promtsdb.OpenBlock(nil, dir, chunkenc.NewPool(), nil)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer block.Close()
 	q, err := promtsdb.NewBlockChunkQuerier(block, math.MinInt64, math.MaxInt64)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	return int(block.Meta().Stats.NumSamples), t.collect(q, anyHolder, into)
+	return t.collect(q, anyHolder, into)
 }
 
 // finish runs the final checks on cluster health, stored samples, deleted tenants and the bucket,

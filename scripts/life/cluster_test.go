@@ -20,6 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/ruler/notify"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/cli"
@@ -50,6 +51,8 @@ type settings struct {
 	history  string // the setting history; default off
 	// deleteDelay is how long the nodes and the Compactor keep marked blocks.
 	deleteDelay time.Duration
+	// ruleInterval is the interval of each permanent tenant's rule group. 0 means no rules.
+	ruleInterval time.Duration
 }
 
 // production uses the same timeouts and intervals as a real cluster.
@@ -87,10 +90,14 @@ type cluster struct {
 	unknownUntil time.Time
 	// These count the simulated Compactor's merges, and the complete and the other results of queryHistory.
 	thanosCompactions, completeHistory, incompleteHistory atomic.Int64
+	// unrepaired names the nodes that have had a fault since the last call of recover.
+	unrepaired    map[string]bool
+	alertmanagers notify.Alertmanagers
 
 	mu      sync.Mutex
 	nodes   []*node // current members
 	tenants []*tenant
+	watches map[string]*ruleWatch // by ID, including deleted tenants
 }
 
 // node is one cluster member. It persists across restarts.
@@ -101,6 +108,7 @@ type node struct {
 	done chan error
 	log  *nodeLog
 
+	faults     fault // written under cluster.mu
 	hasGateway atomic.Bool
 	memory     memoryReading
 	recordSync atomic.Pointer[func(path string) error] // nil unless a power cut is imminent
@@ -117,8 +125,12 @@ func simulate(t *testing.T, s settings, size int, test func(c *cluster)) {
 	testkit.Bubble(t, func(t *testing.T) {
 		c := &cluster{settings: s, World: testkit.WorldOf(t), journal: j, t: t, limits: oslimit.New()}
 		c.factors = map[string]int8{"default": 3, "pair": 2}
+		c.unrepaired, c.watches = map[string]bool{}, map[string]*ruleWatch{}
 		c.limits.FakeFree = c.disks.freeBytes
 		j.begin(t)
+		if s.ruleInterval > 0 {
+			c.startAlertmanager()
+		}
 		t.Cleanup(func() {
 			for _, tn := range c.tenants {
 				tn.stop()
@@ -162,6 +174,7 @@ func (c *cluster) add() *node {
 	n.cfg.Collections = n.memory.collections
 	n.cfg.SeriesBytes = seriesBytes
 	n.cfg.Fsync = n.fsync
+	n.cfg.Alertmanagers = c.alertmanagers
 	n.cfg.Purge.DeleteDelay = c.deleteDelay
 	if c.noBucket {
 		n.cfg.Bucket = nil
@@ -196,6 +209,7 @@ func (c *cluster) start(n *node) {
 	done := make(chan error, 1)
 	c.locked(func() { n.run, n.end, n.done = run, end, done })
 	go func() { done <- run.Run(ctx) }()
+	c.setFault(faultDown, false, n)
 }
 
 // stop shuts a node down gracefully, like SIGTERM. It does nothing if the node is not running.
@@ -204,6 +218,7 @@ func (c *cluster) stop(n *node) {
 	if run == nil {
 		return
 	}
+	c.setFault(faultDown, true, n)
 	c.locked(func() { n.run, n.end = nil, nil })
 	end()
 	if err := cmp.Or(<-n.done, run.Close()); err != nil && !n.log.killed.Load() {
@@ -215,6 +230,7 @@ func (c *cluster) stop(n *node) {
 // resets the connections at the same instant. The copies replace the directories after the nodes
 // have stopped.
 func (c *cluster) kill(nodes ...*node) {
+	c.setFault(faultDown, true, nodes...)
 	synctest.Wait()
 	for _, n := range nodes {
 		require.NoError(c.t, copyDir(n.cfg.DataDir, n.cfg.DataDir+".image"))

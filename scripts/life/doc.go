@@ -49,7 +49,7 @@
 //   - restore: a new node starts from a backup that lacks shards, moves and a tenant; some or all
 //     nodes return. Runs "cluster init --from-snapshot".
 //   - rollback: a backup undoes changes in the running cluster. Runs "settings set", "tenant
-//     apply", "ring import", "snapshot restore --prune".
+//     apply", "ring import", "rules apply", "snapshot restore --prune".
 //   - factor: a ring's replication factor changes by one, and back. Runs "ring set
 //     --replication-factor".
 //   - move: a tenant moves to another ring. Runs "tenant set --ring".
@@ -95,11 +95,32 @@
 //   - with manage: no node ever reports a damaged replacement; at the end, the nodes have compacted blocks,
 //     each deletion of series gets erased, and no compaction, marked block or unfinished upload stays overdue.
 //
+// # Rules
+//
+// Each of the four tenants has a group with a recording rule, a firing alert and a pending alert, unless -rules=false
+// is set. A mock Alertmanager ends alerts at their endsAt. No result may be missing, no "for" may start again, no alert
+// may resolve, and groups must have caught up 45 seconds after a node fails or returns. Stretched timing makes that 45
+// minutes, so the groups run every 15 minutes, and their alerts outlast a failover.
+//
+// Only the simulation's own actions excuse a violation, and most evaluations must be checked without an excuse:
+//
+//   - An outage delays a group: its tenant is deleted, or a node has a fault while the tenant has fewer than three
+//     replicas or another node may be unrepaired. It includes the time to resume. A failover alone excuses nothing.
+//   - An outage excuses the evaluations more than an hour before its end, or all if it exceeds four hours, because
+//     the checkpoint may be gone. It excuses an alert's end if it exceeds the alert's remaining validity.
+//   - A loss excuses the evaluations and alerts around it: a recovery, a deletion of all series, an import of the last
+//     minutes, and a power cut or lost disk that can destroy the tenant's samples.
+//
+// The 15 minutes for which a node resends alerts without evaluations are not stretched, so only
+// TestRulesSurviveFailuresWithProductionTiming covers the resending.
+//
+// # Variants
+//
 // With LIFE=-production, three days take 19 CPU-minutes, and the heap check excludes ended epochs,
 // because one move of 4,096 slots adds 5 % to the heap.
 //
 // In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
-// dropped blocks, early compaction and the check of the gateway's blocks in turn, and expects the
-// matching check to fail.
+// dropped blocks, early compaction, the check of the gateway's blocks and the takeover of rule groups
+// in turn, and expects the matching check to fail.
 // TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks.
 package life

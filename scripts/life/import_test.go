@@ -44,6 +44,7 @@ func (x *chaos) importBlocks() {
 // sends half of the series too, with other timestamps.
 func (t *tenant) foreignBlock(end time.Time) apitest.Block {
 	b, s := apitest.Block{ID: ulid.MustNewDefault(end)}, scrape{first: steadySeries - 2, count: 4, imported: true}
+	t.loseResults(end, end.Add(lookback)) // A rule that needs the block fails while the block is unreadable.
 	var times []int64
 	t.change(func() {
 		end = end.Truncate(time.Second).Add(-time.Duration(1+len(t.imported)%997) * time.Millisecond)

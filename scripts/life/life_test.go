@@ -25,6 +25,7 @@ var (
 	nodesFlag      = flag.Int("nodes", 0, "cluster size from 3 to 5; 0 derives it from the seed")
 	productionFlag = flag.Bool("production", false, "use the timing of a real cluster instead of stretched heartbeats")
 	historyFlag    = flag.String("history", "", "the setting history: off, read or manage; by default it is derived from the seed")
+	rulesFlag      = flag.Bool("rules", true, "give the tenants recording and alerting rules")
 	actionsFlag    = flag.String("actions", "", "actions to run, such as kill,partition; none disables faults")
 )
 
@@ -55,6 +56,9 @@ func settingsOfSeed() (s settings, size int) {
 	s = stretched
 	if *productionFlag {
 		s = production
+	}
+	if *rulesFlag { // An alert outlasts three intervals without evaluations, which must cover a failover.
+		s.ruleInterval = max(s.timing.Stretch(ruleFailover)/3, time.Minute)
 	}
 	modes := []string{state.HistoryRead, state.HistoryOff, state.HistoryManage, state.HistoryManage, state.HistoryManage}
 	s.history = cmp.Or(*historyFlag, modes[*seedFlag%uint64(len(modes))])
@@ -129,6 +133,7 @@ func TestLife(t *testing.T) {
 			c.t.Logf("seed %d, at the end:  %v", *seedFlag, last)
 			c.checkGrowth(first, last)
 		}
+		c.checkRuleCoverage()
 		queries := stopQueries()
 		if queries.checked < queries.all/2 {
 			c.fail("only %d of %d query results were complete or had a justified warning", queries.checked, queries.all)

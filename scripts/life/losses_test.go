@@ -18,6 +18,8 @@ import (
 func (x *chaos) loseDisk() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	x.deleteOrUndo()
+	accepted := x.expectLoss(damage{disks: 1})
+	defer accepted()
 	x.replaceDisk(pick(x, x.nodes))
 	x.deleteOrUndo()
 	if x.oneIn(2) {

@@ -151,8 +151,7 @@ func (x *chaos) outlastRetention() {
 		samples := found{}
 		blocks, err := x.blocksByTenant()
 		for _, dir := range blocks[t.name] {
-			_, unreadable := t.collectBlock(dir, samples)
-			err = errors.Join(err, unreadable)
+			err = errors.Join(err, t.collectBlock(dir, samples))
 		}
 		_, missing := t.compare(samples, want)
 		return errors.Join(err, missing)

@@ -55,6 +55,11 @@ func (x *chaos) cutPower() {
 		x.sleep(x.upTo(pause))
 	}
 	cut := time.Now()
+	for _, t := range x.tenants {
+		if !t.fsync && (len(nodes) > 1 || !t.hasThreeReplicas()) {
+			t.loseResults(cut, cut)
+		}
+	}
 	x.kill(nodes...)
 	for _, n := range nodes {
 		n.cfg.BootID = cut.String()

@@ -63,6 +63,10 @@ func (x *chaos) fillDisks() {
 	if x.oneIn(3) {
 		nodes, free = x.some(len(x.nodes)), nearlyFull
 	}
+	if free == full {
+		x.setFault(faultFull, true, nodes...)
+		defer x.setFault(faultFull, false, nodes...)
+	}
 	began, empty := time.Now(), x.fill(free, nodes...)
 	if x.oneIn(3) {
 		x.sleep(x.upTo(2 * time.Minute))
@@ -113,7 +117,7 @@ func (c *cluster) checkKept() error {
 		}
 		for _, b := range blocks {
 			if t.ownsBlock(b) && b.MaxTime > t.horizon() && !b.IsMarkedFor(0) {
-				if _, err := t.collectBlock(c.blockDir(b), samples); err != nil {
+				if err := t.collectBlock(c.blockDir(b), samples); err != nil {
 					return err
 				}
 			}
@@ -186,6 +190,8 @@ func (m *memoryReading) inUse(bool) int64 {
 // accept writes again by itself. Otherwise it compacts in vain for a while, which must lose nothing.
 func (x *chaos) fillMemory() {
 	n, percent := pick(x, x.nodes), pick(x, []int64{70, 80, 90})
+	x.setFault(faultFull, true, n)
+	defer x.setFault(faultFull, false, n)
 	defer n.memory.read.Store(nil)
 	if percent < 75 || x.oneIn(2) {
 		n.memory.read.Store(new(func() int64 { return memoryBudget * percent / 100 }))

@@ -22,6 +22,7 @@ func (x *chaos) recoverQuorum() {
 		x.stop(survivor)
 		d.forgotten = x.makeChanges()
 	}
+	x.lossAccepted = x.expectLoss(d)
 	x.kill(others...)
 	if survivor.run == nil {
 		x.start(survivor)
@@ -48,6 +49,7 @@ func (x *chaos) restoreCluster() {
 	}
 	nodes := x.some(len(x.nodes))
 	d := damage{disks: x.random.IntN(len(nodes)), recovered: true, forgotten: x.makeChanges()}
+	x.lossAccepted = x.expectLoss(d)
 	x.kill(nodes...)
 	for _, n := range nodes[:d.disks] {
 		x.discard(n)
@@ -100,6 +102,7 @@ func (x *chaos) reassemble(first *node, returning []*node, size int, d damage) {
 	x.sleep(2 * x.scrape)
 	x.readAll(first)
 	x.acceptLosses(d, x.checkHealthy)
+	x.lossAccepted()
 	if d.disks > 1 {
 		x.unknownUntil = time.Now()
 	} else if x.reported != nil {
@@ -121,8 +124,8 @@ func (x *chaos) reassemble(first *node, returning []*node, size int, d damage) {
 	}
 }
 
-// rollBackChanges changes a tenant's shards and ring through the defaults and from files, and undoes
-// the changes by restoring a backup into the running cluster.
+// rollBackChanges changes a tenant's shards and ring through the defaults and from files, adds a rule, and
+// undoes the changes by restoring a backup into the running cluster.
 func (x *chaos) rollBackChanges() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	t := x.createTemporary(&tenant{ring: "default", shards: "2"})
@@ -130,6 +133,7 @@ func (x *chaos) rollBackChanges() {
 	x.operate("ring", "create", "imported", "--tenants", "nobody", "--slots", x.slots) // An import would create 4,096 slots.
 	x.operate("tenant", "set", t.name, "--shards", "default")
 	x.operate("settings", "set", "tenant_defaults.shards=8")
+	x.tenants[0].applyRules("  - {record: life_added, expr: vector(1)}\n")
 	x.sleep(x.scrape)
 	for _, change := range []struct {
 		command []string

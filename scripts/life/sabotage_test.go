@@ -42,6 +42,14 @@ func TestSabotageIsCaught(t *testing.T) {
 			"api/history/read.go", "return p.noteUnserved(append(unserved, gone...), s.failure())", "return s.failure()",
 			strings.Repeat("gateway,", 11) + "gateway", "FAILED: a complete result from n. differs from the ledger: .* acknowledged samples",
 		},
+		"a takeover skips the missed evaluations": {
+			"cluster/ruler/takeover.go", "w.last = steps[len(steps)-1].at", "w.last = began",
+			strings.Repeat("kill,", 19) + "kill", "FAILED: rules of tenant .* is missing or late",
+		},
+		"a takeover does not restore alerts": {
+			"cluster/ruler/takeover.go", "if len(byName) == 0 {", "if true {",
+			strings.Repeat("drain,", 11) + "drain", "FAILED: rules of tenant .* a for timer started again",
+		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
 			"none", "FAILED: in the bucket, .* acknowledged samples",

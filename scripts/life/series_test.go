@@ -73,6 +73,9 @@ func (x *chaos) deleteSeries(t *tenant, final bool) *deletion {
 		d.digit, selector, span = -1, `{__name__=~".+"}`, time.Hour
 	}
 	start := end.Add(-x.upTo(span))
+	if d.digit < 0 {
+		t.loseResults(start.Truncate(time.Second), end)
+	}
 	d.from, d.to = start.Unix()*1000, end.Unix()*1000
 	t.change(func() { t.deletions = append(t.deletions, d) })
 	args := []string{"series", "delete", "--tenant", t.name, selector, "--start", strconv.FormatInt(start.Unix(), 10), "--end", strconv.FormatInt(end.Unix(), 10), "-o", "json"}
@@ -146,8 +149,7 @@ func (c *cluster) checkErased(t *tenant, d *deletion, before int64) {
 	blocks, err := c.blocksByTenant()
 	require.NoError(c.t, err)
 	for _, dir := range blocks[t.name] {
-		_, err := t.collectBlock(dir, samples)
-		require.NoError(c.t, err)
+		require.NoError(c.t, t.collectBlock(dir, samples))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -83,6 +83,7 @@ type tenant struct {
 	wake    chan struct{} // makes the sender send its queue before the next scrape
 	// inherited holds the sources of the blocks that deleted tenants of the same name have left in the bucket.
 	inherited map[ulid.ULID]bool
+	rules     *ruleWatch // nil if the tenant has no rules
 
 	mu        sync.Mutex
 	imported  []scrape          // the part of the ledger that is never sent
@@ -117,6 +118,9 @@ func (t *tenant) histogram(series int, at int64) *histogram.FloatHistogram {
 func (c *cluster) createTenant(name, ring, shards string, retention time.Duration) *tenant {
 	t := &tenant{name: name, ring: ring, shards: shards, retention: retention, fsync: slices.Contains(fsyncTenants, name)}
 	c.create(t, len(c.tenants))
+	if c.ruleInterval > 0 {
+		c.addRules(t)
+	}
 	return t
 }
 
@@ -169,11 +173,14 @@ func (t *tenant) sendNewSeries(ages ...time.Duration) (s scrape) {
 	return s
 }
 
-// start starts the tenant's sender. Every sixth scrape is followed by a batch of late samples.
+// start starts the tenant's sender and audits. Every sixth scrape is followed by a batch of late samples.
 func (t *tenant) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	t.stop = func() { cancel(); running.Wait() }
+	if t.rules != nil {
+		running.Go(func() { t.auditRules(ctx) })
+	}
 	running.Go(func() {
 		due := time.Now().Truncate(time.Second).Add(time.Second)
 		for k := 0; ctx.Err() == nil; {
