@@ -5,7 +5,8 @@
 set -eu
 mount -t tmpfs tmpfs /mnt || exit 77
 mkdir /mnt/upper /mnt/work /mnt/root
-mount -t overlay overlay -o lowerdir=/,upperdir=/mnt/upper,workdir=/mnt/work /mnt/root || exit 77
+# Without xino, a directory gets a new inode number when it leaves the cache, and tar reports it as renamed.
+mount -t overlay overlay -o lowerdir=/,upperdir=/mnt/upper,workdir=/mnt/work,xino=on /mnt/root || exit 77
 mount -t proc proc /mnt/root/proc
 mount --rbind /sys /mnt/root/sys
 mount --bind /dev /mnt/root/dev
