@@ -17,9 +17,9 @@ const confirmWait = 200 * time.Millisecond
 type readIndex struct {
 	// term and index identify a barrier that this node has committed and applied as the leader.
 	term, index uint64
-	// voters holds the other voters at that index. Those that have failed to respond are last.
+	// voters holds the other voters at that index. Voters that have failed to respond are last.
 	voters []raft.Server
-	needed int // number of them that form a majority with this node
+	needed int // number of other voters that form a majority with this node
 }
 
 // ReadPoint is like Barrier, but needs no fsync while the log ends with an earlier barrier. No other leader can have

@@ -3,7 +3,7 @@
 // The control state holds the rule files and the evaluators, from which every node derives the owner of each
 // group. For each timestamp, the owner
 //
-//  1. passes a Raft barrier, and checks that it is still the owner;
+//  1. obtains a read point from the leader, and checks that it is still the owner;
 //  2. evaluates the rules in batches, and writes each batch's results to a quorum;
 //  3. queues the notifications;
 //  4. writes the group's checkpoint series.

@@ -27,7 +27,7 @@ type GroupStatus struct {
 	// Lag is how long the oldest unfinished evaluation has been due.
 	Lag  time.Duration
 	Late bool
-	// Delay explains why evaluations wait or are skipped. Error and Warning are those of the first rule that has one.
+	// Delay explains why evaluations wait or are skipped. Error and Warning hold the first error and warning of the rules.
 	Delay, Error, Warning string
 	// Rules holds *rules.AlertingRule and *rules.RecordingRule values, which must not be changed. Of their Query, only
 	// the method String works.

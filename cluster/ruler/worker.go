@@ -159,7 +159,7 @@ func (w *worker) advance(ctx context.Context) error {
 	return nil
 }
 
-// nextDue returns the time of the next evaluation. It skips those that the group cannot catch up on.
+// nextDue returns the time of the next evaluation. It skips the evaluations that the group cannot catch up on.
 func (w *worker) nextDue(now time.Time) time.Time {
 	g := w.group
 	if w.last.Sub(now) > maxSleep { // the clock has stepped back

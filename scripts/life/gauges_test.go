@@ -21,8 +21,7 @@ import (
 
 var profileFlag = flag.String("profiles", "", "directory for heap and goroutine profiles, written at each measurement")
 
-// maxIdleEntriesPerHour limits the growth of the Raft log while no commands run. Each linearizable
-// read adds an entry, so a command that polls the cluster adds many more.
+// maxIdleEntriesPerHour limits the growth of the Raft log while no commands run.
 const maxIdleEntriesPerHour = 50
 
 // gauges holds the resource usage of the test process, which must not grow over time.
