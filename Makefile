@@ -151,7 +151,7 @@ ifeq ($(ONLY),history)
 endif
 ifneq ($(filter rules small-queries,$(ONLY)),)
 	@scripts/programs.sh $(BUILD) prometheus
-	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/bench --$(ONLY) --nodes 3 --times 10 $(BENCH_FLAGS)
+	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/bench --$(ONLY) --nodes 3 --times 10 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
 endif
 ifeq ($(filter-out reads,$(ONLY)),)
 	$(BUILD)/bench --reads --nodes 1,3,5 $(BENCH_FLAGS)
@@ -172,10 +172,7 @@ endif
 .PHONY: robust
 robust: build ## kill, freeze and partition real nodes, and check their responses; SEEDS=4 SEED=1 DURATION=60s NODES=3..5; ONLY=leader,... selects parts (docs/testing.md)
 	$(GO) build -o $(BUILD)/robust ./scripts/robust
-ifneq ($(findstring rules,$(ONLY)),)
-	@command -v alertmanager >/dev/null || scripts/programs.sh $(BUILD) prometheus-alertmanager
-endif
-	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(ROBUST)
+	$(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(ROBUST)
 ifeq ($(ONLY),)
 	@echo; echo "control plane, one process: 1,000 nodes, 100,000 tenants:"
 	$(GO) test -run '^$$' -bench 'ApplyPutTenant|PutRing|Snapshot|Footprint' -benchmem ./cluster/state | grep -E '^(cpu|Benchmark)'

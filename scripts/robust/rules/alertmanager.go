@@ -48,7 +48,7 @@ func startAlertmanager(ctx context.Context, dir string) (*alertmanager, error) {
 		binary, err = exec.LookPath("prometheus-alertmanager")
 	}
 	if err != nil {
-		return nil, errors.New("neither alertmanager nor prometheus-alertmanager is on the PATH: install one")
+		return nil, errors.New("neither alertmanager nor prometheus-alertmanager is on the PATH: install one, on Debian with `apt-get install prometheus-alertmanager`")
 	}
 	free, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
