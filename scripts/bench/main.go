@@ -104,7 +104,7 @@ func main() {
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
 	flag.StringVar(&o.history, "history", "", "check the cost of work in the bucket: reads, compaction, or reads,compaction; needs Linux, minio and thanos")
 	flag.IntVar(&o.fsync, "fsync", 0, "compare the writes of this many tenants with and without durability: fsync, by alternating bursts")
-	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts or --scaling")
+	flag.StringVar(&o.baseline, "baseline", "", "another muster binary to compare with; needs --bursts, --scaling or --small-queries")
 	flag.StringVar(&o.baselineShards, "baseline-shards", "", "with --bursts, the shards with which the baseline's tenants are created")
 	flag.BoolVar(&o.queries, "queries", true, "with --bursts, also compare queries")
 	flag.IntVar(&o.deletions, "deletions", 0, "with --bursts, the number of deletions that the first tenant has, except on the baseline; they match no series")
@@ -156,8 +156,8 @@ func run(ctx context.Context, o options) (err error) {
 	if o.scaling != "" {
 		return measureScaling(ctx, o)
 	}
-	if o.baseline != "" {
-		return errors.New("--baseline needs --bursts or --scaling, such as --bursts large")
+	if o.baseline != "" && !o.smallQueries {
+		return errors.New("--baseline needs --bursts, --scaling or --small-queries, such as --bursts large")
 	}
 	if o.rules {
 		return besidePrometheus(ctx, o, measureRules)

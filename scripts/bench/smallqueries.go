@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"text/tabwriter"
 	"time"
@@ -88,16 +89,45 @@ func (s *server) results(ctx context.Context, path string) ([]fleet.Result, erro
 	return fleet.Results(body.Bytes())
 }
 
-// measureSmallQueries compares the CPU time of a cluster and of Prometheus by alternating bursts, without writes.
+func serversOf(f *fleet.Fleet) (nodes []*server) {
+	for _, n := range f.Nodes {
+		nodes = append(nodes, &server{name: n.Name, url: "http://" + n.Write})
+	}
+	return nodes
+}
+
+// startSmallQueryPeer starts Prometheus or a cluster of the baseline, and returns it with its nodes.
+func startSmallQueryPeer(ctx context.Context, o options, size int) (whole *server, nodes []*server, stop func(), err error) {
+	if o.baseline == "" {
+		var p peer
+		if err := p.startPrometheus(ctx, o); err != nil {
+			p.stop()
+			return nil, nil, nil, err
+		}
+		return &p.server, []*server{&p.server}, p.stop, nil
+	}
+	o.binary = o.baseline
+	o.dir = filepath.Join(o.dir, "baseline")
+	f, err := startMuster(ctx, o, size)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	whole = musterOf(f)
+	whole.name = "the baseline"
+	return whole, serversOf(f), f.Stop, nil
+}
+
+// measureSmallQueries compares the CPU time of a cluster with that of Prometheus, or of a cluster of the baseline,
+// by alternating bursts without writes.
 func measureSmallQueries(ctx context.Context, o options, nodes int) error {
 	if o.times < 2 {
 		return fmt.Errorf("--times is %d, but a confidence interval needs at least 2", o.times)
 	}
-	var p peer
-	defer p.stop()
-	if err := p.startPrometheus(ctx, o); err != nil {
+	other, otherNodes, stop, err := startSmallQueryPeer(ctx, o, nodes)
+	if err != nil {
 		return err
 	}
+	defer stop()
 	f, err := startMuster(ctx, o, nodes)
 	if err != nil {
 		return err
@@ -105,19 +135,16 @@ func measureSmallQueries(ctx context.Context, o options, nodes int) error {
 	defer f.Stop()
 	const rounds = smallRounds + readRounds
 	end := time.Now().Unix()
-	servers := []*server{musterOf(f), &p.server}
+	servers := []*server{musterOf(f), other}
 	for _, s := range servers {
 		if err := fill(ctx, o, s, slices.Collect(load.From(0, smallHosts*load.Names)), end*1000-int64(rounds)*step, rounds); err != nil {
 			return err
 		}
 	}
-	sides := [2][]*server{nil, {&p.server}}
-	for _, n := range f.Nodes {
-		sides[0] = append(sides[0], &server{name: n.Name, url: "http://" + n.Write})
-	}
+	sides := [2][]*server{serversOf(f), otherNodes}
 	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
 	defer w.Flush()
-	fmt.Fprintf(w, "rate of one series\tpoints\tat once\tCPU of %d nodes\tof Prometheus\tratio\t%.0f %% confidence interval\n", nodes, 100*confidence)
+	fmt.Fprintf(w, "rate of one series\tpoints\tat once\tCPU of %d nodes\tof %s\tratio\t%.0f %% confidence interval\n", nodes, other.name, 100*confidence)
 	for _, q := range smallQueries {
 		if err := errors.Join(q.warmUp(ctx, sides[0], end), q.warmUp(ctx, sides[1], end)); err != nil {
 			return fmt.Errorf("%s: %w", q.name, err)
