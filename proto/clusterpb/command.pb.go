@@ -154,6 +154,7 @@ type Command struct {
 	//	*Command_ChangeDeletion
 	//	*Command_PutRules
 	//	*Command_SetEvaluators
+	//	*Command_RecordImport
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -722,6 +723,15 @@ func (x *Command) GetSetEvaluators() *SetEvaluators {
 	return nil
 }
 
+func (x *Command) GetRecordImport() *RecordImport {
+	if x != nil {
+		if x, ok := x.Change.(*Command_RecordImport); ok {
+			return x.RecordImport
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -938,6 +948,10 @@ type Command_SetEvaluators struct {
 	SetEvaluators *SetEvaluators `protobuf:"bytes,141,opt,name=set_evaluators,json=setEvaluators,proto3,oneof"`
 }
 
+type Command_RecordImport struct {
+	RecordImport *RecordImport `protobuf:"bytes,142,opt,name=record_import,json=recordImport,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -1043,6 +1057,8 @@ func (*Command_ChangeDeletion) isCommand_Change() {}
 func (*Command_PutRules) isCommand_Change() {}
 
 func (*Command_SetEvaluators) isCommand_Change() {}
+
+func (*Command_RecordImport) isCommand_Change() {}
 
 // InitCluster creates the cluster with one active member and the ring `default`, which accepts
 // every tenant.
@@ -5004,11 +5020,74 @@ func (x *SetEvaluators) GetNodes() []string {
 	return nil
 }
 
+// RecordImport adds the event of an import, whose number is the command's revision, or of its undo. The
+// import's records are in the bucket. Requires cluster version 7.
+type RecordImport struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Tenant      string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The number of the import that is undone; 0 starts an import.
+	Undo          uint64 `protobuf:"varint,3,opt,name=undo,proto3" json:"undo,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordImport) Reset() {
+	*x = RecordImport{}
+	mi := &file_clusterpb_command_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordImport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordImport) ProtoMessage() {}
+
+func (x *RecordImport) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordImport.ProtoReflect.Descriptor instead.
+func (*RecordImport) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *RecordImport) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *RecordImport) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *RecordImport) GetUndo() uint64 {
+	if x != nil {
+		return x.Undo
+	}
+	return 0
+}
+
 var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x9d\x1f\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xe6\x1f\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -5084,7 +5163,8 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\rdelete_series\x18\x82\x01 \x01(\v2\x1f.muster.cluster.v1.DeleteSeriesH\x00R\fdeleteSeries\x12M\n" +
 	"\x0fchange_deletion\x18\x83\x01 \x01(\v2!.muster.cluster.v1.ChangeDeletionH\x00R\x0echangeDeletion\x12;\n" +
 	"\tput_rules\x18\x8c\x01 \x01(\v2\x1b.muster.cluster.v1.PutRulesH\x00R\bputRules\x12J\n" +
-	"\x0eset_evaluators\x18\x8d\x01 \x01(\v2 .muster.cluster.v1.SetEvaluatorsH\x00R\rsetEvaluatorsB\b\n" +
+	"\x0eset_evaluators\x18\x8d\x01 \x01(\v2 .muster.cluster.v1.SetEvaluatorsH\x00R\rsetEvaluators\x12G\n" +
+	"\rrecord_import\x18\x8e\x01 \x01(\v2\x1f.muster.cluster.v1.RecordImportH\x00R\frecordImportB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\xa2\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -5372,7 +5452,11 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x03(\tR\x06delete\x12\x14\n" +
 	"\x05prune\x18\x05 \x01(\bR\x05prune\"%\n" +
 	"\rSetEvaluators\x12\x14\n" +
-	"\x05nodes\x18\x01 \x03(\tR\x05nodesB2Z0github.com/muster-metrics/muster/proto/clusterpbb\x06proto3"
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"\\\n" +
+	"\fRecordImport\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
+	"\x04undo\x18\x03 \x01(\x04R\x04undoB2Z0github.com/muster-metrics/muster/proto/clusterpbb\x06proto3"
 
 var (
 	file_clusterpb_command_proto_rawDescOnce sync.Once
@@ -5387,7 +5471,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_clusterpb_command_proto_goTypes = []any{
 	(ChangeDeletion_Action)(0), // 0: muster.cluster.v1.ChangeDeletion.Action
 	(*Command)(nil),            // 1: muster.cluster.v1.Command
@@ -5454,25 +5538,26 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*Assignment)(nil),         // 62: muster.cluster.v1.Assignment
 	(*PutRules)(nil),           // 63: muster.cluster.v1.PutRules
 	(*SetEvaluators)(nil),      // 64: muster.cluster.v1.SetEvaluators
-	(*Member)(nil),             // 65: muster.cluster.v1.Member
-	(*Settings)(nil),           // 66: muster.cluster.v1.Settings
-	(*Token)(nil),              // 67: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil),  // 68: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),           // 69: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),             // 70: muster.cluster.v1.MoveCause
-	(TenantState)(0),           // 71: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),         // 72: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),        // 73: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),        // 74: muster.cluster.v1.TenantToken
-	(*Store)(nil),              // 75: muster.cluster.v1.Store
-	(*Tenant)(nil),             // 76: muster.cluster.v1.Tenant
-	(ChoiceReason)(0),          // 77: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),       // 78: muster.cluster.v1.AcceptedLoss
-	(*SeriesSelector)(nil),     // 79: muster.cluster.v1.SeriesSelector
-	(*UploadProgress)(nil),     // 80: muster.cluster.v1.UploadProgress
-	(*BucketLoss)(nil),         // 81: muster.cluster.v1.BucketLoss
-	(*Drops)(nil),              // 82: muster.cluster.v1.Drops
-	(*RuleFile)(nil),           // 83: muster.cluster.v1.RuleFile
+	(*RecordImport)(nil),       // 65: muster.cluster.v1.RecordImport
+	(*Member)(nil),             // 66: muster.cluster.v1.Member
+	(*Settings)(nil),           // 67: muster.cluster.v1.Settings
+	(*Token)(nil),              // 68: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil),  // 69: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),           // 70: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),             // 71: muster.cluster.v1.MoveCause
+	(TenantState)(0),           // 72: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),         // 73: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),        // 74: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),        // 75: muster.cluster.v1.TenantToken
+	(*Store)(nil),              // 76: muster.cluster.v1.Store
+	(*Tenant)(nil),             // 77: muster.cluster.v1.Tenant
+	(ChoiceReason)(0),          // 78: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),       // 79: muster.cluster.v1.AcceptedLoss
+	(*SeriesSelector)(nil),     // 80: muster.cluster.v1.SeriesSelector
+	(*UploadProgress)(nil),     // 81: muster.cluster.v1.UploadProgress
+	(*BucketLoss)(nil),         // 82: muster.cluster.v1.BucketLoss
+	(*Drops)(nil),              // 83: muster.cluster.v1.Drops
+	(*RuleFile)(nil),           // 84: muster.cluster.v1.RuleFile
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	2,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -5528,56 +5613,57 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	55, // 50: muster.cluster.v1.Command.change_deletion:type_name -> muster.cluster.v1.ChangeDeletion
 	63, // 51: muster.cluster.v1.Command.put_rules:type_name -> muster.cluster.v1.PutRules
 	64, // 52: muster.cluster.v1.Command.set_evaluators:type_name -> muster.cluster.v1.SetEvaluators
-	65, // 53: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	66, // 54: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	67, // 55: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	65, // 56: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	67, // 57: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	68, // 58: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	69, // 59: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	24, // 60: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	40, // 61: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	24, // 62: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	70, // 63: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	27, // 64: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	71, // 65: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	72, // 66: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	73, // 67: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	74, // 68: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	66, // 69: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	66, // 70: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	40, // 71: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	41, // 72: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	67, // 73: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	16, // 74: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	71, // 75: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	72, // 76: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	74, // 77: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	63, // 78: muster.cluster.v1.RestoredTenant.rules:type_name -> muster.cluster.v1.PutRules
-	65, // 79: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	67, // 80: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	75, // 81: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
-	75, // 82: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
-	45, // 83: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
-	76, // 84: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
-	49, // 85: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	77, // 86: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	78, // 87: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	60, // 88: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	79, // 89: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
-	0,  // 90: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
-	80, // 91: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
-	57, // 92: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
-	81, // 93: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
-	59, // 94: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
-	82, // 95: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
-	62, // 96: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	83, // 97: muster.cluster.v1.PutRules.files:type_name -> muster.cluster.v1.RuleFile
-	98, // [98:98] is the sub-list for method output_type
-	98, // [98:98] is the sub-list for method input_type
-	98, // [98:98] is the sub-list for extension type_name
-	98, // [98:98] is the sub-list for extension extendee
-	0,  // [0:98] is the sub-list for field type_name
+	65, // 53: muster.cluster.v1.Command.record_import:type_name -> muster.cluster.v1.RecordImport
+	66, // 54: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	67, // 55: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	68, // 56: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	66, // 57: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	68, // 58: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	69, // 59: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	70, // 60: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	24, // 61: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	40, // 62: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	24, // 63: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	71, // 64: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	27, // 65: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	72, // 66: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	73, // 67: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	74, // 68: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	75, // 69: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	67, // 70: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	67, // 71: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	40, // 72: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	41, // 73: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	68, // 74: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	16, // 75: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	72, // 76: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	73, // 77: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	75, // 78: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	63, // 79: muster.cluster.v1.RestoredTenant.rules:type_name -> muster.cluster.v1.PutRules
+	66, // 80: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	68, // 81: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	76, // 82: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
+	76, // 83: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
+	45, // 84: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
+	77, // 85: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
+	49, // 86: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	78, // 87: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	79, // 88: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	60, // 89: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	80, // 90: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
+	0,  // 91: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
+	81, // 92: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
+	57, // 93: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
+	82, // 94: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
+	59, // 95: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	83, // 96: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	62, // 97: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	84, // 98: muster.cluster.v1.PutRules.files:type_name -> muster.cluster.v1.RuleFile
+	99, // [99:99] is the sub-list for method output_type
+	99, // [99:99] is the sub-list for method input_type
+	99, // [99:99] is the sub-list for extension type_name
+	99, // [99:99] is the sub-list for extension extendee
+	0,  // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -5640,6 +5726,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_ChangeDeletion)(nil),
 		(*Command_PutRules)(nil),
 		(*Command_SetEvaluators)(nil),
+		(*Command_RecordImport)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -5649,7 +5736,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   64,
+			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3147,8 +3147,10 @@ type OTLPOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The resource attributes that become labels of each series of the resource.
 	PromoteResourceAttributes []string `protobuf:"bytes,1,rep,name=promote_resource_attributes,json=promoteResourceAttributes,proto3" json:"promote_resource_attributes,omitempty"`
-	unknownFields             protoimpl.UnknownFields
-	sizeCache                 protoimpl.SizeCache
+	// The name, version, schema URL and attributes of each scope become labels. Requires cluster version 7.
+	PromoteScopeMetadata bool `protobuf:"varint,2,opt,name=promote_scope_metadata,json=promoteScopeMetadata,proto3" json:"promote_scope_metadata,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *OTLPOptions) Reset() {
@@ -3186,6 +3188,13 @@ func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
 		return x.PromoteResourceAttributes
 	}
 	return nil
+}
+
+func (x *OTLPOptions) GetPromoteScopeMetadata() bool {
+	if x != nil {
+		return x.PromoteScopeMetadata
+	}
+	return false
 }
 
 // HAOptions configures the deduplication of samples from identical senders. Absent fields use their
@@ -4068,9 +4077,12 @@ type Settings struct {
 	// Like former_retention, for the default bucket retention.
 	FormerBucketRetention *FormerRetention `protobuf:"bytes,52,opt,name=former_bucket_retention,json=formerBucketRetention,proto3" json:"former_bucket_retention,omitempty"`
 	// Whether nodes read the bucket themselves: "off", "read" or "manage". Empty means off, and unchanged in a command.
-	History       string `protobuf:"bytes,53,opt,name=history,proto3" json:"history,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	History string `protobuf:"bytes,53,opt,name=history,proto3" json:"history,omitempty"`
+	// External labels of blocks that reads of the bucket omit. Absent means none, and unchanged in a command.
+	// Requires cluster version 7.
+	IgnoredExternalLabels *LabelNames `protobuf:"bytes,54,opt,name=ignored_external_labels,json=ignoredExternalLabels,proto3" json:"ignored_external_labels,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -4257,6 +4269,58 @@ func (x *Settings) GetHistory() string {
 	return ""
 }
 
+func (x *Settings) GetIgnoredExternalLabels() *LabelNames {
+	if x != nil {
+		return x.IgnoredExternalLabels
+	}
+	return nil
+}
+
+// LabelNames is a list that can be present although it is empty.
+type LabelNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LabelNames) Reset() {
+	*x = LabelNames{}
+	mi := &file_clusterpb_state_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LabelNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LabelNames) ProtoMessage() {}
+
+func (x *LabelNames) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LabelNames.ProtoReflect.Descriptor instead.
+func (*LabelNames) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *LabelNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // Token authenticates a joining node or an operator.
 type Token struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4282,7 +4346,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4294,7 +4358,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4307,7 +4371,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Token) GetId() string {
@@ -4398,7 +4462,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4410,7 +4474,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4423,7 +4487,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TokenUse) GetName() string {
@@ -4459,7 +4523,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4471,7 +4535,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4484,7 +4548,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -4555,7 +4619,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4567,7 +4631,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4580,7 +4644,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FieldChange) GetField() string {
@@ -4624,7 +4688,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4636,7 +4700,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4649,7 +4713,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Request) GetId() []byte {
@@ -4756,7 +4820,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4768,7 +4832,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4781,7 +4845,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Cluster) GetName() string {
@@ -4929,7 +4993,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4941,7 +5005,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4954,7 +5018,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -4993,7 +5057,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5005,7 +5069,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5018,7 +5082,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -5084,7 +5148,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5096,7 +5160,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5109,7 +5173,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -5155,7 +5219,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5167,7 +5231,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5180,7 +5244,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -5246,7 +5310,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5258,7 +5322,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5271,7 +5335,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -5306,7 +5370,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5318,7 +5382,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5331,7 +5395,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LostTenant) GetId() string {
@@ -5362,7 +5426,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5374,7 +5438,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5387,7 +5451,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -5435,7 +5499,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5447,7 +5511,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5460,7 +5524,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -5554,7 +5618,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5566,7 +5630,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5579,7 +5643,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -5829,7 +5893,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5841,7 +5905,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5854,7 +5918,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5882,7 +5946,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5894,7 +5958,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5907,7 +5971,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -6190,9 +6254,10 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x05Fsync\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\x04R\tconfirmed\x12\x19\n" +
-	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"M\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\x83\x01\n" +
 	"\vOTLPOptions\x12>\n" +
-	"\x1bpromote_resource_attributes\x18\x01 \x03(\tR\x19promoteResourceAttributes\"\x82\x02\n" +
+	"\x1bpromote_resource_attributes\x18\x01 \x03(\tR\x19promoteResourceAttributes\x124\n" +
+	"\x16promote_scope_metadata\x18\x02 \x01(\bR\x14promoteScopeMetadata\"\x82\x02\n" +
 	"\tHAOptions\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12(\n" +
 	"\rreplica_label\x18\x02 \x01(\tH\x01R\freplicaLabel\x88\x01\x01\x12%\n" +
@@ -6289,7 +6354,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\"?\n" +
 	"\vOtherBlocks\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xe1\b\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xb8\t\n" +
 	"\bSettings\x12%\n" +
 	"\x0edefault_tenant\x18\x01 \x01(\tR\rdefaultTenant\x12!\n" +
 	"\ftenant_label\x18\x02 \x01(\tR\vtenantLabel\x12#\n" +
@@ -6317,11 +6382,15 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x11query_concurrency\x181 \x01(\x03H\x03R\x10queryConcurrency\x88\x01\x01\x12M\n" +
 	"\x10former_retention\x183 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
 	"\x17former_bucket_retention\x184 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\x12\x18\n" +
-	"\ahistory\x185 \x01(\tR\ahistoryB\x14\n" +
+	"\ahistory\x185 \x01(\tR\ahistory\x12U\n" +
+	"\x17ignored_external_labels\x186 \x01(\v2\x1d.muster.cluster.v1.LabelNamesR\x15ignoredExternalLabelsB\x14\n" +
 	"\x12_deletion_delay_msB\x13\n" +
 	"\x11_query_timeout_msB\x10\n" +
 	"\x0e_query_samplesB\x14\n" +
-	"\x12_query_concurrency\"\xde\x02\n" +
+	"\x12_query_concurrency\"\"\n" +
+	"\n" +
+	"LabelNames\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\xde\x02\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x1c.muster.cluster.v1.TokenRoleR\x04role\x12\x12\n" +
@@ -6527,7 +6596,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -6577,23 +6646,24 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*Purge)(nil),             // 45: muster.cluster.v1.Purge
 	(*OtherBlocks)(nil),       // 46: muster.cluster.v1.OtherBlocks
 	(*Settings)(nil),          // 47: muster.cluster.v1.Settings
-	(*Token)(nil),             // 48: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 49: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 50: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 51: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 52: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 53: muster.cluster.v1.Cluster
-	(*RetentionRaise)(nil),    // 54: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 55: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 56: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 57: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),       // 58: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),        // 59: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),        // 60: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 61: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 62: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 63: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 64: muster.cluster.v1.SnapshotFooter
+	(*LabelNames)(nil),        // 48: muster.cluster.v1.LabelNames
+	(*Token)(nil),             // 49: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 50: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 51: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 52: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 53: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 54: muster.cluster.v1.Cluster
+	(*RetentionRaise)(nil),    // 55: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 56: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 57: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 58: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),       // 59: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),        // 60: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),        // 61: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 62: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 63: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 64: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 65: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -6639,39 +6709,40 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	30, // 40: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
 	28, // 41: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
 	28, // 42: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	8,  // 43: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	49, // 44: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	51, // 45: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	57, // 46: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	60, // 47: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	61, // 48: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	56, // 49: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	55, // 50: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	25, // 51: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	54, // 52: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	26, // 53: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	58, // 54: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	59, // 55: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	63, // 56: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	53, // 57: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	47, // 58: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	10, // 59: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	12, // 60: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	13, // 61: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	14, // 62: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	19, // 63: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	44, // 64: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	48, // 65: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	50, // 66: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	52, // 67: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	64, // 68: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	45, // 69: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	34, // 70: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	48, // 43: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
+	8,  // 44: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	50, // 45: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	52, // 46: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	58, // 47: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	61, // 48: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	62, // 49: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	57, // 50: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	56, // 51: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	25, // 52: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
+	55, // 53: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	26, // 54: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	59, // 55: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	60, // 56: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	64, // 57: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	54, // 58: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	47, // 59: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 60: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 61: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 62: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 63: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 64: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	44, // 65: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	49, // 66: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	51, // 67: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	53, // 68: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	65, // 69: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	45, // 70: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	34, // 71: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
+	72, // [72:72] is the sub-list for method output_type
+	72, // [72:72] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -6686,7 +6757,7 @@ func file_clusterpb_state_proto_init() {
 	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[31].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[37].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[52].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[53].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -6709,7 +6780,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
