@@ -3148,9 +3148,11 @@ type OTLPOptions struct {
 	// The resource attributes that become labels of each series of the resource.
 	PromoteResourceAttributes []string `protobuf:"bytes,1,rep,name=promote_resource_attributes,json=promoteResourceAttributes,proto3" json:"promote_resource_attributes,omitempty"`
 	// The name, version, schema URL and attributes of each scope become labels. Requires cluster version 7.
-	PromoteScopeMetadata bool `protobuf:"varint,2,opt,name=promote_scope_metadata,json=promoteScopeMetadata,proto3" json:"promote_scope_metadata,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	PromoteScopeMetadata *bool `protobuf:"varint,2,opt,name=promote_scope_metadata,json=promoteScopeMetadata,proto3,oneof" json:"promote_scope_metadata,omitempty"`
+	// The list is unset, so that the default list applies. Requires cluster version 7.
+	InheritsAttributes bool `protobuf:"varint,3,opt,name=inherits_attributes,json=inheritsAttributes,proto3" json:"inherits_attributes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *OTLPOptions) Reset() {
@@ -3191,8 +3193,15 @@ func (x *OTLPOptions) GetPromoteResourceAttributes() []string {
 }
 
 func (x *OTLPOptions) GetPromoteScopeMetadata() bool {
+	if x != nil && x.PromoteScopeMetadata != nil {
+		return *x.PromoteScopeMetadata
+	}
+	return false
+}
+
+func (x *OTLPOptions) GetInheritsAttributes() bool {
 	if x != nil {
-		return x.PromoteScopeMetadata
+		return x.InheritsAttributes
 	}
 	return false
 }
@@ -6254,10 +6263,12 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x05Fsync\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\x04R\tconfirmed\x12\x19\n" +
-	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\x83\x01\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\xd4\x01\n" +
 	"\vOTLPOptions\x12>\n" +
-	"\x1bpromote_resource_attributes\x18\x01 \x03(\tR\x19promoteResourceAttributes\x124\n" +
-	"\x16promote_scope_metadata\x18\x02 \x01(\bR\x14promoteScopeMetadata\"\x82\x02\n" +
+	"\x1bpromote_resource_attributes\x18\x01 \x03(\tR\x19promoteResourceAttributes\x129\n" +
+	"\x16promote_scope_metadata\x18\x02 \x01(\bH\x00R\x14promoteScopeMetadata\x88\x01\x01\x12/\n" +
+	"\x13inherits_attributes\x18\x03 \x01(\bR\x12inheritsAttributesB\x19\n" +
+	"\x17_promote_scope_metadata\"\x82\x02\n" +
 	"\tHAOptions\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12(\n" +
 	"\rreplica_label\x18\x02 \x01(\tH\x01R\freplicaLabel\x88\x01\x01\x12%\n" +
@@ -6752,6 +6763,7 @@ func file_clusterpb_state_proto_init() {
 	}
 	file_clusterpb_state_proto_msgTypes[20].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[21].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[26].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[27].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[28].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{}

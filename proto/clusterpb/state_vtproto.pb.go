@@ -2359,9 +2359,19 @@ func (m *OTLPOptions) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.PromoteScopeMetadata {
+	if m.InheritsAttributes {
 		i--
-		if m.PromoteScopeMetadata {
+		if m.InheritsAttributes {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x18
+	}
+	if m.PromoteScopeMetadata != nil {
+		i--
+		if *m.PromoteScopeMetadata {
 			dAtA[i] = 1
 		} else {
 			dAtA[i] = 0
@@ -5896,7 +5906,10 @@ func (m *OTLPOptions) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
-	if m.PromoteScopeMetadata {
+	if m.PromoteScopeMetadata != nil {
+		n += 2
+	}
+	if m.InheritsAttributes {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -13495,7 +13508,28 @@ func (m *OTLPOptions) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-			m.PromoteScopeMetadata = bool(v != 0)
+			b := bool(v != 0)
+			m.PromoteScopeMetadata = &b
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field InheritsAttributes", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.InheritsAttributes = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
