@@ -97,6 +97,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return putRules(e, c.PutRules)
 	case *clusterpb.Command_SetEvaluators:
 		return setEvaluators(e, c.SetEvaluators)
+	case *clusterpb.Command_RecordImport:
+		return recordImport(e, c.RecordImport)
 	case *clusterpb.Command_RecordUploads:
 		return recordUploads(e, c.RecordUploads)
 	case *clusterpb.Command_DropBlocks:

@@ -107,6 +107,12 @@ const (
 	History Feature = 7
 	// Rules enables recording and alerting rules, with their tenant fields and tokens.
 	Rules Feature = 7
+	// IgnoredLabels enables the setting that omits external labels from reads of the bucket.
+	IgnoredLabels Feature = 7
+	// PromotedScopes enables the tenant field that turns OTLP scopes into labels.
+	PromotedScopes Feature = 7
+	// ImportEvents gives each import an event and a number, by which it can be undone.
+	ImportEvents Feature = 7
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -150,6 +156,7 @@ func (r *requirements) spec(prefix string, s *clusterpb.TenantSpec) {
 	r.needs(BucketRetention, prefix+"bucket_retention", s != nil && s.BucketRetentionMs != nil)
 	r.needs(Shards, prefix+"shards", s != nil && s.Shards != nil)
 	r.needs(Durability, prefix+"durability", s != nil && s.Durability != nil)
+	r.needs(PromotedScopes, prefix+"otlp.promote_scope_metadata", scopeOption(s) != nil)
 	r.needs(PromotedAttributes, prefix+"otlp.promote_resource_attributes", s.GetOtlp() != nil)
 	r.needs(Rules, prefix+"rules", s.GetRules() != nil)
 	r.needs(Rules, prefix+"limits.rules", s.GetLimits() != nil && s.GetLimits().Rules != nil)
@@ -163,6 +170,7 @@ func (r *requirements) settings(s *clusterpb.Settings) {
 	r.needs(QueryLimits, "query_samples", s.QuerySamples != nil)
 	r.needs(QueryLimits, "query_concurrency", s.QueryConcurrency != nil)
 	r.needs(DelayedDeletion, "deletion_delay", s.DeletionDelayMs != nil)
+	r.needs(IgnoredLabels, "ignored_external_labels", s.GetIgnoredExternalLabels() != nil)
 	r.needs(History, "history", s.GetHistory() != "")
 	r.needs(Relabelling, "split_tenant_label", s.GetSplitTenantLabel() != "")
 	r.spec("tenant_defaults.", s.GetTenantDefaults())
@@ -191,6 +199,8 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 		r.needs(DeletedSeries, "deleting series", true)
 	case *clusterpb.Command_PutRules, *clusterpb.Command_SetEvaluators:
 		r.needs(Rules, "evaluating rules", true)
+	case *clusterpb.Command_RecordImport:
+		r.needs(ImportEvents, "recording imports", true)
 	case *clusterpb.Command_RecordUploads:
 		r.needs(BucketLosses, "recording uploads", true)
 	case *clusterpb.Command_DropBlocks:

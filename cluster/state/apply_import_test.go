@@ -1,0 +1,23 @@
+package state
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+func TestAnImportsEventNeedsVersion7AndTheSameTenant(t *testing.T) {
+	h := deletingCluster(t)
+	start := &clusterpb.RecordImport{Tenant: "a", Incarnation: h.state.Tenant("a").GetIncarnation()}
+	require.Contains(t, CheckFeatures(h.state, command(start)).GetMessage(), "needs cluster version 7")
+	h.do(&clusterpb.RaiseVersion{Version: uint32(ImportEvents)})
+	h.do(start)
+	number := h.state.Revision()
+	require.Equal(t, fmt.Sprint("import ", number), h.state.Event(number).GetDetail())
+	start.Incarnation++
+	_, result := h.state.Apply(number+1, command(start))
+	require.Contains(t, result.Refusal.GetMessage(), "created again")
+}
