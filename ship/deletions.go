@@ -64,9 +64,13 @@ func (all Deletions) HasSameFinal(other Deletions) bool {
 }
 
 // Final compiles the deletions that cannot be undone.
-func (all Deletions) Final() (set deleted.Set, _ error) {
+func (all Deletions) Final() (deleted.Set, error) {
+	return slices.DeleteFunc(slices.Clone(all), func(d Deletion) bool { return d.Final == 0 }).compile()
+}
+
+func (all Deletions) compile() (set deleted.Set, _ error) {
 	for _, d := range all {
-		for i := 0; d.Final != 0 && i < len(d.Selectors); i++ {
+		for i := range d.Selectors {
 			r := deleted.Record{ID: d.ID, Final: d.Final, MinTime: d.StartMs, MaxTime: d.EndMs}
 			for _, m := range d.Selectors[i] {
 				one, err := labels.NewMatcher(m.Type, m.Name, m.Value)

@@ -9,7 +9,6 @@ import (
 	"io"
 	"path"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -79,41 +78,48 @@ type Importer struct {
 	confirm func(context.Context, ImportTarget) error
 	now     func() time.Time
 	turn    semaphore // one upload at a time, because it replaces the record's list of running uploads
+
+	number   uint64 // see For
+	filtered []uint64
 }
 
 // NewImporter returns an Importer. The callback checks with the leader that a target still exists.
 func NewImporter(uploads Uploads, confirm func(context.Context, ImportTarget) error, now func() time.Time) *Importer {
 	uploads.Store += importInfix
-	return &Importer{uploads, confirm, now, newSemaphore()}
+	return &Importer{uploads: uploads, confirm: confirm, now: now, turn: newSemaphore()}
+}
+
+// For returns an Importer for a block of the import with the given number, which may be 0. The client has omitted
+// the samples of the deletions in filtered.
+func (im *Importer) For(number uint64, filtered []uint64) *Importer {
+	one := *im
+	one.number, one.filtered = number, filtered
+	return &one
 }
 
 // Present maps the keys of a tenant's imported blocks to the time range of the block that now has their
-// samples. It may return ErrRelist.
-func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant string) (map[string][2]int64, error) {
-	var mu sync.Mutex
+// samples. The range is [0, 0] if the import was undone, or if samples were lost to a deletion that is not among
+// the tenant's current ones. It may return ErrRelist.
+func (im *Importer) Present(ctx context.Context, c *catalogue.Catalogue, tenant string, current ...Deletion) (map[string][2]int64, error) {
 	found := map[string][2]int64{}
 	known, err := im.uploads.of(ctx, tenant, 0)
 	if err != nil || len(known.imported) == 0 {
 		return found, err
 	}
-	return found, each(ctx, c.Of(tenant), func(ctx context.Context, b catalogue.Block) (err error) {
-		if b.Marked || b.Resolution > 0 || b.Owner != 0 && !b.Imported {
-			return nil
+	keyOf := func(id ulid.ULID) string { return hex.EncodeToString(id[importKeyOffset:][:importKeyBytes]) }
+	for id := range known.imported {
+		if known.areUndone(id) || known.isRestorable(id, current) {
+			found[keyOf(id)] = [2]int64{}
+			delete(known.imported, id)
 		}
-		m := catalogue.Meta{SourceIDs: []ulid.ULID{b.ID}}
-		if b.Compacted {
-			if m, err = catalogue.ReadMeta(ctx, im.uploads.Bucket, b.ID, c.Labels); errors.Is(err, catalogue.ErrNoMeta) {
-				return fmt.Errorf("%w: %w", ErrRelist, err)
-			}
-		}
-		mu.Lock()
-		defer mu.Unlock()
+	}
+	raw := slices.DeleteFunc(slices.Clone(c.Of(tenant)), func(b catalogue.Block) bool { return b.Resolution > 0 })
+	return found, im.eachImported(ctx, raw, c.Labels, func(m catalogue.Meta) {
 		for _, id := range m.SourceIDs {
 			if known.imported[id] {
-				found[hex.EncodeToString(id[importKeyOffset:][:importKeyBytes])] = [2]int64{b.MinTime, b.MaxTime}
+				found[keyOf(id)] = [2]int64{m.MinTime, m.MaxTime}
 			}
 		}
-		return err
 	})
 }
 
@@ -136,7 +142,14 @@ func (im *Importer) Receive(ctx context.Context, tenant string, stream io.Reader
 	if err := im.confirm(ctx, h.Target); err != nil { // write no record for an unknown tenant
 		return id, err
 	}
-	if err := im.uploads.Note(ctx, src, nil, ids); err != nil {
+	records := &im.uploads
+	if im.number != 0 {
+		records = records.tagged(tagRun, im.number)
+	}
+	if err := records.Note(ctx, src, nil, ids); err != nil {
+		return id, err
+	}
+	if err := im.uploads.noteLosses(ctx, src, im.filtered, ids); err != nil {
 		return id, err
 	}
 	if err := im.confirm(ctx, h.Target); err != nil { // from here on, a purge finds the record
@@ -151,7 +164,7 @@ func (im *Importer) Receive(ctx context.Context, tenant string, stream io.Reader
 	if err := verify(ctx, im.uploads.Bucket, m); err != nil {
 		return id, err
 	}
-	if err := im.uploads.Note(ctx, src, ids, nil); err != nil {
+	if err := records.Note(ctx, src, ids, nil); err != nil {
 		return id, err
 	}
 	return m.ULID, nil
@@ -162,6 +175,9 @@ func (im *Importer) beforeMeta(ctx context.Context, target ImportTarget, m *Meta
 		return err
 	}
 	if err := im.confirm(ctx, target); err != nil { // a slow upload can outlast the purge
+		return err
+	}
+	if err := im.checkNotUndone(ctx, target.Tenant); err != nil {
 		return err
 	}
 	m.Thanos.UploadTime = im.now().UTC() // the gateways' time to load the block starts now

@@ -26,6 +26,8 @@ type Inventory struct {
 	Bucket objstore.Bucket
 	// Uploads attributes blocks to their owners. It may be nil.
 	Uploads *Uploads
+	// Marker marks the new blocks that have only samples of undone imports. It may be nil.
+	Marker *Purger
 	// Header describes the next listing. Only its labels are required.
 	Header catalogue.Header
 

@@ -46,6 +46,9 @@ func (n *Inventory) attribute(ctx context.Context, blocks []catalogue.Block) err
 	for _, b := range open {
 		if len(known.owner) > 0 {
 			m, err := n.sourcesOf(ctx, b)
+			if err == nil && n.Marker != nil && !b.Marked && known.areUndone(m.SourceIDs...) {
+				err = n.Marker.markUndone(ctx, b)
+			}
 			if err != nil {
 				return err
 			}

@@ -78,6 +78,9 @@ func (t *rewriter) rewrite(ctx context.Context, inputs []*download, proceed func
 	if err == nil {
 		err = proceed(ctx)
 	}
+	for i := 0; i < len(inputs) && err == nil; i++ {
+		err = t.noteLosses(ctx, inputs[i])
+	}
 	if err != nil || out.Stats.NumSamples == 0 {
 		return nil, err
 	}

@@ -172,6 +172,7 @@ type recordedBlocks struct {
 	live      map[ulid.ULID]bool   // blocks of newer tenants with the same name
 	owner     map[ulid.ULID]uint64 // the newest incarnation that has recorded each block
 	imported  map[ulid.ULID]bool
+	importFacts
 }
 
 // ownerOf returns the incarnation that has recorded all sources, or 0, and whether it imported any.
@@ -192,9 +193,11 @@ func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (record
 // readRecords is like the of method, but reads only the records whose object names match keep.
 func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64, keep func(name string) bool) (recordedBlocks, error) {
 	m := recordedBlocks{ended: map[ulid.ULID]bool{}, live: map[ulid.ULID]bool{}, owner: map[ulid.ULID]uint64{}, imported: map[ulid.ULID]bool{}}
+	m.importFacts = newImportFacts()
 	var corrupt error // the other records are still read
 	err := u.walk(ctx, tenant, func(incarnation uint64, name string) error {
 		if !keep(name) {
+			m.add(name, nil)
 			return nil
 		}
 		r, err := u.read(ctx, name)
@@ -203,6 +206,7 @@ func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64
 		} else if err != nil {
 			return err
 		}
+		m.add(name, r.Blocks)
 		into, imported := m.live, strings.Contains(path.Base(path.Dir(name)), importInfix)
 		if incarnation <= through {
 			into = m.ended

@@ -49,6 +49,7 @@ func (p *Cleaner) list(ctx context.Context, now time.Time, imported string) erro
 	h.Imports = p.recentImports(latest, imported, h.ListedMs)
 	inventory.Resume(latest)
 	inventory.Header = h
+	inventory.Marker = p.cfg.Marker
 	if err := inventory.List(ctx); err != nil {
 		return err
 	}

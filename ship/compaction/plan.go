@@ -62,6 +62,8 @@ type Planner struct {
 	NowMs       int64
 	// MaxBytes is the size above which a window is divided.
 	MaxBytes int64
+	// UndoMs is how long imported blocks stay unmerged, so that their import can be undone.
+	UndoMs int64
 	// HasFailed reports whether a job's last attempt failed. The plan then also has the jobs of its smaller windows,
 	// so that a damaged block holds up few others. It may be nil.
 	HasFailed func(Key) bool
@@ -124,6 +126,18 @@ func (p Planner) planWindows(g group, blocks []catalogue.Block, widths []int64) 
 	return jobs
 }
 
+// heldUntil returns the time before which an imported block is not merged, or 0. A rewrite does not extend it.
+func (p Planner) heldUntil(b catalogue.Block) int64 {
+	imported := b.UploadedMs
+	if b.Compacted {
+		imported = b.LastMs
+	}
+	if !b.Imported || imported > p.NowMs+hour { // a clock was wrong
+		return 0
+	}
+	return imported + p.UndoMs
+}
+
 // planWindow returns a window's job if it is due, and whether to plan its smaller windows.
 func (p Planner) planWindow(key Key, inputs []catalogue.Block) (_ *Job, divide bool) {
 	if len(inputs) < 2 {
@@ -139,6 +153,7 @@ func (p Planner) planWindow(key Key, inputs []catalogue.Block) (_ *Job, divide b
 	var size int64
 	for _, b := range inputs {
 		size += b.Bytes
+		job.DueMs = max(job.DueMs, p.heldUntil(b))
 		switch {
 		case b.UploadedMs > p.NowMs+hour: // a clock was wrong
 		case b.Compacted && b.UploadedMs >= closed:

@@ -127,3 +127,20 @@ func TestANodesFailureMovesOnlyItsTenants(t *testing.T) {
 		require.InDelta(t, 200, counts[node], 50)
 	}
 }
+
+func TestImportedBlocksAreMergedOnlyAfterTheTimeToUndo(t *testing.T) {
+	blocks := row(2, 2*hour)
+	jobsAt := func(now int64) []Job {
+		p := plannerAt(now)
+		p.UndoMs = 3 * day
+		return p.Plan(listing(blocks))
+	}
+	blocks[1].UploadedMs = 100 * day
+	require.Len(t, jobsAt(100*day+settleDelay), 1, "uploads do not wait")
+	blocks[0].Imported, blocks[1].Imported = true, true
+	require.Empty(t, jobsAt(103*day-1))
+	require.Equal(t, 103*day, jobsAt(103 * day)[0].DueMs, "the wait is no lag")
+	blocks[1].Compacted, blocks[1].LastMs, blocks[1].UploadedMs = true, 100*day, 101*day // an erasure
+	require.Empty(t, jobsAt(103*day-1))
+	require.Len(t, jobsAt(103*day), 1)
+}

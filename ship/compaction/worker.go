@@ -183,7 +183,7 @@ func (w *Worker) isAssigned(t *tenant) bool {
 func (w *Worker) plan() (assigned []*tenant) {
 	nodes := ReadyNodes(w.cfg.Cluster.Health())
 	listed := w.cfg.Catalogue.Latest()
-	planner := Planner{NowMs: w.cfg.Now().UnixMilli(), MaxBytes: w.cfg.Limits.InputBytes()}
+	planner := Planner{NowMs: w.cfg.Now().UnixMilli(), MaxBytes: w.cfg.Limits.InputBytes(), UndoMs: w.cfg.Cluster.State().DeletionDelay()}
 	status := &Status{Ready: true}
 	former := w.tenants
 	w.tenants = map[string]*tenant{}

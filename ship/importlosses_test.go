@@ -1,0 +1,65 @@
+package ship
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestABlockThatLostSamplesIsImportedAgainOnceTheDeletionIsForgotten(t *testing.T) {
+	x, y := secretImport(t, "x"), secretImport(t, "y")
+	unrelated := deletionOf(2, "job", "none", 0, 9*hour)
+	for _, loss := range []string{"import", "erasure", "compaction", "erasure after a compaction"} {
+		b := newUndoBed(t)
+		require.NoError(t, b.send(0, y))
+		if loss == "import" {
+			filtered := x
+			filtered.Deleted = compile(t, secretDeletion)
+			require.NoError(t, b.send(1, filtered, secretDeletion.ID))
+		} else {
+			require.NoError(t, b.send(0, x))
+		}
+		switch loss {
+		case "erasure":
+			b.erase(secretDeletion, unrelated)
+		case "compaction":
+			b.compact(secretDeletion, unrelated)
+		case "erasure after a compaction":
+			b.compact()
+			b.erase(secretDeletion, unrelated)
+		}
+		require.True(t, b.has(x, secretDeletion), loss)
+		require.False(t, b.has(x, unrelated), loss)
+		require.NoError(t, b.send(2, x))
+		b.compact()
+		require.True(t, b.has(x), loss)
+	}
+}
+
+func TestABlockIsImportedAgainIfOnlyOnePartLostSamples(t *testing.T) {
+	x := foreignBlock(t)
+	x.target.BlockForms = true
+	for _, name := range []string{"tenant_id", "exported_tenant_id"} {
+		b, d := newUndoBed(t), deletionOf(1, name, "x", 0, hour)
+		require.NoError(t, b.send(1, x))
+		require.Len(t, b.live(), 2)
+		require.Equal(t, 1, b.erase(d).Marked)
+		require.False(t, b.has(x), name)
+		require.NoError(t, b.send(2, x))
+		require.True(t, b.has(x), name)
+	}
+}
+
+func TestOnlyDeletionsThatSelectASampleMatchAnImport(t *testing.T) {
+	pending := deletionOf(1, "site", "fra", 19, 30) // an added label
+	pending.Final = 0
+	ids, err := foreignBlock(t).MatchingDeletions(t.Context(), Deletions{
+		pending,
+		deletionOf(2, "tenant_id", "x", 0, 10), // a renamed label
+		deletionOf(3, "site", "own", 12, 15),   // a gap
+		deletionOf(4, "site", "fra", 20, 30),
+		deletionOf(5, "site", "ams", 0, 30),
+	})
+	require.NoError(t, err)
+	require.ElementsMatch(t, []uint64{1, 2}, ids)
+}

@@ -1,0 +1,179 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// An undo writes its record, and then marks the blocks whose sources all belong to the import. A crash in between
+// leaves the import in the state ImportUndoing until the undo is repeated. An upload, compaction or erasure that
+// was running can add another such block, which the next listing marks before any catalogue has it.
+
+// ImportState says whether an import can be undone.
+type ImportState string
+
+// The states of an import.
+const (
+	ImportUndoable ImportState = "undoable"
+	ImportMerged   ImportState = "merged" // a block has both its samples and others
+	ImportUndoing  ImportState = "undoing"
+	ImportUndone   ImportState = "undone"
+	ImportEmpty    ImportState = "empty" // its blocks have expired, were erased or never arrived
+)
+
+// ErrImportUndone indicates that an import was undone while it was running.
+var ErrImportUndone = errors.New("the import has been undone")
+
+// Import describes one run of an import. Times are Unix milliseconds.
+type Import struct {
+	Tenant    string      `json:"tenant"`
+	Number    uint64      `json:"number"`
+	State     ImportState `json:"state"`
+	StartedMs int64       `json:"started_ms"`
+	// Blocks, MinTime and MaxTime describe the unmarked blocks that have its samples now.
+	Blocks  int   `json:"blocks"`
+	MinTime int64 `json:"min_time_ms"`
+	MaxTime int64 `json:"max_time_ms"`
+	// MergedInto is a block that also has other samples, or "".
+	MergedInto string `json:"merged_into,omitempty"`
+
+	undone  bool
+	sources []ulid.ULID
+	own     []catalogue.Block // the unmarked blocks without other samples
+}
+
+// HasUndo reports whether an undo of the import has begun.
+func (i *Import) HasUndo() bool { return i.undone }
+
+// Removable returns the number of blocks that Undo would mark.
+func (i *Import) Removable() int { return len(i.own) }
+
+// add adds a block with samples of the import.
+func (i *Import) add(m catalogue.Meta, known importFacts) {
+	if i.Blocks == 0 {
+		i.MinTime, i.MaxTime = m.MinTime, m.MaxTime
+	}
+	i.Blocks++
+	i.MinTime = min(i.MinTime, m.MinTime)
+	i.MaxTime = max(i.MaxTime, m.MaxTime)
+	isOther := func(id ulid.ULID) bool { return known.run[id] != i.Number && !known.areUndone(id) }
+	if slices.ContainsFunc(m.SourceIDs, isOther) {
+		i.MergedInto = max(i.MergedInto, m.ID.String())
+	} else {
+		i.own = append(i.own, m.Block)
+	}
+}
+
+func (i *Import) state() ImportState {
+	switch {
+	case i.undone && len(i.own) > 0:
+		return ImportUndoing
+	case i.MergedInto != "":
+		return ImportMerged
+	case i.undone:
+		return ImportUndone
+	case i.Blocks == 0:
+		return ImportEmpty
+	}
+	return ImportUndoable
+}
+
+// Imports returns a tenant's imports in the order of their numbers. It may return ErrRelist.
+func (im *Importer) Imports(ctx context.Context, c *catalogue.Catalogue, of ImportTarget) ([]*Import, error) {
+	known, err := im.uploads.readRecords(ctx, of.Tenant, 0, func(name string) bool {
+		tag, _ := tagOf(name)
+		return tag == tagRun
+	})
+	if err != nil || len(known.run) == 0 {
+		return nil, err
+	}
+	byNumber := map[uint64]*Import{}
+	for _, id := range slices.SortedFunc(maps.Keys(known.run), ulid.ULID.Compare) {
+		if known.owner[id] != of.Incarnation {
+			continue
+		}
+		number := known.run[id]
+		if byNumber[number] == nil {
+			byNumber[number] = &Import{Tenant: of.Tenant, Number: number, StartedMs: id.Timestamp().UnixMilli(), undone: known.undone[number]}
+		}
+		byNumber[number].sources = append(byNumber[number].sources, id)
+	}
+	err = im.eachImported(ctx, c.Of(of.Tenant), c.Labels, func(m catalogue.Meta) {
+		seen := map[*Import]bool{}
+		for _, id := range m.SourceIDs {
+			one := byNumber[known.run[id]]
+			if one != nil && !seen[one] {
+				seen[one] = true
+				one.add(m, known.importFacts)
+			}
+		}
+	})
+	for _, one := range byNumber {
+		one.State = one.state()
+	}
+	return slices.SortedFunc(maps.Values(byNumber), func(a, b *Import) int { return cmp.Compare(a.Number, b.Number) }), err
+}
+
+// eachImported calls visit, one call at a time, for the unmarked blocks that may have an imported source.
+func (im *Importer) eachImported(ctx context.Context, blocks []catalogue.Block, names catalogue.Labels, visit func(catalogue.Meta)) error {
+	var mu sync.Mutex
+	return each(ctx, blocks, func(ctx context.Context, b catalogue.Block) (err error) {
+		if b.Marked || b.Owner != 0 && !b.Imported {
+			return nil
+		}
+		m := catalogue.Meta{Block: b, SourceIDs: []ulid.ULID{b.ID}}
+		if b.Compacted {
+			m, err = catalogue.ReadMeta(ctx, im.uploads.Bucket, b.ID, names)
+		}
+		if errors.Is(err, catalogue.ErrNoMeta) {
+			return fmt.Errorf("%w: %w", ErrRelist, err)
+		}
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		visit(m)
+		return nil
+	})
+}
+
+// Undo records the undo of a result of Imports, and marks its blocks that have no other samples. The caller
+// repeats it with new listings until no such block is left.
+func (im *Importer) Undo(ctx context.Context, of ImportTarget, one *Import) error {
+	if err := im.uploads.tagged(tagUndo, one.Number).Note(ctx, of.Source(), one.sources, nil); err != nil {
+		return err
+	}
+	marker := &Purger{Bucket: im.uploads.Bucket, Uploads: &im.uploads, Now: im.now}
+	return each(ctx, one.own, func(ctx context.Context, b catalogue.Block) error { return marker.markUndone(ctx, &b) })
+}
+
+func (p *Purger) markUndone(ctx context.Context, b *catalogue.Block) error {
+	_, _, err := p.mark(ctx, b.ID, "an import of tenant "+b.Tenant+" was undone", false)
+	if err != nil {
+		return fmt.Errorf("mark block %s of an undone import: %w", b.ID, err)
+	}
+	b.Marked, b.NoCompact = true, true
+	return nil
+}
+
+// checkNotUndone stops a running import after its undo.
+func (im *Importer) checkNotUndone(ctx context.Context, tenant string) error {
+	if im.number == 0 {
+		return nil
+	}
+	known, err := im.uploads.readRecords(ctx, tenant, 0, func(string) bool { return false })
+	if known.undone[im.number] {
+		return ErrImportUndone
+	}
+	return err
+}
