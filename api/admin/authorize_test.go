@@ -267,6 +267,7 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 		"DELETE /api/v1/cluster/founder":            admin,
 		"GET /api/v1/tokens":                        admin, "POST /api/v1/tokens": admin, "DELETE /api/v1/tokens/{id}": admin,
 		"GET /api/v1/imports/{id}": admin, "POST /api/v1/imports/{id}": admin, ImportBlockRoute: admin,
+		"GET /api/v1/imports": admin, "POST /api/v1/imports/{id}/runs": admin, UndoImportRoute: admin,
 
 		"GET /api/v1/series-deletions": viewer, "GET /api/v1/tenants/{id}/series-deletions": viewer, "POST /api/v1/tenants/{id}/series-deletions": operator,
 		"POST /api/v1/tenants/{id}/admin/tsdb/delete_series": operator, "PUT /api/v1/tenants/{id}/admin/tsdb/delete_series": operator,

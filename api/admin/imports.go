@@ -11,6 +11,9 @@ import (
 // ImportBlockRoute receives a block of any size.
 const ImportBlockRoute = "POST /api/v1/imports/{id}/blocks"
 
+// UndoImportRoute undoes an import.
+const UndoImportRoute = "POST /api/v1/imports/{id}/runs/{number}/undo"
+
 // ImportListing describes a tenant after a new listing of the bucket. Times are Unix milliseconds.
 type ImportListing struct {
 	Target   ship.ImportTarget `json:"target"`
@@ -21,6 +24,33 @@ type ImportListing struct {
 	Present map[string][2]int64 `json:"present"`
 	// Deletions are at least as recent as Target.
 	Deletions ship.Deletions `json:"deletions,omitempty"`
+	// Undoable is true if the cluster numbers its imports.
+	Undoable bool `json:"undoable,omitzero"`
+}
+
+// StartedImport is the response to the start of an import.
+type StartedImport struct {
+	Number uint64 `json:"number"`
+}
+
+// Imports lists imports by tenant and number.
+type Imports struct {
+	Imports []Import `json:"imports"`
+}
+
+// Import is an entry of Imports.
+type Import struct {
+	ship.Import
+	// By is the actor of the import's event, as long as that is kept.
+	By string `json:"by,omitempty"`
+}
+
+// UndoneImport is the response to an undo.
+type UndoneImport struct {
+	Tenant string `json:"tenant"`
+	Number uint64 `json:"number"`
+	DryRun bool   `json:"dry_run"`
+	Marked int    `json:"marked_blocks"`
 }
 
 // ImportedBlock is the response to the upload of a block.

@@ -33,6 +33,9 @@ var bucketRoutes = []string{
 	"GET /api/v1/imports/{id}",
 	"POST /api/v1/imports/{id}",
 	ImportBlockRoute,
+	"GET /api/v1/imports",
+	"POST /api/v1/imports/{id}/runs",
+	UndoImportRoute,
 	"GET /api/v1/erasures",
 	"POST /api/v1/erasures/{id}",
 }

@@ -1,5 +1,4 @@
-// Package bucketadmin serves the admin routes of `muster bucket import` and `muster bucket erase`. It keeps no
-// state between requests.
+// Package bucketadmin serves the admin routes of `muster bucket`. It keeps no state between requests.
 package bucketadmin
 
 import (
@@ -65,11 +64,14 @@ func New(cfg Config) map[string]admin.Handler {
 	}
 	h.check = fanout.Handle(cfg.Members, "import", h.localProgress).Within(importCheckTimeout)
 	return map[string]admin.Handler{
-		"GET /api/v1/imports/{id}":   h.progress,
-		"POST /api/v1/imports/{id}":  h.list,
-		admin.ImportBlockRoute:       h.receive,
-		"GET /api/v1/erasures":       h.tenants,
-		"POST /api/v1/erasures/{id}": h.finish,
+		"GET /api/v1/imports/{id}":       h.progress,
+		"POST /api/v1/imports/{id}":      h.list,
+		admin.ImportBlockRoute:           h.receive,
+		"GET /api/v1/imports":            h.imports,
+		"POST /api/v1/imports/{id}/runs": h.begin,
+		admin.UndoImportRoute:            h.undo,
+		"GET /api/v1/erasures":           h.tenants,
+		"POST /api/v1/erasures/{id}":     h.finish,
 	}
 }
 

@@ -24,7 +24,8 @@ import (
 // maxPurgeWait is how long an upload waits for the deletion marks of a former tenant of the same name.
 const maxPurgeWait = time.Minute
 
-// importCheck asks a member whether it can query the imported blocks of a listing.
+// importCheck asks a member whether it can query the imported blocks of a listing. Without a tenant, it only
+// loads the catalogue.
 type importCheck struct {
 	Tenant   string `json:"tenant"`
 	ListedMs int64  `json:"listed_ms"`
@@ -39,9 +40,13 @@ func (h *handlers) target(ctx context.Context, id string) (none ship.ImportTarge
 	case st.Tenant(id) == nil:
 		return none, admin.Missing("tenant %s does not exist", state.Quote(id))
 	case h.importer == nil:
-		return none, admin.Conflict(h.Node+" has no bucket to import into", "start the nodes with --objstore.config-file")
+		return none, h.errNoBucket()
 	}
 	return ship.ImportTargetOf(st, st.Tenant(id)), nil
+}
+
+func (h *handlers) errNoBucket() error {
+	return admin.Conflict(h.Node+" has no bucket to import into", "start the nodes with --objstore.config-file")
 }
 
 func (h *handlers) confirm(ctx context.Context, want ship.ImportTarget) error {
@@ -77,10 +82,11 @@ func (h *handlers) list(r *http.Request) (any, error) {
 	}
 	st := h.Cluster.State()
 	out.Deletions = ship.DeletionsOf(st.Tenant(id))
+	out.Undoable = st.Supports(state.ImportEvents)
 	out.ExpiredMs = st.BucketLimit(st.Tenant(id), h.Now().UnixMilli())
 	err = h.relist(ctx, announced, func(latest *catalogue.Catalogue) (err error) {
 		out.ListedMs = latest.ListedMs
-		out.Present, err = h.importer.Present(ctx, latest, id)
+		out.Present, err = h.importer.Present(ctx, latest, id, out.Deletions...)
 		return err
 	})
 	return out, err
@@ -91,7 +97,14 @@ func (h *handlers) receive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	id, err := h.importer.Receive(r.Context(), to.Tenant, r.Body)
+	importer, err := h.importerFor(r, to.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	id, err := importer.Receive(r.Context(), to.Tenant, r.Body)
+	if errors.Is(err, ship.ErrImportUndone) {
+		return nil, admin.Conflict(err.Error(), "see `muster cluster events`, or repeat the command to start a new import")
+	}
 	if errors.Is(err, ship.ErrBadImport) {
 		return nil, admin.BadInput("body", "%v", err)
 	} else if err == nil {
@@ -139,10 +152,10 @@ func (h *handlers) localProgress(ctx context.Context, q importCheck) (out admin.
 		}
 	}
 	st := h.Cluster.State()
-	if isBehind() || st.Tenant(q.Tenant) == nil {
+	if isBehind() || q.Tenant != "" && st.Tenant(q.Tenant) == nil {
 		return admin.ImportProgress{Waiting: h.Node + " does not have the new catalogue yet"}, nil
 	}
-	if !h.History.HasGateways() {
+	if q.Tenant == "" || !h.History.HasGateways() {
 		return out, nil
 	}
 	plan := h.History.Plan(st, st.Tenant(q.Tenant), coverage.Always, h.Now().UnixMilli(), func() int64 { return math.MinInt64 })

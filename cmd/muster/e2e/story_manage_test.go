@@ -40,6 +40,7 @@ func TestNodesCompactEraseAndDeleteBlocks(t *testing.T) {
 			return found
 		}
 		b.cli(0, "tenant", "create", "a")
+		b.cli(0, "settings", "set", "deletion_delay=1m") // imported blocks are merged only after it
 		for i := range time.Duration(3) {
 			blockToImport(t, dir, 2, (30*24+1+i)*time.Hour, ship.Thanos{})
 		}
@@ -56,5 +57,7 @@ func TestNodesCompactEraseAndDeleteBlocks(t *testing.T) {
 		await(`"3000"`, func() bool { return record().GetBucketErasedMs() != 0 })
 		b.cli(0, "series", "forget", "-t", "a", fmt.Sprint(record().GetId()))
 		require.Contains(t, b.cli(0, "query", "-t", "a", "-o", "json", "sum(count_over_time(old[1y]))"), `"3000"`)
+		require.Contains(t, b.cli(0, "bucket", "import", "-t", "a", dir), "3 new")
+		require.Contains(t, b.cli(1, "query", "-t", "a", "-o", "json", "sum(count_over_time(old[1y]))"), `"6000"`)
 	})
 }

@@ -1,0 +1,123 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/ship"
+)
+
+// importRecord holds an import's number and the deletions that affect it. Its exported fields are JSON output.
+type importRecord struct {
+	// Number is 0 before the first upload, and if the cluster does not record imports.
+	Number uint64 `json:"import,omitzero"`
+	// Deletions lists the deletions that hide or filter samples of the blocks.
+	Deletions []uint64 `json:"deletions,omitempty"`
+
+	undoable   bool
+	offered    []ship.ImportBlock
+	searched   map[uint64]bool     // the deletions that were compared with the blocks
+	current    ship.Deletions      // as of the last listing
+	matches    map[string][]uint64 // deletions by block directory
+	unsearched error
+}
+
+// prepareRecord takes the blocks to import, and those that are already imported.
+func (im *importRun) prepareRecord(listing admin.ImportListing, blocks []ship.ImportBlock) {
+	im.importRecord = importRecord{undoable: listing.Undoable, offered: blocks, searched: map[uint64]bool{}, matches: map[string][]uint64{}}
+	im.findDeletions(listing.Deletions)
+}
+
+// findDeletions compares the blocks with the deletions that are new since the last call.
+func (im *importRun) findDeletions(all ship.Deletions) {
+	r := &im.importRecord
+	r.current = all
+	fresh := slices.DeleteFunc(slices.Clone(all), func(d ship.Deletion) bool { return r.searched[d.ID] })
+	for _, d := range fresh {
+		r.searched[d.ID] = true
+	}
+	for _, b := range r.offered {
+		ids, err := b.MatchingDeletions(im.c.Context, fresh)
+		if err != nil {
+			r.unsearched = fmt.Errorf("block %s: %w", b.Dir, err)
+		}
+		r.matches[b.Dir] = append(r.matches[b.Dir], ids...)
+	}
+}
+
+// sendBlock uploads a stream of the block. The first upload gives the import its number.
+func (im *importRun) sendBlock(b ship.ImportBlock, stream io.Reader) error {
+	r := &im.importRecord
+	if r.undoable && r.Number == 0 {
+		var started admin.StartedImport
+		if err := im.cl.do(im.c.Context, request{method: http.MethodPost, path: im.path() + "/runs"}, &started); err != nil {
+			return err
+		}
+		r.Number = started.Number
+	}
+	query := url.Values{}
+	if r.Number != 0 {
+		query.Set("import", fmt.Sprint(r.Number))
+	}
+	for _, d := range r.current {
+		if r.undoable && d.Final != 0 && slices.Contains(r.matches[b.Dir], d.ID) { // older nodes refuse the parameter
+			query.Add("filtered", fmt.Sprint(d.ID))
+		}
+	}
+	return im.cl.do(im.c.Context, request{method: http.MethodPost, path: im.path() + "/blocks", query: query, stream: stream, streamType: "application/octet-stream"}, nil)
+}
+
+// reportDeletions warns of each deletion that affects the blocks. It omits the selectors, which may hold a secret.
+func (im *importRun) reportDeletions() {
+	r := &im.importRecord
+	for _, d := range r.current {
+		if !slices.ContainsFunc(r.offered, func(b ship.ImportBlock) bool { return slices.Contains(r.matches[b.Dir], d.ID) }) {
+			continue
+		}
+		r.Deletions = append(r.Deletions, d.ID)
+		im.Queryable = false
+		warn(im.c, im.deletionWarning(d))
+	}
+	if r.unsearched != nil {
+		im.Queryable = false
+		warn(im.c, fmt.Sprintf("a deletion may hide samples of these blocks, because not all could be searched: %v; see `muster series deletions`", r.unsearched))
+	}
+}
+
+func (im *importRun) deletionWarning(d ship.Deletion) string {
+	restore := fmt.Sprintf("run `%s`, and repeat the import", im.commandFor("series forget", d.ID))
+	if d.BucketErasedMs == 0 {
+		restore = "wait until `muster series deletions` shows it as erased, " + restore
+	}
+	if d.Final != 0 {
+		return fmt.Sprintf("deletion %d removes samples of these blocks; to import them, %s", d.ID, restore)
+	}
+	return fmt.Sprintf("deletion %d hides samples of these blocks, and will erase them; `%s` restores all that it hides; to keep only the imported samples, %s",
+		d.ID, im.commandFor("series undelete", d.ID), restore)
+}
+
+func (im *importRun) commandFor(verb string, number uint64) string {
+	return onSameNode(im.c, fmt.Sprintf("muster %s --tenant %s %d", verb, shellWord(im.Tenant), number))
+}
+
+// printUndo says how to undo the import, or that the cluster cannot.
+func (im *importRun) printUndo() {
+	switch {
+	case im.Number != 0:
+		im.notef("this undoes the import: %s\n", im.commandFor("bucket undo-import", im.Number))
+	case !im.undoable && im.Imported > 0:
+		im.notef("imports cannot be undone before cluster version 7\n")
+	}
+}
+
+// undoAdvice continues the next step after a failed upload.
+func (im *importRun) undoAdvice() string {
+	if im.Number == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; `%s` removes the uploaded blocks", im.commandFor("bucket undo-import", im.Number))
+}
