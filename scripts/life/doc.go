@@ -65,7 +65,8 @@
 //   - explosion: a tenant creates series until it is stopped. No other tenant may be refused for memory.
 //   - gateway: the gateway lags, lacks blocks, restarts with --min-time or --max-time, drops its blocks
 //     during a read, and is down; nodes or the bucket may fail meanwhile.
-//   - import: blocks of any age are imported, sometimes twice. Runs "bucket import --tenant".
+//   - import: blocks of any age are imported, sometimes twice or after an undo. Runs "bucket import --tenant",
+//     "bucket undo-import".
 //   - series: series are deleted and erased. They are also deleted and undeleted during other actions' outages,
 //     backfills, moves and restores. Runs "series delete --now", "series undelete", "bucket erase", "series forget".
 //     With manage, the nodes erase without a command.

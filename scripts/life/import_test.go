@@ -1,9 +1,12 @@
 package life
 
 import (
+	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -26,6 +29,9 @@ func (x *chaos) importBlocks() {
 		b.External = external
 		require.NoError(x.t, b.Write(dir))
 	}
+	if x.oneIn(2) {
+		x.importAndUndo(n, t, dir)
+	}
 	for range 1 + x.random.IntN(2) {
 		x.note("%s imports blocks for tenant %s", n, t.name)
 		x.must(n, "bucket", "import", "--tenant", t.name, dir)
@@ -38,6 +44,23 @@ func (x *chaos) importBlocks() {
 		x.awaitHistory(t)
 	}
 	require.NoError(x.t, os.RemoveAll(dir))
+}
+
+// importAndUndo leaves marked copies of blocks, which must not affect their next import.
+func (x *chaos) importAndUndo(n *node, t *tenant, dir string) {
+	var out struct{ Import uint64 }
+	require.NoError(x.t, json.Unmarshal([]byte(x.must(n, "bucket", "import", "--tenant", t.name, "-o", "json", dir)), &out))
+	if out.Import == 0 { // Nothing was uploaded.
+		return
+	}
+	x.note("%s undoes import %d of tenant %s", n, out.Import, t.name)
+	x.await("the import is undone", commandTimeout, func() error {
+		_, err := x.try(n, "bucket", "undo-import", "--tenant", t.name, strconv.FormatUint(out.Import, 10))
+		if strings.Contains(fmt.Sprint(err), "compaction has merged") { // A Thanos Compactor does not wait.
+			return nil
+		}
+		return err
+	})
 }
 
 // foreignBlock returns a block with samples before the given time, and adds them to the ledger. The tenant

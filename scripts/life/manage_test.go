@@ -72,6 +72,9 @@ func (c *cluster) checkCompacted() error {
 		if b.Compacted && due == b.UploadedMs { // Late blocks are merged once a day.
 			due += day.Milliseconds()
 		}
+		if b.Imported {
+			due = max(due, b.LastMs+deletionDelay.Milliseconds())
+		}
 		blocks[window] = append(blocks[window], b.ID)
 		dueMs[window] = max(dueMs[window], due)
 	}

@@ -182,7 +182,7 @@ func (d *demo) introduction(st fleet.Status) string {
 	for i, tenant := range tenants {
 		fmt.Fprintf(out, "  %-14s  writes to %s\n", tenant, d.fleet.Nodes[i].Name)
 	}
-	fmt.Fprintf(out, "The bucket has a month of generated history, which the nodes read and compact: %s of %s.\n", historyMetric, tenantA)
+	fmt.Fprintf(out, "The bucket has a month of generated history, which the nodes read: %s of %s.\n", historyMetric, tenantA)
 	fmt.Fprintf(out, "The cluster is HEALTHY, with failure tolerance %d. %s\n\n", st.Tolerance, st.Outlook)
 	fmt.Fprintf(out, "Try in another terminal:\n")
 	for _, line := range []string{

@@ -23,7 +23,7 @@ import (
 const (
 	historyMetric = "demo_temperature_celsius"
 	historyStep   = 4 * time.Minute
-	// historyBlock is the time range of an imported block. The nodes then compact the older blocks.
+	// historyBlock is the time range of an imported block.
 	historyBlock  = 48 * time.Hour
 	historyLength = 30 * 24 * time.Hour
 )

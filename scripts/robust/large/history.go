@@ -128,12 +128,23 @@ func (r *run) readImportedHistory(ctx context.Context) error {
 	if err := r.checkHistoryBlocks(r.cfg.Series * scrapesPerBlock); err != nil {
 		return err
 	}
-	return r.readHistory(ctx)
+	if err := r.readHistory(ctx); err != nil {
+		return err
+	}
+	return r.setDeletionDelay(ctx, "0s") // imported blocks are compacted only after it
+}
+
+func (r *run) setDeletionDelay(ctx context.Context, delay string) error {
+	_, err := r.Fleet.Nodes[0].CLI(ctx, "settings", "set", "deletion_delay="+delay)
+	return err
 }
 
 // awaitBucketCompaction waits until the nodes have replaced the imported blocks, and deletes these.
 func (r *run) awaitBucketCompaction(ctx context.Context) error {
 	if err := r.await(ctx, func() error { return r.checkHistoryBlocks(r.cfg.Series * historyScrapes) }); err != nil {
+		return err
+	}
+	if err := r.setDeletionDelay(ctx, "24h"); err != nil { // a later step undoes a deletion
 		return err
 	}
 	return r.removeMarkedBlocks(ctx)
