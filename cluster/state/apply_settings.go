@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -11,7 +12,7 @@ import (
 const maxMaxTenants = 1_000_000
 
 // putSettings replaces the cluster settings. The tenant and replica labels are immutable, because
-// blocks in the bucket carry them; if omitted, they keep their values, and so does history.
+// blocks in the bucket carry them; if omitted, they keep their values, as do history and ignored_external_labels.
 func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal) {
 	old := e.next.settings
 	if c.GetSettings() == nil {
@@ -29,6 +30,10 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	}
 	if next.GetHistory() == "" {
 		next.History = old.GetHistory()
+	}
+	next.IgnoredExternalLabels = cmp.Or(next.GetIgnoredExternalLabels(), old.GetIgnoredExternalLabels())
+	if len(next.GetIgnoredExternalLabels().GetNames()) == 0 {
+		next.IgnoredExternalLabels = nil
 	}
 	if r := firstRefusal(checkUnchanged("tenant_label", old.GetTenantLabel(), next.GetTenantLabel()),
 		checkUnchanged("replica_label", old.GetReplicaLabel(), next.GetReplicaLabel()), checkSettings(next),
@@ -101,6 +106,7 @@ func checkSettings(s *clusterpb.Settings) *clusterpb.Refusal {
 		checkLabel("tenant_label", s.GetTenantLabel()),
 		checkLabel("replica_label", s.GetReplicaLabel()),
 		checkSplitLabel(s.GetSplitTenantLabel()),
+		checkIgnoredLabels(s.GetIgnoredExternalLabels().GetNames()),
 		checkCertificateField(s),
 		checkQuerySettings(s),
 		checkSpec("tenant_defaults.", s.GetTenantDefaults()),
@@ -119,6 +125,27 @@ func checkSplitLabel(name string) *clusterpb.Refusal {
 		return nil
 	}
 	return checkLabel("split_tenant_label", name)
+}
+
+// Limits of the setting ignored_external_labels.
+const maxIgnoredLabels, maxIgnoredLabelBytes = 64, 256
+
+// CanIgnoreLabel reports whether ignored_external_labels accepts a name.
+func CanIgnoreLabel(name string) bool {
+	return len(name) <= maxIgnoredLabelBytes && labelName.MatchString(name) && name != "__name__"
+}
+
+func checkIgnoredLabels(names []string) *clusterpb.Refusal {
+	const field = "ignored_external_labels"
+	if len(names) > maxIgnoredLabels {
+		return Invalid(field, "%s has %d names: want at most %d", field, len(names), maxIgnoredLabels)
+	}
+	for _, name := range names {
+		if !CanIgnoreLabel(name) {
+			return Invalid(field, "%s %s: want the name of an external label without its value, such as receive_cluster", field, Quote(name))
+		}
+	}
+	return nil
 }
 
 func checkCertificateField(s *clusterpb.Settings) *clusterpb.Refusal {

@@ -73,6 +73,9 @@ func (d *Difference) settings(live, file *State) {
 	if is.GetHistory() == "" {
 		is.History = was.GetHistory()
 	}
+	if is.GetIgnoredExternalLabels() == nil && was.GetIgnoredExternalLabels() != nil {
+		is.IgnoredExternalLabels = &clusterpb.LabelNames{} // an absent list would be left unchanged
+	}
 	is.FormerRetention, is.FormerBucketRetention = nil, nil // State.Apply computes these fields itself, and older nodes do not support them
 	detail := describeChanges(settingsEventFields(was), settingsEventFields(is)).String()
 	if detail == "" {

@@ -61,7 +61,8 @@ func specEventFields(prefix string, s *clusterpb.TenantSpec) []eventField {
 	return append(facts, eventField{field: prefix + "start_timestamps", value: starts}, eventField{field: prefix + "relabel", list: ruleTexts(s.GetRelabel())},
 		eventField{field: prefix + "query.experimental_functions", value: experimental},
 		eventField{field: prefix + "durability", value: s.GetDurability()},
-		eventField{field: prefix + "otlp.promote_resource_attributes", list: s.GetOtlp().GetPromoteResourceAttributes()})
+		eventField{field: prefix + "otlp.promote_resource_attributes", list: s.GetOtlp().GetPromoteResourceAttributes()},
+		eventField{field: prefix + "otlp.promote_scope_metadata", value: textIfSet(scopeOption(s), strconv.FormatBool)})
 }
 
 func ringEventFields(r *clusterpb.Ring) []eventField {
@@ -118,6 +119,7 @@ func settingsEventFields(s *clusterpb.Settings) []eventField {
 		{field: "query_samples", value: textIfSet(s.QuerySamples, numberText)},
 		{field: "query_concurrency", value: textIfSet(s.QueryConcurrency, numberText)},
 		{field: "history", value: HistoryOf(s)},
+		{field: "ignored_external_labels", list: s.GetIgnoredExternalLabels().GetNames()},
 	})
 }
 

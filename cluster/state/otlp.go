@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"regexp"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -32,4 +33,23 @@ func checkOTLP(prefix string, o *clusterpb.OTLPOptions) *clusterpb.Refusal {
 		}
 	}
 	return nil
+}
+
+// scopeOption returns the field otlp.promote_scope_metadata, or nil if it is not set.
+func scopeOption(s *clusterpb.TenantSpec) *bool {
+	if s.GetOtlp() == nil {
+		return nil
+	}
+	return s.GetOtlp().PromoteScopeMetadata
+}
+
+// setOTLP resolves the OTLP options, each of which has its own default.
+func (c *TenantConfig) setOTLP(spec, defaults *clusterpb.TenantSpec) {
+	scopes := cmp.Or(scopeOption(spec), scopeOption(defaults))
+	c.PromoteScopes = scopes != nil && *scopes
+	list := spec.GetOtlp()
+	if list == nil || list.GetInheritsAttributes() {
+		list = defaults.GetOtlp()
+	}
+	c.PromotedAttributes = list.GetPromoteResourceAttributes()
 }

@@ -41,3 +41,23 @@ func TestPromotedAttributesNeedClusterVersion6(t *testing.T) {
 		require.Nil(t, CheckFeatures(h.state, cmd))
 	}
 }
+
+func TestPromotedScopesAndIgnoredLabelsNeedClusterVersion7(t *testing.T) {
+	h := newCluster(t, 1, 1)
+	h.do(&clusterpb.RaiseVersion{Version: 6})
+	scopes := promoting()
+	scopes.Spec.Otlp.PromoteScopeMetadata = new(false)
+	ignoring := &clusterpb.PutSettings{Settings: DefaultSettings()}
+	ignoring.Settings.IgnoredExternalLabels = &clusterpb.LabelNames{Names: []string{"site"}}
+	for _, cmd := range []*clusterpb.Command{command(scopes), command(ignoring)} {
+		require.Contains(t, CheckFeatures(h.state, cmd).GetMessage(), "needs cluster version 7")
+	}
+	h.do(&clusterpb.RaiseVersion{Version: 7})
+	h.do(ignoring)
+	h.do(&clusterpb.PutSettings{Settings: DefaultSettings()})
+	require.Equal(t, []string{"site"}, h.state.Settings().GetIgnoredExternalLabels().GetNames())
+	for _, names := range [][]string{{""}, {"a=b"}, {"__name__"}, slices.Repeat([]string{"a"}, maxIgnoredLabels+1)} {
+		ignoring.Settings.IgnoredExternalLabels.Names = names
+		h.refused(clusterpb.Refusal_INVALID, "ignored_external_labels", ignoring)
+	}
+}

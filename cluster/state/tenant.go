@@ -45,6 +45,8 @@ type TenantConfig struct {
 	Relabel *clusterpb.RelabelRules
 	// PromotedAttributes lists the OTLP resource attributes that become labels.
 	PromotedAttributes []string
+	// PromoteScopes is true if OTLP scopes become labels.
+	PromoteScopes bool
 }
 
 // minOutOfOrder is the smallest out-of-order window. It allows for the lag between two senders of
@@ -149,7 +151,7 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 	if c.Relabel = spec.GetRelabel(); c.Relabel == nil {
 		c.Relabel = defaults.GetRelabel()
 	}
-	c.PromotedAttributes = cmp.Or(spec.GetOtlp(), defaults.GetOtlp()).GetPromoteResourceAttributes()
+	c.setOTLP(spec, defaults)
 	c.Durability = cmp.Or(spec.GetDurability(), defaults.GetDurability(), DurabilityWrite)
 	starts := spec.StartTimestamps
 	if starts == nil {
