@@ -113,7 +113,7 @@ func (d *direct) readBlocks(ctx context.Context, sel Selection, send func(contex
 		reads.SetLimit(parallelBlocks)
 		for i, n := range sel.needs {
 			reads.Go(func() error {
-				results[i] = send(inner, d.request(sel, n, progress))
+				results[i] = d.request(sel, n, progress).sendDirect(inner, send)
 				required := !n.salvage && !sel.isOnMembers(n)
 				if required && errors.Is(results[i], reader.ErrFull) || errors.As(results[i], new(abortError)) {
 					return abortError{results[i]}

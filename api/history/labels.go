@@ -46,13 +46,16 @@ func (c *Client) Labels(ctx context.Context, s Selection, name string) ([]string
 	if name == "" {
 		method = methodLabelNames
 	}
-	err := c.read(ctx, s, method, func(ctx context.Context, r request) error { return r.collect(ctx, name, w) })
+	err := c.read(ctx, s, method, matchingIgnored(func(ctx context.Context, r request) error { return r.collect(ctx, name, w) }))
 	return slices.Sorted(maps.Keys(w.all)), err
 }
 
 // collect adds the label names or values to w. Where uploads may have renamed a label, it lists the
 // series, because only their other labels reveal the original name. It does the same for deleted series.
 func (r request) collect(ctx context.Context, name string, w *stringSet) error {
+	if r.ignores(name) {
+		return nil
+	}
 	fromSeries := func(inBlock ...*labels.Matcher) error {
 		return r.eachSeries(ctx, inBlock, true, func(ls labels.Labels, _ []Chunk) error {
 			if name != "" {
@@ -88,6 +91,7 @@ func (r request) collect(ctx context.Context, name string, w *stringSet) error {
 			}
 		}
 		found = slices.DeleteFunc(found, r.Tenant.mayBeRenamed)
+		found = slices.DeleteFunc(found, r.ignores)
 	}
 	if err := w.add(found...); err != nil {
 		return abortError{err}

@@ -41,6 +41,7 @@ type Plan struct {
 	removed   int64 // see removedUntil
 	catalogue *catalogue.Catalogue
 	needs     []need
+	ignorable []string // the setting ignored_external_labels
 	// unchecked is the reason why the read takes the gateways' blocks without a proof, or nil.
 	unchecked error
 	// essential is true if the read fails without the gateways. Otherwise their failure is a warning.
@@ -56,6 +57,7 @@ type need struct {
 	own    bool // whether the tenant's nodes uploaded all samples
 	// salvage is true if only an accepted loss requires the block. The result has that loss's warning.
 	salvage bool
+	ignored []string // see findIgnored
 }
 
 // IsEmpty reports whether the read needs no block.
@@ -74,6 +76,7 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 		Tenant:  Tenant{ID: t.GetId(), Label: st.Settings().GetTenantLabel(), ReplicaLabel: st.Settings().GetReplicaLabel(), Cluster: st.Cluster().GetId(), incarnation: t.GetIncarnation()},
 		removed: removedUntil(st, t, period, now), Until: period.Begin,
 		Warnings: map[string]string{}, Infos: map[string]string{}, period: period, now: now, created: t.GetCreatedMs(),
+		ignorable: st.Settings().GetIgnoredExternalLabels().GetNames(),
 	}
 	p.again = func() *Plan { return c.Plan(st, t, period, now, oldest) }
 	p.Border = max(st.ExpiredBefore(t, now), p.removed)

@@ -145,7 +145,9 @@ func (c *Client) read(ctx context.Context, sel Selection, method string, send fu
 	for retried := false; ; {
 		views, served, unserved := s.find(ctx)
 		failures := len(s.failed)
-		s.readViews(ctx, views, sel.requests(views, slices.Concat(served, unserved, p.uncheckedBlocks(views))), method, send)
+		needs := slices.Concat(served, unserved, p.uncheckedBlocks(views))
+		c.findIgnored(ctx, p, needs)
+		s.readViews(ctx, views, sel.requests(views, needs), method, send)
 		for _, err := range s.failed {
 			if ctx.Err() != nil || errors.As(err, new(abortError)) {
 				return cmp.Or(ctx.Err(), err)

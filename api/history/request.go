@@ -31,6 +31,8 @@ type request struct {
 	hides bool
 	// form restores the written labels of all blocks.
 	form exported.Form
+	// ignored lists the external labels of all blocks that the result omits.
+	ignored []string
 
 	// direct is set for a read from the bucket, and the remaining fields for a read from a gateway.
 	direct   *blockRead
@@ -49,9 +51,11 @@ func (s Selection) requests(views []view, needs []need) [][]request {
 		}
 		from, _ := serving(views, n)
 		for _, v := range from {
-			i := slices.IndexFunc(all[v], func(r request) bool { return r.hides == hides && r.form == n.Form })
+			i := slices.IndexFunc(all[v], func(r request) bool {
+				return r.hides == hides && r.form == n.Form && slices.Equal(r.ignored, n.ignored)
+			})
 			if i < 0 {
-				i, all[v] = len(all[v]), append(all[v], request{Selection: s, blocks: map[ulid.ULID]bool{}, period: n.period, span: n.period, hides: hides, form: n.Form})
+				i, all[v] = len(all[v]), append(all[v], request{Selection: s, blocks: map[ulid.ULID]bool{}, period: n.period, span: n.period, hides: hides, form: n.Form, ignored: n.ignored})
 			}
 			r := &all[v][i]
 			r.span = hull(r.span, n.Period())

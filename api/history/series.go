@@ -87,7 +87,7 @@ func (c *Client) Series(ctx context.Context, s Selection, skipChunks bool) ([]*S
 		}
 		return nil
 	}
-	err := c.read(ctx, s, methodSeries, func(ctx context.Context, r request) error { return r.eachSeries(ctx, nil, skipChunks, take) })
+	err := c.read(ctx, s, methodSeries, matchingIgnored(func(ctx context.Context, r request) error { return r.eachSeries(ctx, nil, skipChunks, take) }))
 	return sorted(), err
 }
 
@@ -114,7 +114,7 @@ func (r request) eachSeries(ctx context.Context, inBlock []*labels.Matcher, skip
 		if len(all) == 0 && !skipChunks {
 			return nil
 		}
-		ls := r.restore(stored)
+		ls := r.restore(r.withoutIgnored(stored))
 		if slices.ContainsFunc(later, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) }) {
 			return nil
 		}

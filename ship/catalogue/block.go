@@ -98,6 +98,8 @@ type Labels struct {
 type Meta struct {
 	Block
 	SourceIDs []ulid.ULID
+	// otherLabels is the result of Cache.OtherLabels.
+	otherLabels []string
 }
 
 // Has reports whether the block was compacted from the given source.
@@ -160,5 +162,5 @@ func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Lab
 	for _, f := range t.Files {
 		b.Bytes += f.Size
 	}
-	return Meta{b, sources}, nil
+	return Meta{b, sources, names.others(t.Labels)}, nil
 }

@@ -55,6 +55,7 @@ type Cache struct {
 	loaded     string              // stamp at the last load of Refresh
 
 	mu      sync.Mutex
+	streams map[uint64][]string // results of OtherLabels
 	metas   map[ulid.ULID]Meta
 	sources int // size of metas, in block IDs
 }

@@ -34,6 +34,16 @@ func (c *Cache) Labels(ctx context.Context, q Query, name string, visit func(str
 	})
 }
 
+// ExternalLabels returns the external labels of the query's block.
+func (c *Cache) ExternalLabels(ctx context.Context, q Query) (ls labels.Labels, err error) {
+	q.Matchers = nil
+	err = c.run(ctx, q, func(r *read) error {
+		ls = r.index.external
+		return nil
+	})
+	return ls, err
+}
+
 func (r *read) labelNames(ctx context.Context, emit func(...string) error) error {
 	var names []string
 	if len(r.inner) > 0 { // the series are usually smaller than the postings of all labels
