@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+
+	"github.com/muster-metrics/muster/api/tenancy"
 )
 
 func (a *API) serve(w http.ResponseWriter, r *http.Request, s scope) {
@@ -108,6 +110,10 @@ func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Req
 	}
 	if err := cmp.Or(cancellation(ctx), err); err != nil {
 		return err
+	}
+	if !s.operator {
+		w.Header().Del(tenancy.WarningHeader) // the response has its own warnings, which also cover a form in the body
+		out.warnings = append(out.warnings, tenancy.ParameterWarnings(r.Form, s.tenant)...)
 	}
 	warnings := v.warnings()
 	out.warnings = append(out.warnings, warnings...)

@@ -105,6 +105,11 @@ func (t *Authenticator) guard(kind string, write bool, writeRefusal func(http.Re
 		if who.authenticated {
 			r = r.WithContext(context.WithValue(r.Context(), authenticatedKey{}, who.token))
 		}
+		if r.URL != nil && r.URL.RawQuery != "" {
+			for _, warning := range ParameterWarnings(r.URL.Query(), who.tenant) {
+				w.Header().Add(WarningHeader, warning)
+			}
+		}
 		next(w, r, who.tenant)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb/census"
 )
@@ -110,7 +111,7 @@ func (r *Reporter) serveStatus(w http.ResponseWriter, req *http.Request, tenant 
 		refuse(w, http.StatusServiceUnavailable, "unavailable", err)
 		return
 	}
-	a := statusResponse{Status: "success", Data: status}
+	a := statusResponse{Status: "success", Data: status, Warnings: tenancy.ParameterWarnings(req.URL.Query(), tenant)}
 	if limit > maxLimit {
 		a.Warnings = append(a.Warnings, fmt.Sprintf("each list has at most %d entries", maxLimit))
 	}
