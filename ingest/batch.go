@@ -94,7 +94,7 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	defer plain.Release()
 	b, err := i.layOut(r.Context(), tenant, routingView{v, t}, m.protocol, int64(len(plain.B)), memory, func(lim wire.Limits, b *wire.Batch) error {
 		if m.otlp != nil {
-			return m.otlp.lay(r.Context(), plain.B, t.Promoted, lim, b)
+			return m.otlp.lay(r.Context(), plain.B, t, lim, b)
 		}
 		return m.protocol.walk(plain.B, lim, b)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/otlp"
+	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
@@ -59,7 +60,7 @@ func (e *otlpRequest) bodyFormat(h http.Header) (bodyFormat, error) {
 
 // lay reserves the memory needed to decode a decompressed OTLP body, then converts its data points
 // to series and adds them to the batch b.
-func (e *otlpRequest) lay(ctx context.Context, body []byte, promoted []string, lim wire.Limits, b *wire.Batch) error {
+func (e *otlpRequest) lay(ctx context.Context, body []byte, t view.Tenant, lim wire.Limits, b *wire.Batch) error {
 	size, err := otlp.Measure(body, e.json())
 	if err != nil {
 		return err
@@ -67,7 +68,7 @@ func (e *otlpRequest) lay(ctx context.Context, body []byte, promoted []string, l
 	if _, err := lim.Grow(int(size)); err != nil {
 		return err
 	}
-	points, warnings, err := otlp.Lay(ctx, body, e.json(), promoted, lim, b)
+	points, warnings, err := otlp.Lay(ctx, body, e.json(), otlp.Promoted{Attributes: t.Promoted, Scopes: t.PromoteScopes}, lim, b)
 	if err != nil {
 		return err
 	}
@@ -104,8 +105,21 @@ func (e *otlpRequest) answer(out *account.Result, status int, text string) (int,
 	return http.StatusOK, text
 }
 
-// warning returns the message for a request whose resources can be merged with others, or "".
+// warning returns the message for a request whose data would give wrong query results, or "".
 func (e *otlpRequest) warning() string {
+	text := e.resourceWarning()
+	if e.points.MergedScopes != "" {
+		text += fmt.Sprintf("; different scopes are merged into the same series of %q: set the tenant's otlp.promote_scope_metadata", e.points.MergedScopes)
+	}
+	if e.points.Delta != "" {
+		text += fmt.Sprintf("; metrics such as %q have delta temporality, so rate and increase give wrong results: "+
+			"send cumulative data, for example with the collector's deltatocumulative processor, or query with sum_over_time", e.points.Delta)
+	}
+	return strings.TrimPrefix(text, "; ")
+}
+
+// resourceWarning returns the message for a request whose resources can be merged with others, or "".
+func (e *otlpRequest) resourceWarning() string {
 	if len(e.points.Unpromoted)+len(e.points.Overridden) == 0 {
 		return ""
 	}
@@ -117,16 +131,19 @@ func (e *otlpRequest) warning() string {
 		"set the resource attribute service.instance.id, or add " + strings.Join(e.points.Unpromoted, ", ") + " to the tenant's otlp.promote_resource_attributes"
 }
 
-// recordUnpromoted records for the cluster status that a request's resources can be merged with others.
-func (e *otlpRequest) recordUnpromoted(a *account.Account, q *account.Request) {
-	if len(e.points.Unpromoted) == 0 || q.Result.Stored == 0 {
+// recordWarnings records the causes of a request's warning for the cluster status.
+func (e *otlpRequest) recordWarnings(a *account.Account, q *account.Request) {
+	if q.Result.Stored == 0 {
 		return
 	}
 	tenant := q.Tenant
 	if !q.Known {
 		tenant = ""
 	}
-	a.Unpromoted(tenant, e.points.Unpromoted)
+	if len(e.points.Unpromoted) > 0 {
+		a.Unpromoted(tenant, e.points.Unpromoted)
+	}
+	a.Misleading(tenant, e.points.Delta, e.points.MergedScopes)
 }
 
 // respond sends the response in OTLP's format, or as plain text if the request's content type was
@@ -137,6 +154,9 @@ func (e *otlpRequest) respond(w http.ResponseWriter, status int, text string) {
 		text = strings.TrimSuffix(text, "\n")
 		var err error
 		if status == http.StatusOK {
+			for _, warning := range w.Header().Values("Muster-Warning") { // senders log only the body
+				text = strings.TrimPrefix(text+"; "+warning, "; ")
+			}
 			body, err = otlp.Stored(e.json(), e.rejected, text)
 		} else {
 			body, err = otlp.Failed(e.json(), status, text)

@@ -112,7 +112,7 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 		status, text = out.AnswerV2()
 	}
 	if m.otlp != nil {
-		m.otlp.recordUnpromoted(i.Account, q)
+		m.otlp.recordWarnings(i.Account, q)
 		status, text = m.otlp.answer(out, status, text)
 	}
 	return m.status(status), text, nil

@@ -9,7 +9,7 @@ import (
 )
 
 // settingsObject holds the cluster-wide settings. In a PUT, omitted fields are reset to their
-// defaults, except that tenant_label, replica_label and history are left unchanged.
+// defaults, except that tenant_label, replica_label, history and ignored_external_labels are left unchanged.
 type settingsObject struct {
 	DefaultTenant          *string     `json:"default_tenant"`
 	TenantLabel            *string     `json:"tenant_label"`
@@ -26,6 +26,7 @@ type settingsObject struct {
 	querySettings
 	DeletionDelay *duration `json:"deletion_delay,omitempty"`
 	History       *string   `json:"history,omitempty"`
+	IgnoredLabels []string  `json:"ignored_external_labels,omitzero"`
 	Version       uint64    `json:"version"`
 	provenance
 }
@@ -49,7 +50,7 @@ func showSettings(st *state.State) (object, error) {
 	s := st.Settings()
 	auth, defaults, dead := tenantAuths[s.GetTenantAuth()], specOf(s.GetTenantDefaults()), durationOf(s.GetDeadAfterMs())
 	return object{settingsObject{
-		DeletionDelay: deletionDelayOf(st), History: historyOf(st),
+		DeletionDelay: deletionDelayOf(st), History: historyOf(st), IgnoredLabels: ignoredLabelsOf(st),
 		DefaultTenant: &s.DefaultTenant, TenantLabel: &s.TenantLabel, ReplicaLabel: &s.ReplicaLabel,
 		TenantAuth: &auth, TenantCertificateField: &s.TenantCertificateField, SplitTenantLabel: &s.SplitTenantLabel,
 		AutoCreateTenants: &s.AutoCreateTenants, MaxTenants: &s.MaxTenants, TenantDefaults: &defaults,
@@ -102,6 +103,9 @@ func (o settingsObject) settings() (*clusterpb.Settings, error) {
 	override(&s.History, o.History)
 	override(&s.Maintenance, o.Maintenance)
 	override(&s.MoveSeriesPerSecond, o.MoveSeriesPerSecond)
+	if o.IgnoredLabels != nil {
+		s.IgnoredExternalLabels = &clusterpb.LabelNames{Names: o.IgnoredLabels}
+	}
 	dead, err := o.DeadAfter.milliseconds("dead_after")
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
 		StartTimestamps: clusterpb.StartTimestamps_START_IGNORE.Enum(), Relabel: c.Relabel, Shards: &c.Shards, Durability: &c.Durability,
 		Query: &clusterpb.QueryOptions{ExperimentalFunctions: &c.ExperimentalFunctions},
 		Ha:    &clusterpb.HAOptions{Enabled: new(false)},
-		Otlp:  &clusterpb.OTLPOptions{PromoteResourceAttributes: c.PromotedAttributes},
+		Otlp:  &clusterpb.OTLPOptions{PromoteResourceAttributes: c.PromotedAttributes, PromoteScopeMetadata: &c.PromoteScopes},
 		Limits: &clusterpb.Limits{
 			ActiveSeries: &l.ActiveSeries, NewSeriesPerSecond: &l.NewSeriesPerSecond, SamplesPerSecond: &l.SamplesPerSecond, BurstSamples: &l.BurstSamples,
 			RequestBytes: &l.RequestBytes, SeriesPerRequest: &l.SeriesPerRequest, SamplesPerRequest: &l.SamplesPerRequest,

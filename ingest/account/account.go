@@ -39,6 +39,8 @@ type Account struct {
 	totals   totals
 
 	unpromoted unpromotedLog
+	deltas     exampleLog
+	scopes     exampleLog
 }
 
 // New returns an empty Account; reg may be nil.

@@ -16,7 +16,8 @@ type appender struct {
 	layout *wire.Layout
 	batch  *wire.Batch
 	points *Points
-	family string // metric family of the previous sample
+	scopes *scopeCheck // nil if there is nothing to check
+	family string      // metric family of the previous sample
 	err    error
 }
 
@@ -42,6 +43,10 @@ func (a *appender) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64,
 	case a.batch.Refused.Total() > refused:
 		a.points.reject(point)
 		return 0, nil
+	}
+	if a.scopes != nil && a.scopes.merges(point, ls) {
+		a.points.MergedScopes = exampleName(o.MetricFamilyName)
+		a.scopes = nil
 	}
 	a.points.of = append(a.points.of, point)
 	a.err = a.layExtras(ls, t, &o)

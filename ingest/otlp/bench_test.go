@@ -33,7 +33,7 @@ func BenchmarkLay(b *testing.B) {
 				if _, err := Measure(body, isJSON); err != nil {
 					b.Fatal(err)
 				}
-				if _, _, err := Lay(b.Context(), body, isJSON, nil, testLimits, &batch); err != nil || batch.Samples != 2001 {
+				if _, _, err := Lay(b.Context(), body, isJSON, Promoted{}, testLimits, &batch); err != nil || batch.Samples != 2001 {
 					b.Fatal(batch.Samples, err)
 				}
 			}

@@ -29,12 +29,13 @@ type filter struct {
 	labels otlptranslator.LabelNamer
 	err    error // set if the request exceeds a limit
 
-	collisions collisionCheck
+	collisions    collisionCheck
+	promoteScopes bool
 }
 
-func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points, promoted []string) *filter {
+func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points, promoted Promoted) *filter {
 	return &filter{
-		lim: lim, layout: l, batch: b, points: p, collisions: collisionCheck{promoted: promoted},
+		lim: lim, layout: l, batch: b, points: p, collisions: collisionCheck{promoted: promoted.Attributes}, promoteScopes: promoted.Scopes,
 		names: otlptranslator.MetricNamer{WithMetricSuffixes: settings.AddMetricSuffixes},
 		labels: otlptranslator.LabelNamer{
 			UnderscoreLabelSanitization: settings.LabelNameUnderscoreSanitization, //nolint:staticcheck // deprecated, but the OTLP converter uses it too
@@ -50,7 +51,7 @@ func (s *filter) apply(md pmetric.Metrics) error {
 		s.resource(resources.At(i).Resource().Attributes())
 		scopes := resources.At(i).ScopeMetrics()
 		for j := range scopes.Len() {
-			scopes.At(j).Metrics().RemoveIf(func(m pmetric.Metric) bool { return s.metric(m) == 0 })
+			s.scope(scopes.At(j))
 		}
 	}
 	return s.err
@@ -73,9 +74,27 @@ func (s *filter) resource(attributes pcommon.Map) {
 	})
 }
 
-// metric removes the invalid data points of a metric and returns the number that remain.
-func (s *filter) metric(m pmetric.Metric) int {
-	every, ok := s.checkMetric(m)
+// scope removes the invalid data points of a scope, and the metrics that become empty.
+func (s *filter) scope(sm pmetric.ScopeMetrics) {
+	reason, ok := wire.Reason(0), true
+	if s.promoteScopes {
+		reason, ok = checkScopeLabels(sm)
+	}
+	sm.Metrics().RemoveIf(func(m pmetric.Metric) bool {
+		left := s.metric(m, reason, ok)
+		if left > 0 && s.points.Delta == "" && temporalityOf(m) == pmetric.AggregationTemporalityDelta {
+			s.points.Delta = exampleName(m.Name())
+		}
+		return left == 0
+	})
+}
+
+// metric removes the invalid data points of a metric and returns the number that remain. Unless ok is
+// true, all are invalid for the given reason.
+func (s *filter) metric(m pmetric.Metric, every wire.Reason, ok bool) int {
+	if ok {
+		every, ok = s.checkMetric(m)
+	}
 	drop := func(p dataPoint, samples int) bool {
 		reason, good := every, ok
 		if good {
@@ -151,9 +170,8 @@ type dataPoint interface {
 // timeOf returns the timestamp of a data point in Unix milliseconds.
 func timeOf(p dataPoint) int64 { return int64(p.Timestamp()) / 1e6 }
 
-// checkMetric reports whether a metric is valid. If not, it also returns the reason, which applies
-// to all its data points.
-func (s *filter) checkMetric(m pmetric.Metric) (wire.Reason, bool) {
+// temporalityOf treats gauges and summaries as cumulative.
+func temporalityOf(m pmetric.Metric) pmetric.AggregationTemporality {
 	temporality := pmetric.AggregationTemporalityCumulative
 	switch m.Type() {
 	case pmetric.MetricTypeSum:
@@ -163,6 +181,13 @@ func (s *filter) checkMetric(m pmetric.Metric) (wire.Reason, bool) {
 	case pmetric.MetricTypeExponentialHistogram:
 		temporality = m.ExponentialHistogram().AggregationTemporality()
 	}
+	return temporality
+}
+
+// checkMetric reports whether a metric is valid. If not, it also returns the reason, which applies
+// to all its data points.
+func (s *filter) checkMetric(m pmetric.Metric) (wire.Reason, bool) {
+	temporality := temporalityOf(m)
 	if temporality != pmetric.AggregationTemporalityCumulative && temporality != pmetric.AggregationTemporalityDelta {
 		return wire.NotCumulative, false
 	}

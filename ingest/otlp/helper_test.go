@@ -144,7 +144,7 @@ type laid struct {
 func lay(t testing.TB, body []byte, isJSON bool, lim wire.Limits) (laid, error) {
 	t.Helper()
 	var b wire.Batch
-	p, _, err := Lay(t.Context(), body, isJSON, nil, lim, &b)
+	p, _, err := Lay(t.Context(), body, isJSON, Promoted{}, lim, &b)
 	if err != nil {
 		return laid{}, err
 	}

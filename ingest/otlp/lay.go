@@ -24,12 +24,20 @@ var settings = prometheusremotewrite.Settings{
 
 var converters = sync.Pool{New: func() any { return prometheusremotewrite.NewPrometheusConverter(nil) }}
 
+// Promoted selects the metadata that becomes labels.
+type Promoted struct {
+	// Attributes lists resource attributes.
+	Attributes []string
+	// Scopes selects the name, version, schema URL and attributes of each scope.
+	Scopes bool
+}
+
 // Lay converts the data points of a decompressed OTLP body to series and adds them to the batch b,
 // which must be empty. It fails with wire.ErrFraming, wire.TooLarge or the context's error, and b
 // is then unusable. Invalid data points are reported in b.Refused and the returned Points. The
 // warnings map counts, by category, the data that the converter stored differently than the sender
-// may expect. The resource attributes in promoted become labels of their resource's series.
-func Lay(ctx context.Context, body []byte, isJSON bool, promoted []string, lim wire.Limits, b *wire.Batch) (_ *Points, warnings map[string]int, _ error) {
+// may expect.
+func Lay(ctx context.Context, body []byte, isJSON bool, promoted Promoted, lim wire.Limits, b *wire.Batch) (_ *Points, warnings map[string]int, _ error) {
 	md, err := decode(body, isJSON)
 	if err != nil {
 		return nil, nil, err
@@ -42,8 +50,12 @@ func Lay(ctx context.Context, body []byte, isJSON bool, promoted []string, lim w
 	}
 	p.Unpromoted, p.Overridden = f.collisions.unpromoted, f.collisions.overridden
 	conversion := settings
-	if len(promoted) > 0 {
-		conversion.PromoteResourceAttributes = prometheusremotewrite.NewPromoteResourceAttributes(config.OTLPConfig{PromoteResourceAttributes: promoted})
+	conversion.PromoteScopeMetadata = promoted.Scopes
+	if !promoted.Scopes {
+		a.scopes = newScopeCheck(md)
+	}
+	if len(promoted.Attributes) > 0 {
+		conversion.PromoteResourceAttributes = prometheusremotewrite.NewPromoteResourceAttributes(config.OTLPConfig{PromoteResourceAttributes: promoted.Attributes})
 	}
 	c := converters.Get().(*prometheusremotewrite.PrometheusConverter)
 	c.Reset(a)

@@ -178,7 +178,7 @@ func TestCancelledRequestEnds(t *testing.T) {
 	for range 1000 {
 		gauge(ms, "queue.length", at, 3)
 	}
-	if _, _, err := Lay(ctx, encoded(t, md, false), false, nil, testLimits, &wire.Batch{}); !errors.Is(err, context.Canceled) {
+	if _, _, err := Lay(ctx, encoded(t, md, false), false, Promoted{}, testLimits, &wire.Batch{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("%v", err)
 	}
 }

@@ -162,7 +162,7 @@ func checkLaid(t *testing.T, body []byte, isJSON bool, b *wire.Batch) {
 	b.Reset()
 	lim := testLimits
 	lim.Bytes = 1 << 22
-	points, _, err := Lay(t.Context(), body, isJSON, nil, lim, b)
+	points, _, err := Lay(t.Context(), body, isJSON, Promoted{}, lim, b)
 	if err != nil {
 		return
 	}

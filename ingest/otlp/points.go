@@ -19,6 +19,9 @@ type Points struct {
 	// Overridden lists the promoted attributes that do not tell resources apart, because data points
 	// have another value for them.
 	Overridden []string
+	// Delta names a metric with delta temporality, and MergedScopes a metric in which different scopes
+	// write to the same series. Each is "" if there is none.
+	Delta, MergedScopes string
 
 	of          []uint32            // index of the OTLP data point that each sample and exemplar of the batch came from
 	refused     map[uint32]struct{} // data points with a refused sample
@@ -82,4 +85,10 @@ func (p *Points) point(ls labels.Labels, native bool, o *storage.AOptions) uint3
 // hasFamilySuffix reports whether name is the metric family's name followed by suffix.
 func hasFamilySuffix(name, family, suffix string) bool {
 	return len(name) == len(family)+len(suffix) && strings.HasSuffix(name, suffix)
+}
+
+// exampleName returns a copy of a metric name that is short and valid UTF-8, as heartbeats require.
+func exampleName(name string) string {
+	const most = 100
+	return strings.Clone(strings.ToValidUTF8(name[:min(len(name), most)], "?"))
 }

@@ -16,7 +16,7 @@ func TestPromotingAnAttributeThatDataPointsOverrideKeepsResourcesApartOrReported
 		md, ms := scopeOf("host.name", host)
 		gauge(ms, "m", at, 1, "host.name", "db")
 		var b wire.Batch
-		p, _, err := Lay(t.Context(), encoded(t, md, false), false, []string{"host.name"}, testLimits, &b)
+		p, _, err := Lay(t.Context(), encoded(t, md, false), false, Promoted{Attributes: []string{"host.name"}}, testLimits, &b)
 		require.NoError(t, err)
 		readAll(t, &b, reading{float: func(ls labels.Labels, _ int64, _ float64) {
 			if ls.Get("__name__") == "m" {

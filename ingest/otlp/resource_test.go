@@ -33,7 +33,7 @@ func TestResourcesAreKeptApartOrReported(t *testing.T) {
 			gauge(ms, "m", at, 1, strings.Fields(c.point)...)
 			md.ResourceMetrics().At(0).CopyTo(md.ResourceMetrics().AppendEmpty())
 			var b wire.Batch
-			p, _, err := Lay(t.Context(), encoded(t, md, false), false, strings.Fields(c.promoted), testLimits, &b)
+			p, _, err := Lay(t.Context(), encoded(t, md, false), false, Promoted{Attributes: strings.Fields(c.promoted)}, testLimits, &b)
 			require.NoError(t, err)
 			var series []string
 			readAll(t, &b, reading{float: func(ls labels.Labels, _ int64, _ float64) {

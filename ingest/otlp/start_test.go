@@ -30,7 +30,7 @@ func TestCountersHaveStartTimestamps(t *testing.T) {
 	lim := testLimits
 	lim.Starts = func(uint64, int64) bool { return true }
 	var b wire.Batch
-	if _, _, err := Lay(t.Context(), encoded(t, md, false), false, nil, lim, &b); err != nil || b.Refused.Total() > 0 {
+	if _, _, err := Lay(t.Context(), encoded(t, md, false), false, Promoted{}, lim, &b); err != nil || b.Refused.Total() > 0 {
 		t.Fatal(err, b.Refused)
 	}
 	said := map[string]int64{}

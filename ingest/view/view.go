@@ -103,7 +103,9 @@ type Tenant struct {
 	ZeroSamples bool
 	// Promoted lists the OTLP resource attributes that become labels.
 	Promoted []string
-	Limits   limits.Values
+	// PromoteScopes is true if OTLP scopes become labels.
+	PromoteScopes bool
+	Limits        limits.Values
 	// Relabel holds the rules applied to the tenant's series before they are routed.
 	Relabel []*relabel.Config
 	// HA configures the deduplication of identical senders; nil disables it. Groups holds the

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -54,6 +55,7 @@ type summary struct {
 type inputs struct {
 	catalogue   *catalogue.Catalogue
 	connections int64
+	ignored     string // the setting ignored_external_labels
 }
 
 // Run keeps the summary current until ctx is canceled.
@@ -69,6 +71,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 			seen = inputs{}
 			return
 		}
+		now.ignored = strings.Join(st.Settings().GetIgnoredExternalLabels().GetNames(), ",")
 		if w.History.HasGateways() {
 			now.connections = seen.connections
 			if !slices.ContainsFunc(w.History.Statuses(), func(s history.Status) bool { return s.Err != nil }) { // failed attempts count too
@@ -103,6 +106,7 @@ func (w *Watcher) update(ctx context.Context, st *state.State, c *catalogue.Cata
 	for _, id := range largest[:min(len(largest), largestTenants)] {
 		s.TenantBytes[id] = s.bytes[id]
 	}
+	s.AddedLabels = w.addedLabels(ctx, st, c)
 	for _, id := range c.Damaged {
 		count(&s.Damaged, id.String())
 	}

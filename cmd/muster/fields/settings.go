@@ -43,6 +43,9 @@ func Assign(settings map[string]any, args []string) (warnings []string, err erro
 				delete(assigned, other)
 			}
 		}
+		if path == "ignored_external_labels" && (v == nil || len(Names(strings.Trim(text, `"`))) == 0) {
+			v = []any{} // the server leaves an omitted list unchanged
+		}
 		assigned[path] = v
 		if v == nil && known {
 			Reset(settings, path)

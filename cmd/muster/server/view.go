@@ -94,6 +94,7 @@ func tenantOf(st *state.State, rules *relabelCache, t *clusterpb.Tenant) view.Te
 		Retention:        time.Duration(c.Retention) * time.Millisecond,
 		ZeroSamples:      c.ZeroSamples,
 		Promoted:         c.PromotedAttributes,
+		PromoteScopes:    c.PromoteScopes,
 		Limits:           c.Limits,
 		HA:               st.HA(t),
 		Groups:           t.GetSenderGroups(),

@@ -99,8 +99,9 @@ function Settings({ of, id }) {
   return html`
     <${Card} title="Settings" name="settings"><${Loaded} of=${of}>${(t) => {
       const row = (label, field, format = (v) => v) => {
-        const value = t[field] ?? t.effective_defaults?.[field]
-        return html`<dt>${label}</dt><dd>${value == null ? 'none' : format(value)}${t[field] == null && html` <small class="faint">default</small>`}</dd>`
+        const read = (object) => field.split('.').reduce((inner, name) => inner?.[name], object)
+        const value = read(t) ?? read(t.effective_defaults)
+        return html`<dt>${label}</dt><dd>${value == null ? 'none' : format(value)}${read(t) == null && html` <small class="faint">default</small>`}</dd>`
       }
       return html`
         <div class="stack"><dl class="pairs">
@@ -112,7 +113,8 @@ function Settings({ of, id }) {
           ${row('out-of-order window', 'out_of_order_window')}
           ${row('durability', 'durability', (d) => d !== 'fsync' ? d : t.fsync_since ? `fsync since ${t.fsync_since}` : 'fsync, waiting for all members')}
           ${row('identical senders', 'ha', (ha) => ha.enabled ? 'deduplicated' : 'not deduplicated')}
-          ${row('promoted OTLP attributes', 'otlp', (otlp) => otlp.promote_resource_attributes?.join(', ') || 'none')}
+          ${row('promoted OTLP attributes', 'otlp.promote_resource_attributes', (names) => names.join(', ') || 'none')}
+          ${row('OTLP scopes', 'otlp.promote_scope_metadata', (on) => on ? 'promoted' : 'not promoted')}
           ${row('relabel rules', 'relabel', (rules) => rules.length || 'none')}
         </dl><${Command} text=${'muster tenant show ' + shellWord(id)} /></div>`
     }}<//><//>`
