@@ -17,7 +17,8 @@ import (
 )
 
 // SeriesCounter returns, for each metric name, the number of a tenant's series that match any selector
-// in an inclusive range of Unix milliseconds. It fails if the result would be incomplete.
+// in an inclusive range of Unix milliseconds. If the result is incomplete, it returns an error, and any counts
+// of the storage that it could search.
 type SeriesCounter func(ctx context.Context, tenant string, selectors [][]*labels.Matcher, mint, maxt int64) (counts map[string]int64, warnings []string, err error)
 
 // DeletedSeries is the response to a deletion of series.
@@ -29,8 +30,11 @@ type DeletedSeries struct {
 	Deletion *SeriesDeletion `json:"deletion,omitempty"`
 	// Matched is set for a dry run.
 	Matched *MatchedSeries `json:"matched,omitempty"`
-	// Warnings name the series that are hidden although the selectors may not match them, and the
-	// results of rules that stay.
+	// MatchedSeries is set for a real deletion, unless counting has failed or the request is a retry. Older CLIs
+	// would not print the ID beside Matched.
+	MatchedSeries *int64 `json:"matched_series,omitempty"`
+	// Warnings name the storage that was not searched, the series that are hidden although the selectors may not
+	// match them, and the results of rules that stay.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -72,6 +76,10 @@ func (a *seriesAPI) deleteSeries(status int) http.Handler {
 			a.fail(w, r, err)
 			return
 		}
+		var count deletionCount
+		if status != http.StatusNoContent {
+			count = a.countBeforeDeletion(r, c, selectors)
+		}
 		_, dry, answer, err := a.execute(r, id, func(*http.Request) (change, error) {
 			return change{command: &clusterpb.Command{Change: &clusterpb.Command_DeleteSeries{DeleteSeries: c}}}, nil
 		})
@@ -93,6 +101,7 @@ func (a *seriesAPI) deleteSeries(status int) http.Handler {
 			return
 		}
 		out.ID = answer.GetVersion()
+		count.addTo(&out)
 		out.Deletion = a.findDeletion(a.node.State(), c.GetTenant(), out.ID)
 		send(w, status, out)
 	})
@@ -130,6 +139,9 @@ func (a *seriesAPI) preview(w http.ResponseWriter, r *http.Request, out DeletedS
 				Next: "see `muster cluster status`, or count a shorter time range; the deletion itself needs only a leader",
 			})
 			return
+		}
+		if len(counts) == 0 {
+			warnings = append(warnings, noMatchWarning(st, c.GetTenant(), selectors))
 		}
 		out.Matched = matchedSeriesOf(counts, warnings)
 	}

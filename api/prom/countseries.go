@@ -23,7 +23,7 @@ import (
 )
 
 // CountSeries returns, for each metric name, the number of series that /api/v1/series would list for a
-// tenant, and that query's warnings. It fails if the result is incomplete. It keeps a hash of each
+// tenant, and that query's warnings. An incomplete result comes with an error. It keeps a hash of each
 // series instead of its labels, so it can count far more series than a query can return.
 func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*labels.Matcher, mint, maxt int64) (map[string]int64, []string, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.limits().Timeout)
@@ -45,14 +45,19 @@ func (a *API) CountSeries(ctx context.Context, tenant string, selectors [][]*lab
 		return nil, nil, cmp.Or(cancellation(ctx), err)
 	}
 	defer out.close()
-	if len(v.missing) > 0 {
-		return nil, nil, errors.New(incompleteText(v.state, v.silent, v.missing))
-	}
 	counts := make(map[string]int64, len(c.metrics))
 	for name, n := range c.metrics {
 		counts[name] = *n
 	}
-	return counts, v.warnings(), nil
+	warnings := v.warnings()
+	hasBucket := a.cfg.History != nil || v.state.Cluster().GetUploads() != nil
+	if hasBucket && !c.query.readsBucket() {
+		warnings = append(warnings, "the bucket was not searched, and may have further matching series: searching it needs "+history.EnableAdvice)
+	}
+	if len(v.missing) > 0 {
+		return counts, warnings, errors.New(incompleteText(v.state, v.silent, v.missing))
+	}
+	return counts, warnings, nil
 }
 
 // Memory of a seriesCounter in bytes: per series, and per metric without its name.

@@ -92,11 +92,15 @@ func (s stdio) deletedSeries(c *cli.Context, a admin.DeletedSeries) {
 		printWarning(s.err, w)
 	}
 	s.changed(done, a.Outcome)
+	if a.MatchedSeries != nil {
+		s.notef("matched %d series\n", *a.MatchedSeries)
+	}
 	d := a.Deletion
 	if d == nil {
 		return
 	}
 	s.notef("%s, from %s to %s\n", strings.Join(d.Selectors, " or "), cmp.Or(d.Start, "the oldest sample"), d.End)
+	undo := onSameNode(c, fmt.Sprintf("muster series undelete --tenant %s %d", shellWord(tenant), a.ID))
 	switch {
 	case d.State != admin.DeletionPending && a.DryRun:
 		s.notef("  The deletion could not be undone.\n")
@@ -104,9 +108,11 @@ func (s stdio) deletedSeries(c *cli.Context, a admin.DeletedSeries) {
 		s.notef("  The deletion cannot be undone. `muster series deletions` shows the progress of the erasure.\n")
 	case a.DryRun:
 		s.notef("  The deletion could be undone until %s.\n", d.Final)
+	case a.MatchedSeries != nil && *a.MatchedSeries == 0:
+		s.notef("  The deletion still applies to late, imported and uncounted samples. Until %s, this cancels it:\n  %s\n", d.Final, undo)
+		return
 	default:
-		s.notef("  The samples are hidden, and will be erased after %s. Until then, this restores them:\n  %s\n",
-			d.Final, onSameNode(c, fmt.Sprintf("muster series undelete --tenant %s %d", shellWord(tenant), a.ID)))
+		s.notef("  The samples are hidden, and will be erased after %s. Until then, this restores them:\n  %s\n", d.Final, undo)
 	}
 	if !c.IsSet("end") {
 		s.notef("  Newer samples are not deleted: fix the sender or add a relabel rule, or the series will return.\n")
