@@ -89,17 +89,7 @@ func (b thanosBed) startThanos(args []string) *exec.Cmd {
 	if args[0] != "query" {
 		args = append(args, "--data-dir", b.t.TempDir())
 	}
-	var log strings.Builder
-	cmd := exec.CommandContext(b.t.Context(), "thanos", args...)
-	cmd.Dir, cmd.Stderr = b.dir, &log
-	require.NoError(b.t, cmd.Start())
-	b.t.Cleanup(func() {
-		_ = cmd.Wait()
-		if b.t.Failed() {
-			b.t.Logf("thanos %v:\n%s", args, log.String())
-		}
-	})
-	return cmd
+	return startProgram(b.t, b.dir, "thanos", args...)
 }
 
 // shows waits until a Thanos Querier is connected to the three nodes and the Store
