@@ -2,9 +2,12 @@ package ship
 
 import (
 	"context"
+	"slices"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/ship/merge"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -19,11 +22,21 @@ type blockCopy struct {
 	// relabel changes the series before the filter applies. It may be nil.
 	relabel func(context.Context, storage.ChunkSeriesSet) storage.ChunkSeriesSet
 	filter  deletionFilter
+	omitted tombstones.Intervals // from all series
+}
+
+// removed returns the times of a series that the copy lacks.
+func (c blockCopy) removed(ls labels.Labels) tombstones.Intervals {
+	times := slices.Clone(c.omitted)
+	for _, one := range c.filter.times(ls) {
+		times = times.Add(one)
+	}
+	return times
 }
 
 // copyBlock writes and verifies a copy. It also returns the options for splitting the copy.
 func copyBlock(ctx context.Context, c blockCopy) (merge.Result, merge.Options, error) {
-	o := merge.Options{Merge: dedup.MergeChunks, Progress: func(int64) error { return nil }, Deleted: c.filter.times}
+	o := merge.Options{Merge: dedup.MergeChunks, Progress: func(int64) error { return nil }, Deleted: c.removed}
 	block, err := blockdir.Open(c.from)
 	if err != nil {
 		return merge.Result{}, o, err

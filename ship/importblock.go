@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/merge"
@@ -42,8 +42,14 @@ type ImportBlock struct {
 	Deleted deleted.Set
 	// Present is a result of Importer.Present. Send omits the parts that it lists.
 	Present map[string][2]int64
+	// Thin, if not nil, removes samples from the original series.
+	Thin func(storage.ChunkSeriesSet) storage.ChunkSeriesSet
 
-	target ImportTarget
+	target      ImportTarget
+	formerAdded labels.Labels        // Added in release 0.5.0, which kept the labels of Cortex
+	unsorted    bool                 // set by Verify
+	limited     *tombstones.Interval // nil for the whole block
+	rangeKey    string               // "" for the whole block
 }
 
 // FindImports returns the blocks in dir, or the block that dir is. The given labels replace the blocks'
@@ -65,11 +71,7 @@ func FindImports(dir string, to ImportTarget, given map[string]string) (found []
 		if bad := durable.ReadJSON(filepath.Join(dir, metaName), &b.Meta); bad != nil && !b.Marked {
 			err = errors.Join(err, fmt.Errorf("block %s: %w", dir, bad))
 		}
-		added := map[string]string{}
-		maps.Copy(added, b.Thanos.Labels)
-		added[to.Labels.Tenant], added[to.Labels.Replica] = "", ""
-		maps.Copy(added, given)
-		b.Added = labels.FromMap(added).WithoutEmpty()
+		b.setAdded(given)
 		found = append(found, b)
 	}
 	return found, err
@@ -77,12 +79,20 @@ func FindImports(dir string, to ImportTarget, given map[string]string) (found []
 
 // key identifies the block, or with a suffix one of its parts.
 func (b ImportBlock) key(suffix string) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), suffix))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), b.rangeKey+suffix))
 	return hex.EncodeToString(sum[:importKeyBytes])
 }
 
-// IsIn reports whether a result of Importer.Present has the block.
-func (b ImportBlock) IsIn(present map[string][2]int64) bool { return b.hasKey(present, b.key("")) }
+// IsIn reports whether a result of Importer.Present has the block, within its limits or whole.
+func (b ImportBlock) IsIn(present map[string][2]int64) bool {
+	whole := b
+	whole.rangeKey = ""
+	former := whole
+	former.Added = b.formerAdded
+	return slices.ContainsFunc([]ImportBlock{b, whole, former}, func(b ImportBlock) bool {
+		return b.hasKey(present, b.key("")) && !b.hasLostPart(present)
+	})
+}
 
 // hasKey also compares times, because keys are short.
 func (b ImportBlock) hasKey(present map[string][2]int64, key string) bool {
@@ -145,7 +155,8 @@ func (b ImportBlock) sendPart(out merge.Part, key string, send func(io.Reader) e
 func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, error) {
 	names := exported.NamesOf(b.target.Source().Labels)
 	c := blockCopy{from: b.Dir, to: dir, id: b.ULID, relabel: b.relabel, filter: deletionFilter{records: b.Deleted, names: names, form: b.relabelledForm()}}
-	if b.Stats.NumTombstones == 0 {
+	c.omitted = b.omittedTimes()
+	if b.Stats.NumTombstones == 0 && b.Thin == nil {
 		c.samples = b.Stats.NumSamples
 	}
 	out, o, err := copyBlock(ctx, c)
@@ -161,18 +172,21 @@ func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, err
 
 // relabel adds and renames labels, and sorts the series again.
 func (b ImportBlock) relabel(ctx context.Context, set storage.ChunkSeriesSet) storage.ChunkSeriesSet {
-	names, builder := exported.NamesOf(b.target.Source().Labels), labels.NewBuilder(labels.EmptyLabels())
+	names, write := exported.NamesOf(b.target.Source().Labels), b.writtenLabels()
 	from := model.MetricNameLabel + "\x00" // buffer one metric at a time
-	if names.Least(exported.NamesOf(b.Added)...) < from {
+	if b.unsorted || names.Least(exported.NamesOf(b.Added)...) < from {
 		from = ""
 	}
-	form, rename := exported.Plain, names.Rename
+	rename := names.Rename
 	if b.relabelledForm() == exported.Marked {
-		form, rename = b.form(), names.RenameExactly
+		rename = names.RenameExactly
 	}
-	return exported.Sorted(ctx, classicChunks{set}, from, func(ls labels.Labels) labels.Labels {
-		builder.Reset(b.Added)
-		names.Restore(ls, form, nil).Range(func(l labels.Label) { builder.Set(l.Name, l.Value) })
+	set = classicChunks{set}
+	if b.Thin != nil {
+		set = b.Thin(set)
+	}
+	return exported.Sorted(ctx, set, from, func(ls labels.Labels) labels.Labels {
+		builder := write(ls)
 		rename(builder)
 		return builder.Labels()
 	}, nil)
