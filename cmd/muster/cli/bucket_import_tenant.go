@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/muster-metrics/muster/ship/overlap"
+)
+
+const (
+	// maxComparedBytes limits a response with the tenant's series.
+	maxComparedBytes = 32 << 20
+	// maxFailedReads is the number of consecutive failures after which an import stops reading the tenant.
+	maxFailedReads = 3
+)
+
+// importTenant implements overlap.Tenant with the query API of the operators' port.
+type importTenant struct {
+	cl       *client
+	id       string
+	unread   error // the first reason why samples could not be read
+	failures int
+}
+
+// ha returns the tenant's effective ha settings.
+func (t *importTenant) ha(ctx context.Context) (overlap.HA, error) {
+	var spec struct {
+		HA struct {
+			Enabled       *bool    `json:"enabled"`
+			ReplicaLabel  string   `json:"replica_label"`
+			ClusterLabels []string `json:"cluster_labels"`
+		} `json:"ha"`
+		Defaults json.RawMessage `json:"effective_defaults"`
+	}
+	r := getRequest(tenantPath(t.id))
+	r.query = url.Values{"effective_defaults": {"true"}}
+	err := t.cl.do(ctx, r, &spec)
+	if err == nil && spec.Defaults != nil {
+		err = decode(spec.Defaults, &spec)
+	}
+	if err != nil || spec.HA.Enabled != nil && !*spec.HA.Enabled {
+		return overlap.HA{}, err
+	}
+	return overlap.HA{ReplicaLabel: spec.HA.ReplicaLabel, ClusterLabels: spec.HA.ClusterLabels}, nil
+}
+
+func (t *importTenant) Unread(err error) { t.unread = cmp.Or(t.unread, err) }
+
+func (t *importTenant) Metrics(ctx context.Context, mint, maxt int64) ([]string, error) {
+	r := getRequest("/api/v1/label/__name__/values")
+	r.query = url.Values{"start": {strconv.FormatInt(mint/1000-1, 10)}, "end": {strconv.FormatInt(maxt/1000+1, 10)}}
+	raw, err := t.send(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	var response struct {
+		Data     []string `json:"data"`
+		Warnings []string `json:"warnings"`
+		Infos    []string `json:"infos"`
+	}
+	err = decode(raw, &response)
+	t.noteMissing(response.Warnings, response.Infos)
+	return response.Data, err
+}
+
+func (t *importTenant) RemoteRead(ctx context.Context, body []byte) ([]byte, error) {
+	return t.send(ctx, request{method: http.MethodPost, path: "/api/v1/read", query: url.Values{}, stream: bytes.NewReader(body), streamType: "application/x-protobuf"})
+}
+
+// noteMissing looks for the messages with which the query API says that a result lacks samples.
+func (t *importTenant) noteMissing(warnings, infos []string) {
+	for _, text := range slices.Concat(warnings, infos) {
+		if strings.Contains(text, "samples may be missing:") || strings.Contains(text, "not read from the bucket") {
+			t.Unread(errors.New(text))
+		}
+	}
+}
+
+func (t *importTenant) send(ctx context.Context, r request) ([]byte, error) {
+	if t.failures >= maxFailedReads {
+		return nil, errors.New("the node did not respond to several queries")
+	}
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	r.query.Set("tenant", t.id)
+	req, err := t.cl.build(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := t.cl.http.Do(req)
+	if err != nil {
+		t.failures++
+		return nil, rootCause(err)
+	}
+	defer resp.Body.Close()
+	t.failures = 0
+	t.noteMissing(resp.Header.Values("Muster-Warning"), resp.Header.Values("Muster-Info"))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxComparedBytes+1))
+	switch {
+	case len(body) > maxComparedBytes:
+		return nil, overlap.ErrTooLarge
+	case resp.StatusCode == http.StatusUnprocessableEntity || resp.StatusCode == http.StatusRequestEntityTooLarge:
+		return nil, fmt.Errorf("%w: %s", overlap.ErrTooLarge, refusal(resp.StatusCode, body).Text)
+	case resp.StatusCode != http.StatusOK:
+		return nil, errors.New(refusal(resp.StatusCode, body).Text)
+	}
+	return body, err
+}

@@ -1,0 +1,198 @@
+package overlap
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/ship"
+)
+
+const (
+	// maxOthers limits the blocks with which one block is compared.
+	maxOthers = 8
+	// maxMatches limits the similar series that are kept for one series and source.
+	maxMatches = 16
+)
+
+// Check compares the blocks of one import.
+type Check struct {
+	TenantID string
+	Tenant   Tenant
+	HA       HA
+
+	earlier []*ship.ImportBlock
+	report  Report
+}
+
+// LargestFirst returns the order for Check.Add, in which the selection of series is taken from the smaller block.
+func LargestFirst(blocks []ship.ImportBlock) (order []*ship.ImportBlock) {
+	for i := range blocks {
+		order = append(order, &blocks[i])
+	}
+	slices.SortStableFunc(order, func(a, b *ship.ImportBlock) int { return cmp.Compare(b.Stats.NumSeries, a.Stats.NumSeries) })
+	return order
+}
+
+// Add verifies a block, and compares it with the tenant and with the earlier blocks. Only the verification can fail.
+func (c *Check) Add(ctx context.Context, b *ship.ImportBlock) error {
+	s := newSurvey(b.Stats.NumSeries)
+	err := b.Verify(ctx, s.add)
+	if err != nil {
+		return err
+	}
+	one := &comparison{Check: c, block: b, survey: s, doubles: map[string]*double{}}
+	err = one.run(ctx)
+	if err != nil {
+		c.report.NotCompared = "block " + b.Dir + " was not compared: " + err.Error()
+	}
+	c.earlier = append(c.earlier, b)
+	return ctx.Err()
+}
+
+// comparison is the part of a Check for one block.
+type comparison struct {
+	*Check
+	block   *ship.ImportBlock
+	survey  *survey
+	probes  int
+	doubles map[string]*double
+}
+
+// A probe is a selected series.
+type probe struct {
+	labels  labels.Labels
+	samples samples
+}
+
+// A match is a series that has a probe's labels, apart from external ones, and samples at the same times.
+type match struct {
+	relation
+	labels labels.Labels
+	block  *ship.ImportBlock // nil for the tenant
+}
+
+// others returns the earlier blocks of the same times whose external labels are the most similar.
+func (c *comparison) others() (found []*ship.ImportBlock) {
+	own := c.block.Times()
+	distance := map[*ship.ImportBlock]int{}
+	for _, b := range c.earlier {
+		if !intersects(own, b.Times()) {
+			continue
+		}
+		found = append(found, b)
+		distance[b] = len(slices.DeleteFunc(differences(c.block.Added, b.Added), c.isReplica))
+	}
+	slices.SortStableFunc(found, func(a, b *ship.ImportBlock) int { return cmp.Compare(distance[a], distance[b]) })
+	c.report.Sampled = c.report.Sampled || len(found) > maxOthers
+	return found[:min(len(found), maxOthers)]
+}
+
+func (c *comparison) run(ctx context.Context) error {
+	others, tenant := c.others(), newTenantSource(ctx, c.Tenant, c.block.Times())
+	if len(others)+len(tenant.metrics)+len(c.addedAndStored()) == 0 {
+		return nil
+	}
+	blocks, err := open(append(others, c.block)...)
+	defer blocks.close()
+	if err != nil {
+		return err
+	}
+	selection := c.survey.selection()
+	c.report.Series += c.survey.series
+	c.report.Compared += len(selection)
+	c.report.Sampled = c.report.Sampled || len(selection) < c.survey.series
+	perSeries := int(c.block.Stats.NumSamples/max(c.block.Stats.NumSeries, 1)) + 1
+	for some := range slices.Chunk(selection, min(batchSamples/perSeries+1, batchSeries)) {
+		probes, err := c.load(ctx, blocks[len(others)], some)
+		for i := 0; i < len(others) && err == nil; i++ {
+			err = c.compare(ctx, probes, blocks[i], others[i])
+		}
+		if err != nil {
+			return err
+		}
+		tenant.giveUpAfter(inHalves(probes, func(some []*probe) error { return c.compare(ctx, some, tenant, nil) }))
+	}
+	c.reportDoubles()
+	return nil
+}
+
+// addedAndStored returns the added labels that some series already have.
+func (c *comparison) addedAndStored() (names []string) {
+	c.block.Added.Range(func(l labels.Label) {
+		if c.survey.names[l.Name] {
+			names = append(names, l.Name)
+		}
+	})
+	return names
+}
+
+// load reads the samples of selected series, and reports those that get the labels of another series of the block.
+func (c *comparison) load(ctx context.Context, from source, stored []labels.Labels) (probes []*probe, _ error) {
+	show := c.block.Shown()
+	for _, ls := range stored {
+		c.probes++
+		probes = append(probes, &probe{labels: show(ls)})
+	}
+	return probes, from.read(ctx, c.selectors(probes), c.block.Times(), func(i int, ls labels.Labels, metas []chunks.Meta) error {
+		p := probes[i]
+		if !labels.Equal(ls, p.labels) {
+			return nil
+		}
+		found, err := decode(metas, c.block.Times())
+		found = found.withoutStale()
+		c.judgeWithin(p, match{relate(p.samples, found), ls, c.block})
+		p.samples = append(p.samples, found...).sorted()
+		return err
+	})
+}
+
+// selectors returns a selector for each probe, without the labels that may be external.
+func (c *comparison) selectors(probes []*probe) (all []selector) {
+	for _, p := range probes {
+		s := selector{}
+		p.labels.Range(func(l labels.Label) {
+			isExternal := c.block.Added.Get(l.Name) == l.Value || !isTarget(l.Name) && (c.survey.isConstant(l.Name) || c.isReplica(l.Name))
+			if !isExternal {
+				s[l.Name] = []string{l.Value}
+			}
+		})
+		all = append(all, s)
+	}
+	return all
+}
+
+func (c *comparison) compare(ctx context.Context, probes []*probe, with source, block *ship.ImportBlock) error {
+	same, similar := make([][]match, len(probes)), make([][]match, len(probes))
+	within := widen(c.block.Times())
+	err := with.read(ctx, c.selectors(probes), within, func(i int, ls labels.Labels, metas []chunks.Meta) error {
+		found, err := decode(metas, within)
+		m := match{relate(probes[i].samples, found.withoutStale()), ls, block}
+		switch {
+		case !m.overlaps():
+		case labels.Equal(ls, probes[i].labels):
+			same[i] = append(same[i], m)
+		case len(similar[i]) < maxMatches:
+			similar[i] = append(similar[i], m)
+		case m.isCopy():
+			similar[i][0] = m
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for i, p := range probes {
+		for _, m := range same[i] {
+			c.judgeSame(p, m)
+			similar[i] = nil // the import adds no series
+		}
+		for _, m := range similar[i] {
+			c.addDouble(p, m)
+		}
+	}
+	return nil
+}
