@@ -62,7 +62,7 @@ var mistakes = []mistake{
 	{verb: "cluster set", good: "n1 --zone b", role: "operator", notFound: "n9 --zone b", refused: "n1 --weight 0|n1 --zone '" + strings.Repeat("z", 300) + "'", usage: "n1"},
 	{verb: "cluster transfer-leader", role: "operator", notFound: "n9", conflict: " "},
 	{verb: "bucket import", good: "--tenant team-a DIR", role: "admin", notFound: "--tenant nosuch DIR", conflict: "--tenant team-a DIR", refused: "--tenant team-a --label __name__=x DIR", usage: "DIR|--tenant team-a --label site DIR"},
-	{verb: "bucket imports", role: "admin", notFound: "--tenant nosuch", conflict: " "},
+	{verb: "bucket imports", role: "admin", notFound: "--tenant nosuch", conflict: " ", refused: "--tenant a/b"},
 	{verb: "bucket undo-import", good: "--tenant team-a 1", role: "admin", notFound: "--tenant nosuch 1", conflict: "--tenant team-a 1", refused: "--tenant team-a last", usage: "1"},
 	{verb: "bucket erase", good: "--objstore.config x", role: "admin", notFound: "--objstore.config x --tenant nosuch", conflict: "--objstore.config x", refused: "--objstore.config-file DIR/nosuch", usage: " |--objstore.config a --objstore.config-file b"},
 	{verb: "ring list", role: "viewer"},
