@@ -63,6 +63,9 @@ func (h *handlers) importerFor(r *http.Request, tenant string) (*ship.Importer, 
 
 // importTenants returns the requested tenant, or else all that may have imports.
 func (h *handlers) importTenants(ctx context.Context, id string) ([]string, error) {
+	if id != "" && !state.ValidTenantID(id) {
+		return nil, admin.BadInput("tenant", "%s is not a valid tenant ID: see `muster tenant list`", state.Quote(id))
+	}
 	if id != "" {
 		_, err := h.target(ctx, id)
 		return []string{id}, err
