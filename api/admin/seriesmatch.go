@@ -27,7 +27,7 @@ func (a *seriesAPI) countBeforeDeletion(r *http.Request, c *clusterpb.DeleteSeri
 	if dry || badDryRun != nil || badTimeout != nil || a.cfg.CountSeries == nil {
 		return out
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), limit)
+	ctx, cancel := context.WithTimeout(r.Context(), limit/2) // the client must still be waiting when the deletion is proposed
 	defer cancel()
 	end := min(c.GetEndMs(), a.node.Time().UnixMilli())
 	counts, warnings, err := a.cfg.CountSeries(ctx, c.GetTenant(), selectors, c.GetStartMs(), end)

@@ -4,8 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -60,12 +58,4 @@ func TestReplacingWrongValuesAsTheManualSays(t *testing.T) {
 		run(6)
 		require.Equal(t, map[string]float64{"{}": 9}, total())
 	})
-}
-
-// ageDeletionMarks makes the marks in a bucket's directory old, because files have the real time.
-func ageDeletionMarks(bucket string) {
-	marks, _ := filepath.Glob(bucket + "/*/deletion-mark.json")
-	for _, mark := range marks {
-		_ = os.Chtimes(mark, time.Time{}, time.Unix(1, 0)) // a node may have deleted it
-	}
 }

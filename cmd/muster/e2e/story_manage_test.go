@@ -21,17 +21,14 @@ func TestNodesCompactEraseAndDeleteBlocks(t *testing.T) {
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
 			c.Purge.CountInterval, c.Purge.DeleteDelay = 10*time.Second, time.Minute
 		})
-		// await checks the samples until done returns true. It ages the marks, because files have the real time.
+		// await checks the samples until done returns true.
 		await := func(samples string, done func() bool) {
 			for round := 0; !done(); round++ {
 				if round == 60 {
 					t.Fatal(b.try(0, "series", "deletions"))
 				}
 				time.Sleep(10 * time.Second)
-				marks, _ := filepath.Glob(bucket + "/*/deletion-mark.json")
-				for _, mark := range marks {
-					_ = os.Chtimes(mark, time.Time{}, time.Unix(1, 0)) // a node may have deleted it
-				}
+				ageDeletionMarks(bucket)
 				require.Contains(t, b.cli(round%2, "query", "-t", "a", "-o", "json", "sum(count_over_time(old[1y]))"), samples)
 			}
 		}
@@ -60,4 +57,12 @@ func TestNodesCompactEraseAndDeleteBlocks(t *testing.T) {
 		require.Contains(t, b.cli(0, "bucket", "import", "-t", "a", dir), "3 new")
 		require.Contains(t, b.cli(1, "query", "-t", "a", "-o", "json", "sum(count_over_time(old[1y]))"), `"6000"`)
 	})
+}
+
+// ageDeletionMarks makes the marks in a bucket's directory old, because files have the real time.
+func ageDeletionMarks(bucket string) {
+	marks, _ := filepath.Glob(bucket + "/*/deletion-mark.json")
+	for _, mark := range marks {
+		_ = os.Chtimes(mark, time.Time{}, time.Unix(1, 0)) // a node may have deleted it
+	}
 }
