@@ -43,13 +43,22 @@ type ImportBlock struct {
 	// Present is a result of Importer.Present. Send omits the parts that it lists.
 	Present map[string][2]int64
 	// Thin, if not nil, removes samples from the original series.
-	Thin func(storage.ChunkSeriesSet) storage.ChunkSeriesSet
+	Thin Thinner
 
 	target      ImportTarget
-	formerAdded labels.Labels        // Added in release 0.5.0, which kept the labels of Cortex
+	formerAdded labels.Labels // Added in release 0.5.0, which kept ignored labels and those of Cortex
+	ignored     []string
 	unsorted    bool                 // set by Verify
 	limited     *tombstones.Interval // nil for the whole block
 	rangeKey    string               // "" for the whole block
+}
+
+// A Thinner removes samples that the tenant gets from elsewhere. That source may be removed later, so a thinned block
+// gets another key, and never counts as imported.
+type Thinner interface {
+	Apply(storage.ChunkSeriesSet) storage.ChunkSeriesSet
+	// Digest identifies the removed samples after the set was read. It is 0 if there are none.
+	Digest() uint64
 }
 
 // FindImports returns the blocks in dir, or the block that dir is. The given labels replace the blocks'
@@ -113,11 +122,16 @@ func (b ImportBlock) Send(ctx context.Context, send func(io.Reader) error) (uint
 	if err != nil {
 		return 0, err
 	}
+	if b.Thin != nil && b.Thin.Digest() != 0 {
+		b.rangeKey += fmt.Sprint(" thinned ", b.Thin.Digest())
+	}
 	var samples uint64
 	for i, part := range parts {
-		key := b.key("")
-		if i < len(parts)-1 {
-			key = b.key(fmt.Sprint(part.Form.Origins))
+		key := b.key(fmt.Sprint(part.Form.Origins))
+		span, known := b.Present[key]
+		isLost := known && span == [2]int64{}
+		if i == len(parts)-1 && !isLost {
+			key = b.key("")
 		}
 		if b.hasKey(b.Present, key) {
 			continue
@@ -155,7 +169,7 @@ func (b ImportBlock) sendPart(out merge.Part, key string, send func(io.Reader) e
 func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, error) {
 	names := exported.NamesOf(b.target.Source().Labels)
 	c := blockCopy{from: b.Dir, to: dir, id: b.ULID, relabel: b.relabel, filter: deletionFilter{records: b.Deleted, names: names, form: b.relabelledForm()}}
-	c.omitted = b.omittedTimes()
+	c.omitted = b.OmittedTimes()
 	if b.Stats.NumTombstones == 0 && b.Thin == nil {
 		c.samples = b.Stats.NumSamples
 	}
@@ -183,7 +197,7 @@ func (b ImportBlock) relabel(ctx context.Context, set storage.ChunkSeriesSet) st
 	}
 	set = classicChunks{set}
 	if b.Thin != nil {
-		set = b.Thin(set)
+		set = b.Thin.Apply(set)
 	}
 	return exported.Sorted(ctx, set, from, func(ls labels.Labels) labels.Labels {
 		builder := write(ls)

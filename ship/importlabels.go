@@ -44,13 +44,19 @@ func (b *ImportBlock) setAdded(given map[string]string) {
 	b.Added = labels.NewBuilder(b.formerAdded).Del(cortexLabels...).Labels()
 }
 
+// Ignore omits the external labels that the cluster's reads ignore.
+func (b *ImportBlock) Ignore(names []string) {
+	b.ignored = names
+	b.Added = labels.NewBuilder(b.Added).Del(names...).Labels()
+}
+
 func (b ImportBlock) isClusterLabel(name string) bool {
 	return name == b.target.Labels.Tenant || name == b.target.Labels.Replica
 }
 
 // IsInternal reports whether an import omits an external label by default.
 func (b ImportBlock) IsInternal(name string) bool {
-	return b.isClusterLabel(name) || slices.Contains(cortexLabels, name)
+	return b.isClusterLabel(name) || slices.Contains(cortexLabels, name) || slices.Contains(b.ignored, name)
 }
 
 // SourceTenant returns the tenant in the block's external labels, or "".

@@ -16,31 +16,19 @@ func (b ImportBlock) Times() tombstones.Interval {
 }
 
 // Limit restricts the import to an inclusive time range. A block that this cuts gets another key, so that the rest can
-// be imported later.
-func (b *ImportBlock) Limit(mint, maxt int64) {
+// be imported later. Limit reports whether it has cut the block.
+func (b *ImportBlock) Limit(mint, maxt int64) bool {
 	all := b.Times()
 	kept := tombstones.Interval{Mint: max(all.Mint, mint), Maxt: min(all.Maxt, maxt)}
 	if kept != all {
 		b.limited = &kept
 		b.rangeKey = fmt.Sprintf(" from %d to %d", kept.Mint, kept.Maxt)
 	}
+	return kept != all
 }
 
-// OmitFuture is like Limit, but the key does not depend on maxt, which changes with each run. It reports whether the
-// block has later times.
-func (b *ImportBlock) OmitFuture(maxt int64) bool {
-	kept := b.Times()
-	if kept.Maxt <= maxt {
-		return false
-	}
-	kept.Maxt = maxt
-	b.limited = &kept
-	b.rangeKey += " without the future"
-	return true
-}
-
-// omittedTimes returns the times outside of the limits.
-func (b ImportBlock) omittedTimes() tombstones.Intervals {
+// OmittedTimes returns the times outside of the limits.
+func (b ImportBlock) OmittedTimes() tombstones.Intervals {
 	if b.limited == nil {
 		return nil
 	}

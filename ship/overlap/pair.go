@@ -3,16 +3,17 @@ package overlap
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"slices"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/ship"
-	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
 // HA holds a tenant's ha settings. It is empty if they are off.
@@ -95,9 +96,7 @@ func (p *Pair) Send(ctx context.Context, b ship.ImportBlock, send func(io.Reader
 	p.earlier = append(p.earlier, new(b))
 	tenant := newTenantSource(ctx, p.Tenant, widen(b.Times()))
 	if len(others)+len(tenant.metrics) > 0 {
-		b.Thin = func(set storage.ChunkSeriesSet) storage.ChunkSeriesSet {
-			return &thinned{ChunkSeriesSet: set, ctx: ctx, pair: p, block: &b, tenant: tenant, others: others}
-		}
+		b.Thin = &thinned{ctx: ctx, pair: p, block: &b, tenant: tenant, others: others}
 	}
 	return b.Send(ctx, send)
 }
@@ -111,9 +110,10 @@ type thinned struct {
 	tenant *tenantSource
 	others openBlocks
 
-	batch []*pairSeries // starts with the current series
-	ended bool
-	err   error
+	batch  []*pairSeries // starts with the current series
+	ended  bool
+	digest uint64
+	err    error
 }
 
 type pairSeries struct {
@@ -121,6 +121,13 @@ type pairSeries struct {
 	chunks        []chunks.Meta
 	preferred     samples
 }
+
+func (t *thinned) Apply(set storage.ChunkSeriesSet) storage.ChunkSeriesSet {
+	t.ChunkSeriesSet = set
+	return t
+}
+
+func (t *thinned) Digest() uint64 { return t.digest }
 
 func (t *thinned) Next() bool {
 	if len(t.batch) > 0 {
@@ -182,14 +189,17 @@ func (t *thinned) thin(batch []*pairSeries) error {
 		if len(s.preferred) == 0 {
 			continue
 		}
-		all := s.chunks
-		own, err := decode(all, t.block.Times())
+		own, err := decode(s.chunks, t.block.Times())
+		if err != nil {
+			return err
+		}
 		kept, omitted := s.preferred.withEdges(own, before, after).fill(own)
 		t.pair.LeftOut += uint64(len(own) - len(kept))
-		s.chunks, s.preferred = nil, nil
-		for i := 0; i < len(all) && err == nil; i++ {
-			s.chunks, err = deleted.AppendKept(s.chunks, all[i], omitted)
+		if len(omitted) > 0 {
+			t.digest += xxhash.Sum64String(fmt.Sprint(labels.StableHash(s.shown), omitted))
 		}
+		s.preferred = nil
+		s.chunks, err = without(s.chunks, omitted)
 		if err != nil {
 			return err
 		}

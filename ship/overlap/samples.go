@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/vote"
 )
 
@@ -56,6 +57,13 @@ func decode(metas []chunks.Meta, within span) (samples, error) {
 		}
 	}
 	return out.sorted(), nil
+}
+
+func without(metas []chunks.Meta, times tombstones.Intervals) (kept []chunks.Meta, err error) {
+	for i := 0; i < len(metas) && err == nil; i++ {
+		kept, err = deleted.AppendKept(kept, metas[i], times)
+	}
+	return kept, err
 }
 
 // sorted sorts in place, and keeps one sample per timestamp.

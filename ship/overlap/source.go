@@ -101,7 +101,8 @@ func (b *openBlock) read(ctx context.Context, selectors []selector, within span,
 		if err != nil {
 			return err
 		}
-		set := promtsdb.NewBlockChunkSeriesSet(b.ULID, b.index, b.chunks, b.tombstones, postings, max(within.Mint, own.Mint), min(within.Maxt, own.Maxt), false)
+		// Prometheus' trimming panics for some tombstones.
+		set := promtsdb.NewBlockChunkSeriesSet(b.ULID, b.index, b.chunks, b.tombstones, postings, max(within.Mint, own.Mint), min(within.Maxt, own.Maxt), true)
 		for ctx.Err() == nil && set.Next() {
 			series := set.At()
 			ls := show(series.Labels())
@@ -109,6 +110,9 @@ func (b *openBlock) read(ctx context.Context, selectors []selector, within span,
 				continue
 			}
 			metas, err := storage.ExpandChunks(series.Iterator(nil))
+			if err == nil {
+				metas, err = without(metas, b.OmittedTimes())
+			}
 			if err == nil {
 				err = visit(i, ls, metas)
 			}

@@ -35,7 +35,7 @@ func bucketCommand(std stdio) *cli.Command {
 			&cli.StringSliceFlag{Name: "label", KeepSpace: true, Usage: "add NAME=VALUE to series without that label, like external_labels; NAME= omits a block's external label"},
 			&cli.StringFlag{Name: "source-tenant", Usage: "import only the blocks whose external tenant label has this value"},
 			&cli.StringFlag{Name: "start", Usage: "time of the first sample to import: " + timeForms, DefaultText: "the oldest sample"},
-			&cli.StringFlag{Name: "end", Usage: "time of the last sample to import", DefaultText: "one day from now"},
+			&cli.StringFlag{Name: "end", Usage: "time of the last sample to import", DefaultText: "the end of tomorrow in UTC"},
 			dryRunFlag(),
 			&cli.BoolFlag{Name: "no-wait", Usage: "return once the blocks are in the bucket"},
 			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for the Store Gateways", DefaultText: "no limit"},
@@ -94,6 +94,9 @@ func (im *importRun) run(dir string) error {
 		return err
 	}
 	blocks, err := ship.FindImports(dir, listing.Target, added)
+	if err == nil {
+		err = im.omitIgnored(blocks, added)
+	}
 	if err != nil {
 		return err
 	}
@@ -152,18 +155,36 @@ func (im *importRun) skip(b ship.ImportBlock, reason string) {
 	im.notef("skipping %s: %s\n", b.ULID, reason)
 }
 
-// farFuture is how far after the node's time an import ends by default. A deletion cannot remove samples of the future.
-const farFuture = 24 * time.Hour
+// endOfTomorrow is the default end of an import, because a deletion cannot remove samples of the future. It changes
+// only once a day, and with it the key of a block that it cuts.
+func endOfTomorrow(nowMs int64) int64 {
+	const day = 24 * time.Hour
+	return time.UnixMilli(nowMs).Truncate(day).Add(2*day).UnixMilli() - 1
+}
+
+// omitIgnored applies the setting ignored_external_labels to the names that --label does not have.
+func (im *importRun) omitIgnored(blocks []ship.ImportBlock, given map[string]string) error {
+	var settings struct {
+		Names []string `json:"ignored_external_labels"`
+	}
+	err := im.cl.do(im.c.Context, getRequest(settingsPath), &settings)
+	names := without(settings.Names, sortedKeys(given))
+	for i := range blocks {
+		blocks[i].Ignore(names)
+	}
+	return err
+}
 
 // choose returns the blocks that the tenant lacks.
 func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.ImportListing) (chosen []ship.ImportBlock, _ error) {
 	im.Skipped = map[string]string{}
 	tenants := map[string]bool{}
+	sources := map[string]bool{} // also those of Cortex
 	future := 0
 	for _, b := range all {
 		tenant := b.Thanos.Labels[listing.Target.Labels.Tenant]
 		b.Limit(im.times[0], im.times[1])
-		hasFuture := !im.c.IsSet("end") && b.OmitFuture(listing.ListedMs+farFuture.Milliseconds())
+		hasFuture := !im.c.IsSet("end") && b.Limit(im.times[0], endOfTomorrow(listing.ListedMs))
 		isOutside := b.Times().Mint > b.Times().Maxt
 		switch {
 		case im.c.IsSet("source-tenant") && !slices.Contains([]string{tenant, b.SourceTenant()}, im.c.String("source-tenant")):
@@ -191,6 +212,11 @@ func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.Im
 			chosen = append(chosen, b)
 		}
 		tenants[tenant] = true
+		sources[b.SourceTenant()] = true
+	}
+	delete(sources, "")
+	if len(tenants) == 1 && len(sources) > 1 {
+		warn(im.c, fmt.Sprintf("%s has blocks of several tenants, which the import mixes: %q; select one with --source-tenant", dir, sortedKeys(sources)))
 	}
 	if future > 0 {
 		warn(im.c, fmt.Sprintf("samples more than a day in the future are not imported (blocks: %d); check the unit of their timestamps, which is seconds in OpenMetrics, or include them with --end", future))

@@ -103,6 +103,10 @@ func TestTwoImportsOfAPairGiveOneServersSamples(t *testing.T) {
 		require.NotContains(t, out, "warning")
 		require.Equal(t, 2*(10*10_000+40*100+20), b.sumOf("m"))
 
+		b.cli(0, "bucket", "undo-import", "-t", "a", regexp.MustCompile(`undo-import --tenant a (\d+)`).FindStringSubmatch(out)[1])
+		b.imports(flags, second)
+		require.Equal(t, 2*(50*10_000+20), b.sumOf("m"))
+
 		for _, start := range []int64{b.start, b.start + 30_000} {
 			require.NotContains(t, b.imports(flags, scrapedBlock(t, "backfill", start, 30, 1)), "left out")
 		}
@@ -117,11 +121,15 @@ func TestOrdinaryBlocksImport(t *testing.T) {
 		require.Regexp(t, "(?s)imported 0 samples.*it starts in the future", b.imports("", dir))
 		require.Contains(t, b.imports("--dry-run --end 2200-01-01", dir), "imported 1000 samples")
 		require.Contains(t, b.imports("--dry-run", blockToImport(t, t.TempDir(), 1, -2*time.Hour, ship.Thanos{})), "imported 1000 samples")
-		require.Contains(t, b.imports("--dry-run", scrapedBlock(t, "m", time.Now().Add(24*time.Hour-time.Minute).UnixMilli(), 600, 1)), "skipping the part")
+		require.Contains(t, b.imports("--dry-run", scrapedBlock(t, "m", time.Now().Truncate(24*time.Hour).Add(48*time.Hour-time.Minute).UnixMilli(), 600, 1)), "skipping the part")
 
 		for _, ingester := range []string{"1", "2"} {
-			blockToImport(t, dir, 1, time.Minute, ship.Thanos{Labels: map[string]string{"__org_id__": "x", "__ingester_id__": ingester}})
+			blockToImport(t, dir, 1, time.Minute, ship.Thanos{Labels: map[string]string{"__org_id__": "x", "__ingester_id__": ingester, "ring": ingester}})
 		}
+		b.cli(0, "settings", "set", "ignored_external_labels=ring,a")
+		require.NotContains(t, b.imports("--dry-run", dir), "several tenants")
+		blockToImport(t, dir, 1, time.Hour, ship.Thanos{Labels: map[string]string{"__org_id__": "y"}})
+		require.Contains(t, b.imports("--dry-run", dir), "several tenants")
 		b.imports("--source-tenant x --label", `a=1, site="Austin, TX,c=3",b="2"`, dir)
 		require.Len(t, b.query(0, "-t", "a", "old"), 1)
 		require.Len(t, b.query(0, "-t", "a", `old{a="1", b="2", site="Austin, TX,c=3", __org_id__=""}`), 1)
