@@ -67,14 +67,14 @@ func (c *comparison) judgeSame(p *probe, m match) {
 	case len(distinct) > 0 && (!m.isCopy() || !m.varies && slices.ContainsFunc(distinct, isPlace)):
 		c.count(p, Merged, m, "keep the blocks' external labels: remove "+labelFlags(distinct, c.block.Added))
 	case m.conflicting > 0:
-		c.count(p, Conflict, m, c.pairAdvice(p, false))
+		c.count(p, Conflict, m, c.pairAdvice(p, m, false))
 	case m.between > 0:
-		c.count(p, Interleaved, m, c.pairAdvice(p, true))
+		c.count(p, Interleaved, m, c.pairAdvice(p, m, true))
 	}
 }
 
 // pairAdvice says how to import one server of a pair. It returns "" if nothing suggests a pair.
-func (c *comparison) pairAdvice(p *probe, likely bool) string {
+func (c *comparison) pairAdvice(p *probe, m match, likely bool) string {
 	replica := ""
 	for _, name := range slices.Sorted(maps.Keys(c.block.Thanos.Labels)) {
 		if c.isReplica(name) && !c.block.IsInternal(name) {
@@ -97,6 +97,8 @@ func (c *comparison) pairAdvice(p *probe, likely bool) string {
 	case c.HA.hasGroup(p.labels):
 	case len(group) > 0:
 		command += " --ha-cluster-labels " + shellWord(strings.Join(group, ","))
+	case m.block == nil:
+		return "" // a pair needs a cluster label, which would double the tenant's series
 	default:
 		command += " --ha-cluster-labels cluster"
 		flag += " --label cluster=NAME"
@@ -204,9 +206,13 @@ func (c *comparison) doubleAdvice(d *double) string {
 			return "" // --label does not change a series' own labels
 		}
 	}
-	pair := c.pairAdvice(&d.probe, false)
+	pair := c.pairAdvice(&d.probe, d.example, false)
 	if pair != "" && !d.areCopies() && len(d.names) == 1 && c.isReplica(d.names[0]) {
 		return pair
 	}
-	return "import with " + labelFlags(d.names, want.Labels())
+	advice := "import with " + labelFlags(d.names, want.Labels())
+	if !d.areCopies() && !slices.ContainsFunc(d.names, d.example.labels.Has) { // as after the advice for a conflict
+		return "their samples differ, so ignore this if they measure different things; otherwise " + advice
+	}
+	return advice
 }
