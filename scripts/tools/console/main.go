@@ -13,6 +13,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -70,11 +71,18 @@ func bundle(out string) error {
 	if err := os.WriteFile(filepath.Join(out, "LICENSES.txt"), []byte(text), 0o644); err != nil {
 		return err
 	}
-	letters, err := os.ReadFile(filepath.Join("node_modules", font, "files/inter-latin-wght-normal.woff2"))
+	return writeFont(filepath.Join(out, "inter.woff2"))
+}
+
+// writeFont writes the font, reduced by font.mjs, to path.
+func writeFont(path string) error {
+	subset := exec.Command("node", "font.mjs")
+	subset.Stderr = os.Stderr
+	letters, err := subset.Output()
 	if err != nil {
-		return err
+		return fmt.Errorf("node font.mjs: %w", err)
 	}
-	return os.WriteFile(filepath.Join(out, "inter.woff2"), letters, 0o644)
+	return os.WriteFile(path, letters, 0o644)
 }
 
 // packagesOf returns the names of the npm packages that the bundles contain.
