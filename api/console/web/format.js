@@ -9,6 +9,7 @@ const units = [[1e12, 'T'], [1e9, 'G'], [1e6, 'M'], [1e3, 'k']]
 export function count(n) {
   if (n == null || Number.isNaN(n)) return '–'
   const size = Math.abs(n)
+  if (size < 1) return String(Number(n.toPrecision(3)))
   for (const [unit, name] of units) {
     if (size >= unit * 0.9995) return digits(n / unit) + name
   }
@@ -22,6 +23,16 @@ function digits(n) {
 
 /** Formats a number with all its digits, for exact comparison. */
 export const exact = (n) => (n == null ? '–' : Math.round(n).toLocaleString('en'))
+
+/** Parses a sample value of the query API, including NaN and infinities. */
+export const parseSample = (text) => Number(text.replace('Inf', 'Infinity'))
+
+/** Formats a sample value without rounding, so that different values never look equal. */
+export function sample(n) {
+  if (n == null) return '–'
+  if (Math.abs(n) === Infinity) return n > 0 ? '+Inf' : '-Inf'
+  return Math.abs(n) >= 1e15 ? n.toExponential() : String(n)
+}
 
 export function bytes(n) {
   if (n == null) return '–'
@@ -84,3 +95,5 @@ export const percent = (part) => (part == null ? '–' : part > 0 && part < 0.01
 
 /** Quotes text as one shell word if necessary. */
 export const shellWord = (text) => (/^[\w.:@=+/-]+$/.test(text) ? text : "'" + text.replaceAll("'", "'\\''") + "'")
+
+export const selectorOf = (name) => (/^[a-zA-Z_:][\w:]*$/.test(name) ? name : `{${JSON.stringify(name)}}`)

@@ -1,7 +1,8 @@
 // Time series graphs, drawn by uPlot in the page's colours.
 
 import uPlot from './lib/uplot.js'
-import { html, useEffect, useLayoutEffect, useRef, useState } from './lib/ui.js'
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from './lib/ui.js'
+import { axisOf } from './axis.js'
 import { count, dateOf, isUTC, timeOfDay, zoneName } from './format.js'
 
 export const colours = ['--c1', '--c2', '--c3', '--c4', '--c5', '--c6', '--c7', '--c8']
@@ -77,28 +78,36 @@ export function Spark({ times, values, of = '--c1', height = 38 }) {
 
 /**
  * A graph with axes. Each line has a name and values. `write` formats a value, and `from` and `to`
- * bound the time axis, in seconds.
+ * bound the time axis, in seconds. A line's optional `texts` replace its values in the tooltip. The
+ * y axis includes zero unless `fit` is set.
  */
-export function Graph({ times, lines, write = count, height = 210, label, from, to, onSelect }) {
+export function Graph({ times, lines, write = count, fit, height = 210, label, from, to, onSelect }) {
   const [ref, width] = useWidth(), theme = useTheme(), [tip, setTip] = useState()
+  const { labels, positions } = useMemo(() => {
+    const { labels, position } = axisOf(lines.flatMap((line) => line.values).concat(fit ? [] : [0]))
+    return { labels, positions: lines.map((line) => line.values.map(position)) }
+  }, [lines, fit])
+  const select = useRef()
+  select.current = onSelect // the plot outlives a render
+  const axisWidth = Math.max(54, ...labels.map((text) => 16 + 8 * text.length))
   const axis = { stroke: colour('--faint'), grid: { stroke: colour('--line'), width: 1 }, ticks: { show: false }, font: '12px Inter, system-ui, sans-serif' }
   const options = width > 0 && {
     width, height, legend: { show: false }, padding: [8, 16, 0, 0],
     tzDate: (t) => (isUTC() ? uPlot.tzDate(new Date(t * 1000), 'Etc/UTC') : new Date(t * 1000)),
     cursor: { drag: { x: Boolean(onSelect), y: false, setScale: false }, points: { size: 7 } },
-    axes: [{ ...axis, size: 26, space: 70, values: (_, all, __, space, step) => all.map((t) => axisTime(t, step)) }, { ...axis, size: 54, values: (_, all) => all.map(write) }],
-    scales: { x: { time: true, range: (_, low, high) => [from ?? low, to ?? high] }, y: { range: (_, low, high) => span(low, high) } },
+    axes: [{ ...axis, size: 26, space: 70, values: (_, all, __, space, step) => all.map((t) => axisTime(t, step)) }, { ...axis, size: axisWidth, space: 1, splits: () => [...labels.keys()], values: () => labels }],
+    scales: { x: { time: true, range: (_, low, high) => [from ?? low, to ?? high] }, y: { range: () => [0, labels.length - 1] } },
     series: [{}, ...lines.map((line, i) => ({
       label: line.name, stroke: colour(line.of || colours[i % colours.length]), width: 1.7, points: { size: 4, show: true, filter: lonely },
-      fill: lines.length === 1 ? colour(line.of || colours[0], 0.1) : undefined,
+      fill: lines.length === 1 && labels[0] === '0' ? colour(line.of || colours[0], 0.1) : undefined,
     }))],
     hooks: {
-      setCursor: [(u) => setTip(u.cursor.idx == null || u.cursor.left < 0 ? undefined : { at: u.cursor.idx, left: u.cursor.left + 54 })],
-      setSelect: [(u) => u.select.width > 4 && onSelect?.(u.posToVal(u.select.left, 'x'), u.posToVal(u.select.left + u.select.width, 'x'))],
+      setCursor: [(u) => setTip(u.cursor.idx == null || u.cursor.left < 0 ? undefined : { at: u.cursor.idx, left: u.cursor.left + axisWidth })],
+      setSelect: [(u) => u.select.width > 4 && select.current?.(u.posToVal(u.select.left, 'x'), u.posToVal(u.select.left + u.select.width, 'x'))],
     },
   }
-  const data = [times, ...lines.map((line) => line.values)]
-  const at = usePlot(options, data, [width, height, theme, from, to, lines.map((l) => l.name + l.of).join('\n')])
+  const data = [times, ...positions]
+  const at = usePlot(options, data, [width, height, theme, from, to, labels.join(), lines.map((l) => l.name + l.of).join('\n')])
   return html`
     <figure class="graph" ref=${ref} style=${{ height: height + 'px' }} role="img" aria-label=${label || lines.map((l) => l.name + ': ' + write(l.values.findLast((v) => v != null))).join(', ')}>
       <div ref=${at} />
@@ -114,12 +123,12 @@ function lonely(plot, line) {
 
 function Tip({ at, left, times, lines, write, width }) {
   const known = lines.map((line, i) => ({ ...line, value: line.values[at], of: line.of || colours[i % colours.length] })).filter((l) => l.value != null)
-  const most = known.sort((a, b) => b.value - a.value).slice(0, 10)
+  const most = known.sort((a, b) => Number.isNaN(a.value) - Number.isNaN(b.value) || b.value - a.value).slice(0, 10)
   const place = left > width / 2 ? { right: width - left + 12 + 'px' } : { left: left + 12 + 'px' }
   return html`
     <div class="tip" style=${{ top: '6px', ...place }}>
       <div class="soft">${dateOf(times[at] * 1000)}, ${timeOfDay(times[at] * 1000)} ${zoneName(times[at] * 1000)}</div>
-      ${most.map((l) => html`<div><i style=${{ background: `var(${l.of})` }} />${l.name}<b>${write(l.value)}</b></div>`)}
+      ${most.map((l) => html`<div><i style=${{ background: `var(${l.of})` }} />${l.name}<b>${l.texts?.[at] ?? write(l.value)}</b></div>`)}
       ${known.length > most.length && html`<div class="soft">and ${known.length - most.length} more with lower values</div>`}
     </div>`
 }
@@ -127,12 +136,4 @@ function Tip({ at, left, times, lines, write, width }) {
 function axisTime(t, step) {
   const time = timeOfDay(t * 1000)
   return step >= 86400 || time === '00:00:00' ? dateOf(t * 1000) : time.slice(0, step < 60 ? 8 : 5)
-}
-
-/** Returns the range of the y axis, which always includes zero. */
-function span(low, high) {
-  if (low == null) return [0, 1]
-  if (low >= 0) return [0, high > 0 ? high * 1.08 : 1]
-  const room = (high - low || 1) * 0.08
-  return [low - room, Math.max(high, 0) + room]
 }

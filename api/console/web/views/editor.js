@@ -1,6 +1,6 @@
 // The PromQL editor. It is larger than the rest of the console, so it loads only with the query view.
 
-import { html, useEffect, useRef } from '../lib/ui.js'
+import { html, useEffect, useLayoutEffect, useRef } from '../lib/ui.js'
 import { authorized } from '../api.js'
 import * as cm from '../lib/promql.js'
 
@@ -38,31 +38,48 @@ function promql(tenant) {
   return new cm.PromQLExtension().setComplete({ remote: { url: '', fetchFn, httpMethod: 'GET', cache: { maxAge: 60000 } } }).asExtension()
 }
 
-export function Editor({ value, tenant, onInput, onRun }) {
-  const at = useRef(), view = useRef(), run = useRef(onRun), language = useRef(new cm.Compartment())
+export const textOf = (view) => view.current.state.doc.toString()
+
+export function setText(view, text) {
+  const old = textOf(view)
+  if (old !== text) view.current.dispatch({ changes: { from: 0, to: old.length, insert: text } })
+}
+
+/** Inserts text at the cursor and focuses the editor. */
+export function insertText(view, text) {
+  view.current.dispatch(view.current.state.replaceSelection(text), { scrollIntoView: true })
+  view.current.focus()
+}
+
+const closeCompletion = cm.completionKeymap.find((binding) => binding.key === 'Escape').run
+
+/** A PromQL editor. It stores itself in the ref `view`, which the functions above take. */
+export function Editor({ view, value, tenant, onRun }) {
+  const at = useRef(), run = useRef(onRun), language = useRef(new cm.Compartment())
   run.current = onRun
-  useEffect(() => {
-    const ask = () => { run.current(); return true }
+  useLayoutEffect(() => {
+    const ask = () => {
+      closeCompletion(view.current)
+      run.current()
+      return true
+    }
     view.current = new cm.EditorView({
       parent: at.current,
       state: cm.EditorState.create({
         doc: value,
         extensions: [
-          cm.Prec.highest(cm.keymap.of([{ key: 'Shift-Enter', run: ask }, { key: 'Mod-Enter', run: ask }])),
+          // Enter accepts a completion only after the user has selected one.
+          cm.keymap.of([{ key: 'Enter', run: ask, shift: cm.insertNewlineAndIndent }, { key: 'Mod-Enter', run: ask }]),
           cm.keymap.of([...cm.closeBracketsKeymap, ...cm.completionKeymap, ...cm.historyKeymap, ...cm.defaultKeymap, ...cm.lintKeymap]),
-          cm.history(), cm.bracketMatching(), cm.closeBrackets(), cm.autocompletion(), cm.placeholder('sum by (job) (rate(http_requests_total[5m]))'),
+          cm.history(), cm.bracketMatching(), cm.closeBrackets(), cm.autocompletion({ selectOnOpen: false }), cm.placeholder('sum by (job) (rate(http_requests_total[5m]))'),
           cm.EditorView.lineWrapping, cm.syntaxHighlighting(shades), look, language.current.of(promql(tenant)),
           cm.EditorView.contentAttributes.of({ 'aria-label': 'PromQL', 'data-test': 'expression' }),
-          cm.EditorView.updateListener.of((u) => u.docChanged && onInput(u.state.doc.toString())),
         ],
       }),
     })
     return () => view.current.destroy()
   }, [])
   useEffect(() => { view.current.dispatch({ effects: language.current.reconfigure(promql(tenant)) }) }, [tenant])
-  useEffect(() => {
-    const text = view.current.state.doc.toString()
-    if (text !== value) view.current.dispatch({ changes: { from: 0, to: text.length, insert: value } })
-  }, [value])
+  useLayoutEffect(() => setText(view, value), [value])
   return html`<div ref=${at} />`
 }

@@ -1,7 +1,7 @@
 // Query results as a table that can be sorted by any column and copied to a spreadsheet.
 
 import { html, useMemo, useState } from '../lib/ui.js'
-import { count, exact, timeOfDay } from '../format.js'
+import { exact, parseSample, timeOfDay } from '../format.js'
 import { CopyButton } from '../parts.js'
 
 const mostRows = 500
@@ -36,15 +36,24 @@ function columnsOf(series) {
 
 /** Compares series by value, sorting NaN last. */
 function byValue(a, b, way) {
-  const [x, y] = [a, b].map((s) => Number(s.value?.[1].replace('Inf', 'Infinity') ?? s.histogram?.[1].count ?? NaN))
+  const [x, y] = [a, b].map((s) => parseSample(s.value?.[1] ?? s.histogram?.[1].count ?? 'NaN'))
   return Number.isNaN(x) || Number.isNaN(y) ? Number.isNaN(x) - Number.isNaN(y) : x === y ? 0 : way * (x - y)
 }
 
+/** Formats a series' sample, or its range of samples, which may mix floats and native histograms. */
 function valueOf(s) {
-  if (s.histogram) return `histogram: ${count(+s.histogram[1].count)} observations, sum ${s.histogram[1].sum}`
-  if (s.values) return s.values.map(([t, v]) => `${v} at ${timeOfDay(t * 1000)}`).join('\n')
-  return s.value?.[1] ?? ''
+  const write = (v) => (typeof v === 'string' ? v : [histogramTotals(v), ...(v.buckets || []).map(bucket)].join(', '))
+  const instant = s.value ?? s.histogram
+  if (instant) return write(instant[1])
+  const samples = [...(s.values || []), ...(s.histograms || [])].sort((a, b) => a[0] - b[0])
+  return samples.map(([t, v]) => `${write(v)} at ${timeOfDay(t * 1000)}`).join('\n')
 }
+
+export const histogramTotals = (h) => `count ${h.count}, sum ${h.sum}`
+
+/** The brackets of a bucket's interval, indexed by the query API's boundary rule. */
+const brackets = ['(]', '[)', '()', '[]']
+const bucket = ([rule, low, high, count]) => `${brackets[rule][0]}${low}, ${high}${brackets[rule][1]}: ${count}`
 
 /** Returns tab-separated text. Label values that a spreadsheet would run as formulas are escaped. */
 function forSpreadsheet(columns, rows) {

@@ -3,7 +3,7 @@
 import { html } from '../lib/ui.js'
 import { useLive } from '../live.js'
 import { withQuery } from '../api.js'
-import { ago, duration, exact, plural, shellWord } from '../format.js'
+import { ago, duration, exact, plural, shellWord, selectorOf } from '../format.js'
 import { Card, Command, Head, Loaded, None, Search, Switch, Tag } from '../parts.js'
 import { TenantChoice } from './tenantchoice.js'
 import { setQuery, to } from '../route.js'
@@ -67,8 +67,6 @@ function GroupRules({ g }) {
 
 const stateKinds = { firing: 'bad', pending: 'warn', inactive: 'good' }
 const labelText = (labels) => Object.entries(labels).filter(([name]) => name !== 'alertname').map(([name, value]) => `${name}=${JSON.stringify(value)}`).join(', ')
-const selectorOf = (name) => (/^[a-zA-Z_:][\w:]*$/.test(name) ? name : `{${JSON.stringify(name)}}`)
-
 /** Rounds a value from the API, which may also be NaN, +Inf or -Inf. */
 const valueText = (text) => (Number.isFinite(Number(text)) ? String(Number(Number(text).toPrecision(6))) : text)
 

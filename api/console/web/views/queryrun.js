@@ -1,0 +1,85 @@
+// Runs and refreshes one query.
+
+import { useEffect, useRef, useState } from '../lib/ui.js'
+import { get, request } from '../api.js'
+
+const mostSeries = 2000
+
+/** Runs a query whenever its parameters change. After an error, its last result stays available. */
+export function useQuery(query) {
+  const { expr, tenant, show, range, end, step, refresh } = query
+  const parameters = [expr, tenant, show, range, end, step]
+  const [state, setState] = useState({}), running = useRef(), partial = useRef(false)
+  const stop = () => running.current?.abort()
+  const run = async (allowPartial) => {
+    stop()
+    running.current = undefined
+    if (!expr.trim()) return setState({})
+    const abort = new AbortController()
+    running.current = abort
+    partial.current = allowPartial
+    setState((old) => ({ ...(old.result?.expr === expr && old.result.tenant === tenant && old), busy: true }))
+    const outcome = await evaluate(query, allowPartial, abort.signal).then((result) => ({ result }), (error) => ({ error }))
+    if (running.current !== abort) return
+    running.current = undefined
+    setState((old) => (abort.signal.aborted ? { ...old, busy: false } : { result: old.result, ...outcome }))
+  }
+  useEffect(() => {
+    run(false)
+    return stop
+  }, parameters)
+  useEffect(() => {
+    if (!(refresh >= 1) || end) return
+    const timer = setInterval(() => { if (!running.current && !document.hidden) run(partial.current) }, refresh * 1000)
+    return () => clearInterval(timer)
+  }, [...parameters, refresh])
+  return { ...state, run, stop }
+}
+
+async function evaluate(query, partial, signal) {
+  const { expr, tenant, show } = query, began = performance.now()
+  const form = { query: expr, ...timesOf(query), limit: mostSeries, ...(tenant && { tenant }), ...(partial && { partial_response: true }) }
+  const [[answer, headers]] = await Promise.all([
+    request(show === 'graph' ? '/query_range' : '/query', { method: 'POST', signal, timeout: 300000, form }),
+    checkTenant(tenant, signal),
+  ])
+  return {
+    answer, expr, tenant, show, from: form.start, to: form.end, step: form.step, received: Date.now(),
+    complete: headers.get('Muster-Complete') === 'true', seconds: (performance.now() - began) / 1000,
+  }
+}
+
+/** Throws if the tenant does not exist, because the query API treats an unknown tenant as empty. */
+export async function checkTenant(tenant, signal) {
+  if (!tenant) return
+  try {
+    await get(`/tenants/${encodeURIComponent(tenant)}?consistency=local`, { signal })
+  } catch (error) {
+    if ([400, 404].includes(error.status)) throw new Error(`tenant ${JSON.stringify(tenant)} does not exist: choose a tenant from the list, or clear the field to query all tenants`)
+  }
+}
+
+/** Returns the time parameters of a request. Points are aligned to the step, so a refresh does not move them. */
+function timesOf({ show, range, end, step: text }) {
+  const to = end ? +end : Date.now() / 1000
+  if (show !== 'graph') return { time: to }
+  const step = text ? parseStep(text) : defaultStep(range)
+  const align = (t) => Number((Math.floor(t / step) * step).toFixed(3))
+  return { start: align(to - Math.max(range, step)), end: align(to), step }
+}
+
+/** Returns a round step that gives about 300 points. */
+export function defaultStep(range) {
+  const steps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200, 86400]
+  return steps.find((s) => s >= range / 300) || 86400
+}
+
+const unitSeconds = { ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800, y: 31536000 }
+
+/** Converts a number of seconds or a duration such as 1m30s to seconds. */
+function parseStep(text) {
+  const parts = [...text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhdwy]|$)/g)]
+  const seconds = parts.reduce((sum, [, n, unit]) => sum + n * unitSeconds[unit || 's'], 0)
+  if (seconds < 0.001 || parts.map(([part]) => part).join('') !== text) throw new Error(`invalid step ${JSON.stringify(text)}: enter a duration such as 15s or 1m30s, or clear the field`)
+  return Number(seconds.toFixed(3))
+}

@@ -1,0 +1,158 @@
+//go:build integration
+
+package e2e
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/golang/snappy"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/api/console/consoletest"
+)
+
+// TestTheQueryPage operates the console's query page against a real node.
+func TestTheQueryPage(t *testing.T) {
+	t.Parallel()
+	n := newBed(t, 1, 1)
+	at := time.Now().Add(-time.Minute).UnixMilli()
+	n.write(0, "a",
+		sample{labels.FromStrings("__name__", "requests_total", "path", consoletest.Hostile), at, 7},
+		sample{labels.FromStrings("__name__", "latency"), at, 0.25})
+	n.describes(0, "a", prompb.MetricMetadata{MetricFamilyName: "requests", Type: prompb.MetricMetadata_COUNTER, Help: "Served " + consoletest.Hostile})
+	raw, err := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+		Labels: []prompb.Label{{Name: "__name__", Value: "latency"}},
+		Histograms: []prompb.Histogram{{
+			Timestamp: at + 1000, Count: &prompb.Histogram_CountInt{CountInt: 12345}, Sum: 20000.5,
+			PositiveSpans: []prompb.BucketSpan{{Offset: 1, Length: 1}}, PositiveDeltas: []int64{12345},
+		}},
+	}}}).Marshal()
+	require.NoError(t, err)
+	status, text := n.post(0, "a", snappy.Encode(nil, raw))
+	require.Equal(t, 2, status/100, text)
+	n.query(0, "-t", "a", "requests_total")
+
+	b := browse(t, openConsole(t, n.nodes[0].cfg.DataDir))
+	b.sees("who", "admin")
+	axesFitTheirValues(b)
+	valuesKeepTheirDigits(b)
+	refreshSurvivesFailures(b)
+	queriesAreKeptInTheURL(b)
+	written := fmt.Sprintf("query?tenant=a&end=%d", at/1000+60) // keeps the samples within the lookback
+	metricsAreListedWithHelp(b, written)
+
+	b.goTo(written + "&expr=latency")
+	b.seesInTooltip("count 12345, sum 20000.5")
+	b.goTo("query?tenant=a&show=table&expr=latency[1h]")
+	require.Regexp(t, `0\.25 at \S+\ncount 12345, sum 20000\.5, \(1, 2\]: 12345 at `, b.sees("results", "count"))
+
+	b.goTo("query?tenant=a&expr=missing")
+	b.sees("answer", "0 results")
+	b.goTo("query?tenant=typo&expr=missing")
+	b.sees("panel", `tenant "typo" does not exist`)
+	require.Empty(t, b.texts("answer"))
+}
+
+// seesInTooltip points at the last step of the first graph until the tooltip contains the text.
+func (b *browser) seesInTooltip(want string) {
+	b.t.Helper()
+	b.until("the tooltip shows "+want, func() bool {
+		return strings.Contains(evaluate[string](b, `(() => {
+			const graph = document.querySelector('.u-over'), at = graph?.getBoundingClientRect()
+			for (const kind of ['mouseenter', 'mousemove']) {
+				graph?.dispatchEvent(new MouseEvent(kind, { clientX: at.right - 1, clientY: at.top + 9, bubbles: true }))
+			}
+			return document.querySelector('.tip')?.textContent || ''
+		})()`), want)
+	})
+}
+
+func axesFitTheirValues(b *browser) {
+	for values, want := range map[string]string{
+		"0.9955, 0.9995":            "0.995 0.996 0.997 0.998 0.999 1",
+		"1.1e-9, 4.5e-9":            "1e-9 2e-9 3e-9 4e-9 5e-9",
+		"1e18, 1.000004e18":         "1E 1.000001E 1.000002E 1.000003E 1.000004E",
+		"-2, NaN, 2, Infinity":      "-2 -1 0 1 2",
+		"100, null, 100":            "99 99.5 100 100.5 101",
+		"NaN, Infinity, -Infinity,": "0 0.2 0.4 0.6 0.8 1",
+	} {
+		got := evaluate[string](b, fmt.Sprintf(`import('/console/axis.js').then((m) => m.axisOf([%s]).labels.join(' '))`, values))
+		require.Equal(b.t, want, got, values)
+	}
+}
+
+func valuesKeepTheirDigits(b *browser) {
+	values := []string{"1e-9", "0.0014", "0.9999996", "1000000001", "1e+18", "NaN", "+Inf", "-Inf"}
+	var terms []string
+	for i, value := range values {
+		terms = append(terms, fmt.Sprintf(`label_replace(vector(%s), "i", "%d", "", "")`, value, i))
+	}
+	b.goTo("query?tenant=a&expr=" + url.QueryEscape(strings.Join(terms, " or ")))
+	b.sees("last-value", strings.Join(values, "\n"))
+	for i, value := range values {
+		b.seesInTooltip(fmt.Sprintf(`{i="%d"}%s`, i, value))
+	}
+}
+
+func refreshSurvivesFailures(b *browser) {
+	b.goTo("query?tenant=a&expr=vector(42)&refresh=1")
+	b.sees("last-value", "42")
+	b.write("expression", "unfinished ") // a refresh must not run this draft
+	evaluate[bool](b, `window.realFetch = fetch, window.fetch = () => Promise.reject(new TypeError('no connection')), true`)
+	b.sees("answer", "out of date")
+	b.sees("panel", "this node is not responding")
+	b.seesInTooltip("value42")
+	evaluate[bool](b, `window.fetch = realFetch, true`)
+	b.sees("answer", "complete")
+	require.NotContains(b.t, b.texts("panel"), "not responding")
+	require.Contains(b.t, b.texts("expression"), "unfinished")
+}
+
+func queriesAreKeptInTheURL(b *browser) {
+	b.goTo("query?tenant=a&expr=time()&end=1790000000")
+	b.sees("last-value", "1789999995")
+	b.write("step", "1m30s\r")
+	b.sees("last-value", "1789999920")
+	b.click("add-query")
+	const second = "[data-test=panel] + [data-test=panel] "
+	b.do(chromedp.SendKeys(chromedp.CSS(second+"[data-test=expression]"), "2*3\r"))
+	b.sees("last-value", "1789999920\n6")
+	b.do(chromedp.Click(chromedp.CSS(second + "[data-test=format]")))
+	b.sees("expression", "2 * 3")
+	b.do(chromedp.Reload())
+	b.sees("last-value", "1789999920\n6")
+	b.sees("expression", "2 * 3")
+	b.click("remove-query")
+	b.until("only the second query is left", func() bool { return b.texts("last-value") == "6" })
+	require.Equal(b.t, "#/query?tenant=a&expr=2+*+3&end=1790000000&step=1m30s", evaluate[string](b, `location.hash`))
+
+	b.goTo("query?expr=sum(&expr2=77")
+	b.sees("panel", "parse error")
+	b.sees("last-value", "77")
+	b.goTo("query?expr=1&step=5x")
+	b.sees("panel", `invalid step "5x"`)
+}
+
+func metricsAreListedWithHelp(b *browser, view string) {
+	b.goTo(view)
+	b.sees("panel", "Enter a query")
+	b.click("list-metrics")
+	b.sees("metric", "latency\nrequests_total")
+	b.write("search", "served")
+	b.sees("metrics", "1 metric")
+	b.do(chromedp.Reload())
+	require.Contains(b.t, b.sees("metrics", "Served "+consoletest.Hostile), "counter")
+	require.Equal(b.t, "requests_total", b.texts("metric"))
+	b.click("metric")
+	b.write("expression", "\r")
+	b.sees("answer", `path="<img src=x`)
+	b.seesInTooltip(`path="<img src=x`)
+	require.Zero(b.t, evaluate[int](b, `document.querySelectorAll('main img[src], main script').length`))
+}
