@@ -82,7 +82,7 @@ func TestStatus(t *testing.T) {
 		r := b.call("GET", "/cluster/status", "", 200)
 		r.as(&st)
 		if got := r.keys(); !slices.Equal(got, []string{
-			"cluster", "cluster_version", "failure_tolerance", "healthy", "id", "leader", "local", "maintenance", "nodes", "outlook", "raft", "revision", "rings", "spoken_version",
+			"cluster", "cluster_version", "failure_tolerance", "healthy", "id", "leader", "local", "maintenance", "nodes", "outlook", "raft", "revision", "rings", "spoken_version", "tolerance_advice",
 		}) {
 			t.Errorf("fields %v", got)
 		}

@@ -58,7 +58,7 @@ func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health, now int
 	}
 	switch {
 	case len(o.Nodes) == 1:
-		return "There is only one node: if it fails, the cluster is unavailable. Add two more to tolerate a failure."
+		return "There is only one node: if it fails, the cluster is unavailable."
 	case o.ToleranceLimit != "":
 		return next + "If one more node fails, some queries get incomplete results: " + o.ToleranceLimit + "."
 	case o.FailureTolerance == 0:

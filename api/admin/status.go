@@ -30,6 +30,8 @@ type Status struct {
 	// ToleranceLimit describes which query results one more node failure would make incomplete. It
 	// is set only if that is the reason why FailureTolerance is 0.
 	ToleranceLimit string `json:"tolerance_limit,omitempty"`
+	// ToleranceAdvice is set whenever FailureTolerance is 0.
+	ToleranceAdvice *ToleranceAdvice `json:"tolerance_advice,omitempty"`
 	// Outlook describes what currently does not work or, if everything works, what the next node
 	// failure would break.
 	Outlook  string       `json:"outlook"`
@@ -217,6 +219,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 		o.problem(nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
 	}
 	o.Outlook = o.outlookOf(st, sure, now)
+	o.ToleranceAdvice = o.adviseOnTolerance(st, sure)
 	o.Healthy = len(o.Problems) == 0
 	return o
 }

@@ -105,8 +105,9 @@ func openSnapshot(file string) (*state.Archive, *os.File, error) {
 	return a, f, err
 }
 
-// joinLines prints a `cluster join` command for each token. If the node's address cannot be
-// fetched, it prints a placeholder instead of failing, because the tokens are shown only once.
+// joinLines prints a `cluster join` command for each token, and the advice on failure tolerance. If the
+// node's address cannot be fetched, it prints a placeholder instead of failing, because the tokens are
+// shown only once.
 func (s stdio) joinLines(c *cli.Context, a admin.CreatedCluster) {
 	address := "HOST:19391"
 	st, _ := fetch[admin.Status](c, statusPath)
@@ -117,5 +118,9 @@ func (s stdio) joinLines(c *cli.Context, a admin.CreatedCluster) {
 	}
 	for _, t := range a.JoinTokens {
 		s.printf("  muster cluster join --token %s %s\n", t, address)
+	}
+	if st.ToleranceAdvice != nil {
+		s.printf("\n")
+		s.toleranceAdvice(st.ToleranceAdvice)
 	}
 }

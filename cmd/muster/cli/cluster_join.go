@@ -74,7 +74,9 @@ func clusterJoin(std stdio) *cli.Command {
 				if len(st.Nodes) > 0 {
 					stdio{std.err, std.err}.status(st)
 				}
-				std.notef("%s\n", toleranceText(st))
+				if st.ToleranceAdvice == nil { // a node may fail, or the server is too old to give advice
+					std.notef("%s\n", toleranceText(st))
+				}
 				if st.FailureTolerance > 0 {
 					std.tenantHint(c)
 				}
@@ -89,7 +91,7 @@ const (
 	// seconds.
 	toleranceTimeout = 10 * time.Second
 	// minTolerantNodes is the smallest cluster size that tolerates a node failure.
-	minTolerantNodes = 3
+	minTolerantNodes = admin.MinTolerantNodes
 )
 
 // waitForTolerance polls the cluster status until the cluster tolerates a node failure, cannot

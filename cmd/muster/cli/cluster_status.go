@@ -84,7 +84,23 @@ func (s stdio) status(st admin.Status) {
 			s.printf("ring %s: %s %s\n", r.Name, display.Bar(r.Move.Percent, 20), r.Move.Text)
 		}
 	}
+	s.toleranceAdvice(st.ToleranceAdvice)
 	s.senderGroups(st.SenderGroups)
+}
+
+// toleranceAdvice prints why the failure tolerance is 0 and how to raise it. It prints nothing for nil.
+func (s stdio) toleranceAdvice(advice *admin.ToleranceAdvice) {
+	if advice == nil {
+		return
+	}
+	s.printf("%s\n", advice.Text)
+	for _, step := range advice.Next {
+		where := ""
+		if step.On != "" {
+			where = " on " + step.On
+		}
+		s.printf("  - %s: `%s`%s\n", step.When, step.Command, where)
+	}
 }
 
 // shownState returns a member's state for a table. In JSON, the state is the membership alone, which

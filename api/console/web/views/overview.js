@@ -43,6 +43,7 @@ function Verdict({ now, of, me }) {
       <${Tolerance} now=${now} />
       ${alarms.length > 0 && html`<ul class="alarms">${alarms.slice(0, 12).map((a, i) => html`<${Alarm} key=${a.text.replace(/\d+/g, '#') + i} of=${a} open=${i < 3} />`)}</ul>`}
       ${alarms.length > 12 && html`<p class="small soft more">and ${alarms.length - 12} more: <code>muster cluster status</code> lists them all</p>`}
+      ${now.tolerance_advice && html`<ul class="alarms"><${Alarm} of=${now.tolerance_advice} open /></ul>`}
     </section>`
 }
 

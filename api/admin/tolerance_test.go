@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/state/statetest"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+func TestToleranceAdviceNamesTheCauseAndTheCommand(t *testing.T) {
+	type (
+		spec   = clusterpb.PutRing
+		report = clusterpb.Health
+	)
+	const set, status = "muster ring set default ", "muster cluster status"
+	for _, c := range []struct {
+		nodes               int
+		change              func(*spec, *report, *Status)
+		reason, lastCommand string
+	}{
+		{3, func(_ *spec, _ *report, o *Status) { o.FailureTolerance = 1 }, "", ""},
+		{1, func(*spec, *report, *Status) {}, "the cluster needs 3 nodes and has 1", set + "--replication-factor 1"},
+		{3, func(r *spec, _ *report, _ *Status) { r.ReplicationFactor = 5 }, "the cluster needs 4 nodes and has 3", "muster token create --role node"},
+		{3, func(r *spec, _ *report, _ *Status) { r.ReplicationFactor = 2 }, "ring default has replication factor 2", set + "--replication-factor 3"},
+		{3, func(r *spec, _ *report, _ *Status) { r.WriteQuorum = clusterpb.WriteQuorum_ALL }, "ring default has write quorum all", set + "--write-quorum majority"},
+		{
+			3, func(r *spec, _ *report, _ *Status) { r.ReplicationFactor, r.Nodes = 1, []string{"n1"} },
+			"ring default has replication factor 1 and only n1 in its node list", set + "--replication-factor 3 --nodes n1,NODE,NODE",
+		},
+		{3, func(_ *spec, h *report, _ *Status) { h.LastContactMs = 60_000 }, "n3 is down", "systemctl start muster"},
+		{3, func(_ *spec, h *report, _ *Status) { h.Report.RefusesSamples = true }, "n3 refuses samples", "muster cluster verify"},
+		{3, func(_ *spec, _ *report, o *Status) { o.Leader = "" }, "there is no leader", "systemctl start muster"},
+		{3, func(_ *spec, _ *report, o *Status) { o.ToleranceLimit = "queries need n1" }, "queries need n1", status},
+		{3, func(_ *spec, _ *report, o *Status) { o.Raft.Voters = 1 }, "the cluster needs 3 voters and has 1 until more nodes have caught up", status},
+		{3, func(_ *spec, _ *report, o *Status) { o.Maintenance = true }, "maintenance keeps some slots from getting a spare replica", "muster settings set maintenance=false"},
+		{3, func(*spec, *report, *Status) {}, "some slots have no spare replica yet", "muster ring rebalance"},
+	} {
+		t.Run(c.reason, func(t *testing.T) {
+			b := statetest.New(t, time.Now, nil)
+			var healths []*report
+			for i := range c.nodes {
+				name := fmt.Sprintf("n%d", i+1)
+				if i > 0 {
+					b.Join(name)
+				}
+				healths = append(healths, &report{Role: state.RoleVoter, Report: &clusterpb.Report{Node: name}})
+			}
+			r := &spec{Name: "default", ReplicationFactor: 3}
+			o := &Status{Leader: "n1", Raft: votersOf(healths)}
+			c.change(r, healths[c.nodes-1], o)
+			// Edited in place, to cover definitions regardless of how a cluster reaches them.
+			stored := b.State().Ring(r.GetName()).Spec
+			stored.ReplicationFactor = r.GetReplicationFactor()
+			stored.WriteQuorum = r.GetWriteQuorum()
+			stored.Nodes = r.GetNodes()
+			advice := o.adviseOnTolerance(b.State(), healths)
+			if c.reason == "" {
+				require.Nil(t, advice)
+				return
+			}
+			require.Equal(t, "The failure tolerance is 0: "+c.reason+".", advice.Text)
+			require.Equal(t, c.lastCommand, advice.Next[len(advice.Next)-1].Command)
+		})
+	}
+}
+
+func TestToleranceAdviceBeginsWithALoss(t *testing.T) {
+	o := &Status{ToleranceLimit: "query results are already incomplete"}
+	o.problem(readLog("n1"), "unrelated")
+	require.Empty(t, o.acceptLossSteps())
+	o.problem([]Step{{Command: acceptLossCommand}}, "lost")
+	var c toleranceCauses
+	c.addTemporary(o)
+	require.Equal(t, acceptLossCommand, c.next[0].Command)
+}
