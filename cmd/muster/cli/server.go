@@ -73,6 +73,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "log.level", Value: "info", Usage: "debug, info, warn or error"},
 		&cli.StringFlag{Name: "log.format", Value: "logfmt", Usage: "logfmt or json"},
 		&cli.BoolFlag{Name: "init", Usage: "create a cluster on first start, unless a --join node belongs to one or is creating one; ignored if this node is already a member"},
+		&cli.BoolFlag{Name: "init-single", Usage: "like --init, but the new cluster accepts writes at once: it has replication factor 1, and tenant_auth=header, which needs no tokens"},
 		&cli.StringSliceFlag{Name: "join", Usage: "comma-separated nodes (HOST or HOST:PORT) to join on first start; later used to find the cluster if all addresses have changed"},
 		&cli.StringFlag{Name: "join-token-file", Usage: "file with the join token for --join; the node waits for it to appear"},
 		&cli.StringFlag{Name: "cluster-secret-file", Usage: "file with the shared secret that lets the --join nodes form a cluster or admit this node; see muster secret new"},
@@ -122,7 +123,8 @@ func ServerConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 		BlockDuration: c.Duration("tsdb.block-duration"), TenantHeader: c.String("tenant-header"),
 		QuorumTimeout: c.Duration("write-quorum-timeout"), WebConfig: c.String("web.config.file"), SlowQuery: c.Duration("query.log-slower-than"),
 		StoreTLS: server.StoreTLS{Mode: c.String("grpc.tls"), Cert: c.String("grpc.tls-cert"), Key: c.String("grpc.tls-key"), ClientCA: c.String("grpc.tls-client-ca")},
-		Init:     c.Bool("init"), JoinTokenFile: c.String("join-token-file"), SecretFile: c.String("cluster-secret-file"), Expect: c.Int("bootstrap-expect"), Version: c.App.Version, Log: log,
+		Init:     c.Bool("init") || c.Bool("init-single"), InitSingle: c.Bool("init-single"),
+		JoinTokenFile: c.String("join-token-file"), SecretFile: c.String("cluster-secret-file"), Expect: c.Int("bootstrap-expect"), Version: c.App.Version, Log: log,
 	}
 	for _, v := range unknownVariables(c.App) {
 		log.Warn("unknown environment variable", "variable", v.name, "similar", v.similar)
@@ -230,6 +232,8 @@ func checkEntry(cfg *server.Config) error {
 		return fmt.Errorf("--bootstrap-expect %d: want a non-negative number of nodes", cfg.Expect)
 	case cfg.Expect > 0 && cfg.SecretFile == "":
 		return errors.New("--bootstrap-expect needs --cluster-secret-file: the nodes authenticate each other with the secret; `muster secret new` creates one")
+	case cfg.InitSingle && cfg.SecretFile != "":
+		return errors.New("--init-single and --cluster-secret-file cannot be combined: remove --init-single, which only the first start needs")
 	case cfg.Init && cfg.SecretFile != "":
 		return errors.New("--init and --cluster-secret-file cannot be combined: use --bootstrap-expect 1 for a single-node cluster")
 	case len(cfg.Join) > 0 && !cfg.Init && cfg.JoinTokenFile == "" && cfg.SecretFile == "" && !hasCertificate(cfg.DataDir):

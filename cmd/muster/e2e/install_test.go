@@ -132,11 +132,11 @@ func succeeds(answer *http.Response, err error) error {
 	return nil
 }
 
-// TestREADMERuns follows the first steps of the README.
+// TestREADMERuns follows the README's steps for three machines.
 func TestREADMERuns(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 3)
-		b.follow(t.TempDir(), readDoc(t, "README.md"))
+		b.follow(t.TempDir(), sectionOf(t, "README.md", "A cluster on three machines"))
 		require.Len(t, b.nodes[0].node.Cluster.State().Members(), 3)
 	})
 }

@@ -110,7 +110,7 @@ func (m manual) fill(text string) string {
 	write := m.nodes[0].cfg.Write
 	host, port, _ := net.SplitHostPort(write)
 	return strings.NewReplacer(
-		"n1:19291", write, "10.0.0.1:19291", write, "thanos-receive:19291", write, "host: n1", "host: "+host, "port: 19291", "port: "+port,
+		"n1:19291", write, "localhost:19291", write, "10.0.0.1:19291", write, "thanos-receive:19291", write, "host: n1", "host: "+host, "port: 19291", "port: "+port,
 		"10.0.0.1:10902", m.nodes[0].cfg.HTTP, "${env:MUSTER_TOKEN}", m.token, "${MUSTER_TOKEN}", m.token,
 		`" + sys.env("MUSTER_TOKEN")`, m.token+`"`, `sys.env("MUSTER_TOKEN")`, `"`+m.token+`"`, "Bearer T\n", "Bearer "+m.token+"\n", "Bearer%20T", "Bearer%20"+m.token,
 	).Replace(text)
@@ -249,7 +249,8 @@ func (m manual) prometheusUses(page, text string) {
 		client, err := commonconfig.NewClientFromConfig(write.HTTPClientConfig, "test")
 		require.NoError(t, err)
 		authorization := ""
-		if page == "docs/move-from-thanos.md" { // the example in that documentation page has no token, but this test's cluster requires one
+		if page == "docs/move-from-thanos.md" || text == m.fill(fencedBlock.FindStringSubmatch(sectionOf(t, "README.md", "One machine"))[2]) {
+			// These examples have no token, but this test's cluster requires one.
 			authorization = "Bearer " + m.token
 		}
 		m.stores(client, false, write.URL.String(), authorization)

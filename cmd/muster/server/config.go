@@ -70,6 +70,8 @@ type Config struct {
 	Init                      bool
 	Join                      []string
 	JoinTokenFile, SecretFile string
+	// InitSingle gives the cluster that Init creates replication factor 1 and header authentication.
+	InitSingle bool
 	// Expect is the number of nodes with the same cluster secret that must find each other before
 	// they create a new cluster. If it is 0, this node never creates a cluster that way.
 	Expect int

@@ -16,6 +16,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // autoEntry makes a node create or join a cluster without an operator's command: with a cluster
@@ -95,15 +97,26 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 	default:
 		return fmt.Errorf("--init: not creating a cluster because %s at %s already belongs to cluster %s: create a token there with `muster token create --role node`, and start this node with --join %s --join-token-file F", found.Member.Name, found.At, found.Member.Cluster, found.At)
 	}
-	_, err := e.member.Init(ctx, entry.InitRequest{
+	req := entry.InitRequest{
 		JoinTokens: -1, // create no join tokens, since nobody would see them
 		Actor:      e.cfg.Name, Source: "--init",
-	})
+	}
+	if e.cfg.InitSingle {
+		req.Source = "--init-single"
+		req.ReplicationFactor = 1
+		req.Settings = state.DefaultSettings()
+		req.Settings.TenantAuth = clusterpb.TenantAuth_AUTH_HEADER
+	}
+	_, err := e.member.Init(ctx, req)
 	if errors.Is(err, entry.ErrExists) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("--init: %w", err)
+		return fmt.Errorf("%s: %w", req.Source, err)
+	}
+	if e.cfg.InitSingle {
+		e.log.Warn("created a single-node cluster whose tenants write and query without tokens", "address", e.cfg.Write, "to_require_tokens", "muster settings set tenant_auth=token")
+		return nil
 	}
 	e.log.Info("created a new cluster with this node as its first member", "next", "muster token create --role node, then muster cluster join on the other nodes")
 	return nil
