@@ -24,7 +24,7 @@ func clusterInit(std stdio) *cli.Command {
 			&cli.IntFlag{Name: "slots", Value: 4096, Usage: "slots in the default ring, a power of two; cannot be changed later"},
 			&cli.StringFlag{Name: "tenant-auth", Value: "token", Usage: "how tenants authenticate: token, header or certificate"},
 			&cli.StringFlag{Name: "tenant-label", Value: "tenant_id", Usage: "label that identifies the tenant in blocks and StoreAPI responses; cannot be changed later"},
-			&cli.StringFlag{Name: "replica-label", Value: "receive_replica", Usage: "label that identifies the node in blocks and StoreAPI responses; cannot be changed later"},
+			&cli.StringFlag{Name: "replica-label", Value: "receive_replica", Usage: "label for the cluster's ID in blocks, and for the node in responses to Thanos; cannot be changed later"},
 			&cli.IntFlag{Name: "join-tokens", Usage: "number of join tokens to print", DefaultText: "replication factor minus one, at least 2"},
 			&cli.StringFlag{Name: "from-snapshot", Usage: "recreate a cluster that lost all its nodes from this snapshot file"},
 			ifNotExistsFlag(),

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/urfave/cli/v2"
@@ -8,20 +9,20 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/migrate"
 )
 
-// ringFlags returns the flags shared by `ring create` and `ring set`.
-func ringFlags() []cli.Flag {
+// ringFlags returns the flags shared by `ring create` and `ring set`. A text replaces their documented defaults.
+func ringFlags(defaultText string) []cli.Flag {
 	return changeFlags(
-		&cli.StringSliceFlag{Name: "tenants", Usage: "tenant names and patterns that the ring claims: a,team-*", DefaultText: "all that no other ring claims"},
-		&cli.StringSliceFlag{Name: "nodes", Usage: "nodes that the ring may use: n1,n2", DefaultText: "all active nodes"},
-		&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample"},
-		&cli.StringFlag{Name: "write-quorum", Value: "majority", Usage: "replicas that must store a write before it is acknowledged: one, majority or all"},
+		&cli.StringSliceFlag{Name: "tenants", Usage: "tenant names and patterns that the ring claims: a,team-*", DefaultText: cmp.Or(defaultText, "all that no other ring claims")},
+		&cli.StringSliceFlag{Name: "nodes", Usage: "nodes that the ring may use: n1,n2", DefaultText: cmp.Or(defaultText, "all active nodes")},
+		&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample", DefaultText: defaultText},
+		&cli.StringFlag{Name: "write-quorum", Value: "majority", Usage: "replicas that must store a write before it is acknowledged: one, majority or all", DefaultText: defaultText},
 	)
 }
 
 func ringCreate(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "create", Usage: "create a ring and assign its slots", ArgsUsage: "NAME",
-		Flags: append(ringFlags(), ifNotExistsFlag(), &cli.IntFlag{Name: "slots", Value: 4096, Usage: "number of slots, a power of two; cannot be changed later"}),
+		Flags: append(ringFlags(""), ifNotExistsFlag(), &cli.IntFlag{Name: "slots", Value: 4096, Usage: "number of slots, a power of two; cannot be changed later"}),
 		Action: func(c *cli.Context) error {
 			if err := checkCreationFlags(c); err != nil {
 				return err
@@ -41,7 +42,7 @@ func ringCreate(std stdio) *cli.Command {
 // write fails if the ring was modified concurrently.
 func ringSet(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "set", Usage: "change a ring", ArgsUsage: "NAME", Flags: ringFlags(),
+		Name: "set", Usage: "change a ring", ArgsUsage: "NAME", Flags: ringFlags("unchanged"),
 		Action: func(c *cli.Context) error {
 			name := c.Args().First()
 			ring, err := fetch[migrate.Ring](c, ringPath(name))
