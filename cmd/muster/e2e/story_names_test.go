@@ -48,7 +48,10 @@ func TestOnlyOlderBlocksCauseWarningsAboutWrittenNames(t *testing.T) {
 
 		add(catalogue.WithForm(ulid.Make(), exported.Marked))
 		require.Contains(t, b.querierWarnings(), "--query.replica-label="+exported.Mark)
-		require.Len(t, b.seriesDelete(0, selector).Warnings, 1)
+		warnings := b.seriesDelete(0, selector).Warnings
+		require.Len(t, warnings, 2)
+		require.Contains(t, warnings[0], "hides both forms")
+		require.Contains(t, warnings[1], "the bucket was not searched")
 	})
 }
 
