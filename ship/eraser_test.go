@@ -267,7 +267,7 @@ func TestAnEraserThatIsKilledAtAnyStepLosesNothing(t *testing.T) {
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s\n%s\n%d", eraserEnv, b.root, t.TempDir(), step))
 		out, err := cmd.CombinedOutput()
 		if err == nil {
-			require.Equal(t, 2+2*7, step-1, "two confirmations, and the middle and end of seven uploads")
+			require.Equal(t, 2+2*8, step-1, "two confirmations, and the middle and end of eight uploads")
 			return
 		}
 		require.EqualError(t, err, "signal: killed", "%s", out)
