@@ -140,7 +140,7 @@ poison: ## test the write path in a build that overwrites buffers when they retu
 BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SERIES),--series $(SERIES)) $(if $(TIMES),--times $(TIMES)) $(BENCH)
 
 .PHONY: bench
-bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, scaling, reads or dashboard; ONLY=rules or small-queries compares with Prometheus; ONLY=bursts compares with BASELINE; ONLY=history checks reads and compaction in the bucket, and needs thanos; NODES=1,3 SERIES=1000000 TIMES=3 BASELINE=path/to/older/muster
+bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, scaling, reads or dashboard; ONLY=scraped has a real Prometheus send for DURATION=30m; ONLY=rules or small-queries compares with Prometheus; ONLY=bursts compares with BASELINE; ONLY=history checks reads and compaction in the bucket, and needs thanos; NODES=1,3 SERIES=1000000 TIMES=3 BASELINE=path/to/older/muster
 	$(GO) build -o $(BUILD)/bench ./scripts/bench
 ifeq ($(ONLY),bursts)
 	$(BUILD)/bench --bursts $(or $(LOAD),large) --nodes 3 --times 10 --rounds 100 $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
@@ -148,6 +148,10 @@ endif
 ifeq ($(ONLY),history)
 	@scripts/programs.sh $(BUILD) minio
 	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/bench --history reads,compaction --series 1000000 --times 5 $(BENCH_FLAGS)
+endif
+ifeq ($(ONLY),scraped)
+	@scripts/programs.sh $(BUILD) prometheus prometheus-node-exporter
+	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" $(BUILD)/bench --scraped $(or $(DURATION),30m) --nodes 3 --series 51000 $(BENCH_FLAGS)
 endif
 ifneq ($(filter rules small-queries,$(ONLY)),)
 	@scripts/programs.sh $(BUILD) prometheus

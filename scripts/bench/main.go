@@ -4,7 +4,8 @@
 // --scaling how the cost of writes grows with the cluster. It also measures Prometheus, Thanos and
 // VictoriaMetrics if they are on the PATH. With --bursts it compares two muster binaries. With
 // --history it checks the cost of reads and compactions in the bucket against fixed limits. With --rules
-// and --small-queries it compares the CPU time of rules and of small queries with Prometheus.
+// and --small-queries it compares the CPU time of rules and of small queries with Prometheus. With
+// --scraped one real Prometheus sends node exporter metrics to all clusters at once.
 //
 // # Comparing two binaries
 //
@@ -63,6 +64,7 @@ type options struct {
 	dashboard       bool
 	smallQueries    bool
 	rules           bool
+	scraped         time.Duration
 	profiles        string
 	pairs           bool
 	scaling         string
@@ -75,6 +77,7 @@ type options struct {
 	times           int
 	deletions       int
 	prometheus      string
+	nodeExporter    string
 	thanos          string
 	victoriaMetrics string // directory of vmstorage, vminsert and vmselect
 
@@ -98,6 +101,7 @@ func main() {
 	flag.BoolVar(&o.dashboard, "dashboard", false, "measure a dashboard while the series are written")
 	flag.BoolVar(&o.smallQueries, "small-queries", false, "compare the panels of one host and a lone query with Prometheus, by alternating bursts")
 	flag.BoolVar(&o.rules, "rules", false, "compare 1,000 rules with Prometheus, and measure 10,000 rules in 100 tenants")
+	flag.DurationVar(&o.scraped, "scraped", 0, "measure for this long while one Prometheus sends node exporter metrics to all clusters at once")
 	flag.StringVar(&o.profiles, "profiles", "", "with --rules or --small-queries, a directory for the nodes' CPU profiles, which are taken after each measurement")
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
 	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
@@ -111,6 +115,8 @@ func main() {
 	flag.IntVar(&o.times, "times", 3, "number of times to run each query, to refresh the dashboard, to run each cluster of --scaling, and to send four bursts with --bursts or --small-queries")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")
+	installed, _ = exec.LookPath("prometheus-node-exporter")
+	flag.StringVar(&o.nodeExporter, "node-exporter", installed, "node exporter binary for --scraped")
 	installed, _ = exec.LookPath("thanos")
 	flag.StringVar(&o.thanos, "thanos", installed, "Thanos binary to compare with; empty skips it")
 	if installed, _ = exec.LookPath("vmstorage"); installed != "" {
@@ -158,6 +164,9 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	if o.baseline != "" && !o.smallQueries {
 		return errors.New("--baseline needs --bursts, --scaling or --small-queries, such as --bursts large")
+	}
+	if o.scraped > 0 {
+		return besidePrometheus(ctx, o, measureScraped)
 	}
 	if o.rules {
 		return besidePrometheus(ctx, o, measureRules)

@@ -58,12 +58,17 @@ type peer struct {
 func (p *peer) start(ctx context.Context, address, binary string, args ...string) error {
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stderr = os.Stderr
+	return p.launch(ctx, cmd, "http://"+address+"/-/ready")
+}
+
+// launch starts a command, and waits until a URL responds with 200.
+func (p *peer) launch(ctx context.Context, cmd *exec.Cmd, readyURL string) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
 	p.processes, p.pids = append(p.processes, cmd), append(p.pids, cmd.Process.Pid)
 	return fleet.AwaitWithin(ctx, 5*time.Minute, 100*time.Millisecond, func(ctx context.Context) error {
-		_, err := (&server{url: "http://" + address}).get(ctx, "/-/ready", io.Discard)
+		_, err := (&server{url: readyURL}).get(ctx, "", io.Discard)
 		return err
 	})
 }
@@ -79,8 +84,12 @@ const prometheusRuleFile = "rules.yml"
 
 // startPrometheus starts a Prometheus server that accepts remote write, and evaluates prometheusRuleFile if it exists.
 func (p *peer) startPrometheus(ctx context.Context, o options) error {
+	return p.startPrometheusWith(ctx, o, "rule_files: ["+prometheusRuleFile+"]\n")
+}
+
+func (p *peer) startPrometheusWith(ctx context.Context, o options, configText string) error {
 	config := filepath.Join(o.dir, "prometheus.yml")
-	if err := os.WriteFile(config, []byte("rule_files: ["+prometheusRuleFile+"]\n"), 0o600); err != nil {
+	if err := os.WriteFile(config, []byte(configText), 0o600); err != nil {
 		return err
 	}
 	free, err := freeAddresses(ctx, 1)
@@ -133,7 +142,7 @@ func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) er
 	return fleet.AwaitWithin(ctx, time.Minute, 100*time.Millisecond, func(ctx context.Context) error {
 		var page strings.Builder
 		_, err := p.get(ctx, "/api/v1/stores", &page)
-		if strings.Count(page.String(), `"`+tenant+`"`) < n {
+		if strings.Count(page.String(), `"`+cmp.Or(p.tenant, tenant)+`"`) < n {
 			return errors.Join(err, fmt.Errorf("the Querier does not know all receivers: %s", page.String()))
 		}
 		return nil
@@ -240,16 +249,21 @@ func (s *server) usage() (sum fleet.Usage) {
 	return sum
 }
 
+// sum returns the sum of an instant query's values.
+func (s *server) sum(ctx context.Context, params url.Values) (int64, error) {
+	var body bytes.Buffer
+	if _, err := s.get(ctx, "/api/v1/query?"+params.Encode(), &body); err != nil {
+		return 0, err
+	}
+	return fleet.SumOf(body.Bytes())
+}
+
 // countSamples returns the number of samples since the given time. It queries one metric name at a
 // time to keep the queries small.
 func (s *server) countSamples(ctx context.Context, since time.Time) (total int64, err error) {
 	for i := range load.Names {
-		var body bytes.Buffer
 		query := fmt.Sprintf("sum(count_over_time(%s[%ds]))", load.Name(i), int(time.Since(since).Seconds())+2)
-		if _, err := s.get(ctx, "/api/v1/query?"+url.Values{"query": {query}}.Encode(), &body); err != nil {
-			return 0, err
-		}
-		n, err := fleet.SumOf(body.Bytes())
+		n, err := s.sum(ctx, url.Values{"query": {query}})
 		if err != nil {
 			return 0, err
 		}
