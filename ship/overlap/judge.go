@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/shell"
 )
 
 // isTarget reports whether a label comes from a scrape, even if all series have the same value.
@@ -63,7 +64,7 @@ func (c *comparison) judgeSame(p *probe, m match) {
 	distinct := slices.DeleteFunc(slices.Clone(lost), func(name string) bool { return c.isReplica(name) || c.block.IsInternal(name) })
 	switch {
 	case slices.Contains(lost, ship.CortexTenantLabel) && c.block.SourceTenant() != "" && m.block.SourceTenant() != "":
-		c.count(p, Merged, m, "import one tenant at a time, with --source-tenant "+shellWord(c.block.SourceTenant()))
+		c.count(p, Merged, m, "import one tenant at a time, with --source-tenant "+shell.Word(c.block.SourceTenant()))
 	case len(distinct) > 0 && (!m.isCopy() || !m.varies && slices.ContainsFunc(distinct, isPlace)):
 		c.count(p, Merged, m, "keep the blocks' external labels: remove "+labelFlags(distinct, c.block.Added))
 	case m.conflicting > 0:
@@ -91,12 +92,12 @@ func (c *comparison) pairAdvice(p *probe, m match, likely bool) string {
 	if replica == c.HA.ReplicaLabel && c.HA.hasGroup(p.labels) {
 		return "for a pair of servers, import with " + flag
 	}
-	command := "muster tenant set " + shellWord(c.TenantID) + " --ha --ha-replica-label " + shellWord(replica)
+	command := "muster tenant set " + shell.Word(c.TenantID) + " --ha --ha-replica-label " + shell.Word(replica)
 	group := slices.Sorted(maps.Keys(labels.NewBuilder(c.block.Added).Del(replica).Labels().Map()))
 	switch {
 	case c.HA.hasGroup(p.labels):
 	case len(group) > 0:
-		command += " --ha-cluster-labels " + shellWord(strings.Join(group, ","))
+		command += " --ha-cluster-labels " + shell.Word(strings.Join(group, ","))
 	case m.block == nil:
 		return "" // a pair needs a cluster label, which would double the tenant's series
 	default:

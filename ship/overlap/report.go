@@ -2,12 +2,13 @@ package overlap
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/ship/shell"
 )
 
 // Kind is a way in which an import changes the results of queries.
@@ -170,16 +171,7 @@ func labelFlags(names []string, values labels.Labels) string {
 		if strings.ContainsAny(value, ", ") {
 			value = `"` + value + `"`
 		}
-		flags = append(flags, "--label "+shellWord(name+"="+value))
+		flags = append(flags, "--label "+shell.Word(name+"="+value))
 	}
 	return strings.Join(flags, " ")
-}
-
-var plainWord = regexp.MustCompile(`^[\w=.,:/-]+$`)
-
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/shell"
 )
 
 // importRecord holds an import's number and the deletions that affect it. Its exported fields are JSON output.
@@ -101,7 +102,7 @@ func (im *importRun) deletionWarning(d ship.Deletion) string {
 }
 
 func (im *importRun) commandFor(verb string, number uint64) string {
-	return onSameNode(im.c, fmt.Sprintf("muster %s --tenant %s %d", verb, shellWord(im.Tenant), number))
+	return onSameNode(im.c, fmt.Sprintf("muster %s --tenant %s %d", verb, shell.Word(im.Tenant), number))
 }
 
 // printUndo says how to undo the import, or that the cluster cannot.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/ship/shell"
 )
 
 // stdio holds a command's output streams: stdout for data, and stderr for errors and progress.
@@ -75,21 +76,10 @@ func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys
 func onSameNode(c *cli.Context, command string) string {
 	for _, f := range globalFlags() {
 		if name := f.Names()[0]; name != "output" && isGiven(c, name) {
-			command += " --" + name + " " + shellWord(c.String(name))
+			command += " --" + name + " " + shell.Word(c.String(name))
 		}
 	}
 	return command
-}
-
-// shellWord quotes word for the shell if necessary.
-func shellWord(word string) string {
-	safe := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._:@=+-/,%", r)
-	}
-	if word != "" && strings.IndexFunc(word, func(r rune) bool { return !safe(r) }) < 0 {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // retryAfter429 is the Prometheus configuration line that enables retries on HTTP 429. Without it,
@@ -103,7 +93,7 @@ func (s stdio) senderHint(c *cli.Context, tenant string) {
 		s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      headers: {THANOS-TENANT: %q}\n%s", writeAddress(c), tenant, retryAfter429)
 		return
 	}
-	file := shellWord(tenant + ".token")
+	file := shell.Word(tenant + ".token")
 	s.notef("Next, create a token and configure Prometheus:\n")
 	s.notef("  %s > %s\n", onSameNode(c, "muster tenant token create "+tenant), file)
 	s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      authorization: {credentials_file: %s}\n%s", writeAddress(c), file, retryAfter429)

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/ship/shell"
 )
 
 func seriesDelete(std stdio) *cli.Command {
@@ -100,7 +101,7 @@ func (s stdio) deletedSeries(c *cli.Context, a admin.DeletedSeries) {
 		return
 	}
 	s.notef("%s, from %s to %s\n", strings.Join(d.Selectors, " or "), cmp.Or(d.Start, "the oldest sample"), d.End)
-	undo := onSameNode(c, fmt.Sprintf("muster series undelete --tenant %s %d", shellWord(tenant), a.ID))
+	undo := onSameNode(c, fmt.Sprintf("muster series undelete --tenant %s %d", shell.Word(tenant), a.ID))
 	switch {
 	case d.State != admin.DeletionPending && a.DryRun:
 		s.notef("  The deletion could not be undone.\n")

@@ -1,0 +1,2 @@
+// Package shell quotes the arguments of commands that messages suggest.
+package shell
