@@ -68,18 +68,27 @@ func (c *toleranceCauses) addAbsentMembers(st *state.State, healths []*clusterpb
 
 // addConfiguration adds a lack of nodes, and the rings whose definitions tolerate no failure.
 func (c *toleranceCauses) addConfiguration(st *state.State) {
-	rings := slices.DeleteFunc(slices.Clone(st.Rings()), (*state.Ring).Deleted)
-	nodes := len(st.Members())
+	var staying []string
+	for _, m := range st.Members() {
+		if m.GetState() != clusterpb.MemberState_REMOVING {
+			staying = append(staying, m.GetName())
+		}
+	}
+	rings := st.Rings()
+	nodes := len(staying)
 	needed := MinTolerantNodes
 	for _, r := range rings {
 		needed = max(needed, tolerantNodes(r))
 	}
 	if nodes < needed {
-		c.add(fmt.Sprintf("the cluster needs %d nodes and has %d", needed, nodes),
-			Step{When: "join more nodes, each with a token", Command: "muster token create --role node"})
+		reason := fmt.Sprintf("the cluster needs %d nodes and has %d", needed, nodes)
+		if nodes < len(st.Members()) {
+			reason += " after the pending removals"
+		}
+		c.add(reason, Step{When: "join more nodes, each with a token", Command: "muster token create --role node"})
 	}
 	for _, r := range rings {
-		c.addRing(r, nodes < needed)
+		c.addRing(r, staying, nodes < needed)
 		if nodes == 1 && r.Quorum() > 1 {
 			c.next = append(c.next, Step{
 				When:    "or, to accept writes on this node alone",
@@ -93,7 +102,7 @@ func (c *toleranceCauses) addConfiguration(st *state.State) {
 func tolerantNodes(r *state.Ring) int { return max(r.RF()/2+2, MinTolerantNodes) }
 
 // addRing adds the fields of a ring that tolerate no failure, with one command that corrects all of them.
-func (c *toleranceCauses) addRing(r *state.Ring, afterJoins bool) {
+func (c *toleranceCauses) addRing(r *state.Ring, staying []string, afterJoins bool) {
 	var faults []string
 	step := Step{When: "change the ring", Command: "muster ring set " + r.Spec.GetName()}
 	if afterJoins {
@@ -108,15 +117,33 @@ func (c *toleranceCauses) addRing(r *state.Ring, afterJoins bool) {
 		faults = append(faults, "write quorum "+strings.ToLower(quorum.String()))
 		step.Command += " --write-quorum majority"
 	}
-	listed := r.Spec.GetNodes()
-	missing := tolerantNodes(r) - len(listed)
-	if len(listed) > 0 && missing > 0 {
-		faults = append(faults, "only "+state.ShortList(listed)+" in its node list")
-		step.Command += " --nodes " + strings.Join(listed, ",") + strings.Repeat(",NODE", missing)
+	kept, added := tolerantNodeList(r, staying)
+	if len(added) > 0 {
+		faults = append(faults, "only "+state.ShortList(kept)+" in its node list")
+	}
+	nodes := slices.Concat(kept, added)
+	if !slices.Equal(nodes, r.Spec.GetNodes()) {
+		step.Command += " --nodes " + strings.Join(nodes, ",")
 	}
 	if len(faults) > 0 {
 		c.add("ring "+r.Spec.GetName()+" has "+strings.Join(faults, " and "), step)
 	}
+}
+
+// tolerantNodeList returns the staying members of a ring's node list, and the nodes that it lacks. These
+// are placeholders if the operator has a choice, or must join them first.
+func tolerantNodeList(r *state.Ring, staying []string) (kept, added []string) {
+	listed := r.Spec.GetNodes()
+	kept = slices.DeleteFunc(slices.Clone(listed), func(name string) bool { return !slices.Contains(staying, name) })
+	missing := tolerantNodes(r) - len(kept)
+	if len(listed) == 0 || missing <= 0 {
+		return kept, nil
+	}
+	others := slices.DeleteFunc(slices.Clone(staying), func(name string) bool { return slices.Contains(kept, name) })
+	if len(others) == missing {
+		return kept, others
+	}
+	return kept, slices.Repeat([]string{"NODE"}, missing)
 }
 
 // addTemporary adds the cause in a cluster whose members and rings suffice.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
@@ -30,7 +31,7 @@ func TestToleranceAdviceNamesTheCauseAndTheCommand(t *testing.T) {
 		{3, func(r *spec, _ *report, _ *Status) { r.WriteQuorum = clusterpb.WriteQuorum_ALL }, "ring default has write quorum all", set + "--write-quorum majority"},
 		{
 			3, func(r *spec, _ *report, _ *Status) { r.ReplicationFactor, r.Nodes = 1, []string{"n1"} },
-			"ring default has replication factor 1 and only n1 in its node list", set + "--replication-factor 3 --nodes n1,NODE,NODE",
+			"ring default has replication factor 1 and only n1 in its node list", set + "--replication-factor 3 --nodes n1,n2,n3",
 		},
 		{3, func(_ *spec, h *report, _ *Status) { h.LastContactMs = 60_000 }, "n3 is down", "systemctl start muster"},
 		{3, func(_ *spec, h *report, _ *Status) { h.Report.RefusesSamples = true }, "n3 refuses samples", "muster cluster verify"},
@@ -41,15 +42,7 @@ func TestToleranceAdviceNamesTheCauseAndTheCommand(t *testing.T) {
 		{3, func(*spec, *report, *Status) {}, "some slots have no spare replica yet", "muster ring rebalance"},
 	} {
 		t.Run(c.reason, func(t *testing.T) {
-			b := statetest.New(t, time.Now, nil)
-			var healths []*report
-			for i := range c.nodes {
-				name := fmt.Sprintf("n%d", i+1)
-				if i > 0 {
-					b.Join(name)
-				}
-				healths = append(healths, &report{Role: state.RoleVoter, Report: &clusterpb.Report{Node: name}})
-			}
+			b, healths := clusterOfVoters(t, c.nodes)
 			r := &spec{Name: "default", ReplicationFactor: 3}
 			o := &Status{Leader: "n1", Raft: votersOf(healths)}
 			c.change(r, healths[c.nodes-1], o)
@@ -77,4 +70,58 @@ func TestToleranceAdviceBeginsWithALoss(t *testing.T) {
 	var c toleranceCauses
 	c.addTemporary(o)
 	require.Equal(t, acceptLossCommand, c.next[0].Command)
+}
+
+func TestToleranceAdviceFollowsMembersAndRings(t *testing.T) {
+	const set, token = "muster ring set default --replication-factor 3", "muster token create --role node"
+	ringOn := func(nodes ...string) *clusterpb.PutRing {
+		return &clusterpb.PutRing{Name: "default", ReplicationFactor: 1, Nodes: nodes}
+	}
+	replicated := &clusterpb.PutRing{Name: "default", ReplicationFactor: 3}
+	removal := &clusterpb.BeginRemoval{Name: "n3"}
+	for _, c := range []struct {
+		nodes    int
+		changes  []proto.Message
+		reason   string
+		commands []string
+	}{
+		{3, []proto.Message{&clusterpb.DrainMember{Name: "n3"}, replicated}, "n3 is out of service", []string{"muster cluster undrain n3"}},
+		{3, []proto.Message{removal}, "the cluster needs 3 nodes and has 2 after the pending removals; ring default has replication factor 1", []string{token, set}},
+		{4, []proto.Message{removal}, "ring default has replication factor 1", []string{set}},
+		{4, []proto.Message{ringOn("n1", "n3"), removal}, "ring default has replication factor 1 and only n1 in its node list", []string{set + " --nodes n1,n2,n4"}},
+		{4, []proto.Message{ringOn("n1", "n2", "n3", "n4"), removal}, "ring default has replication factor 1", []string{set + " --nodes n1,n2,n4"}},
+		{4, []proto.Message{ringOn("n1")}, "ring default has replication factor 1 and only n1 in its node list", []string{set + " --nodes n1,NODE,NODE"}},
+		{
+			3,
+			[]proto.Message{replicated, &clusterpb.PutRing{Name: "small", Tenants: []string{"a"}, ReplicationFactor: 2, Slots: 4}},
+			"ring small has replication factor 2",
+			[]string{"muster ring set small --replication-factor 3"},
+		},
+	} {
+		t.Run(c.reason, func(t *testing.T) {
+			b, healths := clusterOfVoters(t, c.nodes)
+			b.Apply(c.changes...)
+			o := &Status{Leader: "n1", Raft: votersOf(healths)}
+			advice := o.adviseOnTolerance(b.State(), healths)
+			var commands []string
+			for _, step := range advice.Next {
+				commands = append(commands, step.Command)
+			}
+			require.Equal(t, c.commands, commands)
+			require.Equal(t, "The failure tolerance is 0: "+c.reason+".", advice.Text)
+		})
+	}
+}
+
+func clusterOfVoters(t *testing.T, nodes int) (*statetest.Cluster, []*clusterpb.Health) {
+	b := statetest.New(t, time.Now, nil)
+	var healths []*clusterpb.Health
+	for i := range nodes {
+		name := fmt.Sprintf("n%d", i+1)
+		if i > 0 {
+			b.Join(name)
+		}
+		healths = append(healths, &clusterpb.Health{Role: state.RoleVoter, Report: &clusterpb.Report{Node: name}})
+	}
+	return b, healths
 }
