@@ -121,6 +121,6 @@ func (s stdio) joinLines(c *cli.Context, a admin.CreatedCluster) {
 	}
 	if st.ToleranceAdvice != nil {
 		s.printf("\n")
-		s.toleranceAdvice(st.ToleranceAdvice)
+		s.toleranceAdvice(c, st.ToleranceAdvice)
 	}
 }

@@ -72,7 +72,7 @@ func clusterJoin(std stdio) *cli.Command {
 				std.losses(a.Losses)
 				st := waitForTolerance(ctx, cl)
 				if len(st.Nodes) > 0 {
-					stdio{std.err, std.err}.status(st)
+					stdio{std.err, std.err}.status(c, st)
 				}
 				if st.ToleranceAdvice == nil { // a node may fail, or the server is too old to give advice
 					std.notef("%s\n", toleranceText(st))

@@ -19,7 +19,7 @@ func clusterStatus(std stdio) *cli.Command {
 		Name:  "status",
 		Usage: "show the nodes and any problems; exits with 3 if the cluster is unhealthy",
 		Action: func(c *cli.Context) error {
-			return printHealth(c, std, statusPath, std.status)
+			return printHealth(c, std, statusPath, func(st admin.Status) { std.status(c, st) })
 		},
 	}
 }
@@ -45,7 +45,7 @@ func printHealth[T any](c *cli.Context, std stdio, path string, print func(T)) e
 }
 
 // status prints a table of the nodes, followed by problems, warnings and operations in progress.
-func (s stdio) status(st admin.Status) {
+func (s stdio) status(c *cli.Context, st admin.Status) {
 	health := "HEALTHY"
 	if !st.Healthy {
 		health = "UNHEALTHY"
@@ -84,12 +84,12 @@ func (s stdio) status(st admin.Status) {
 			s.printf("ring %s: %s %s\n", r.Name, display.Bar(r.Move.Percent, 20), r.Move.Text)
 		}
 	}
-	s.toleranceAdvice(st.ToleranceAdvice)
+	s.toleranceAdvice(c, st.ToleranceAdvice)
 	s.senderGroups(st.SenderGroups)
 }
 
 // toleranceAdvice prints why the failure tolerance is 0 and how to raise it. It prints nothing for nil.
-func (s stdio) toleranceAdvice(advice *admin.ToleranceAdvice) {
+func (s stdio) toleranceAdvice(c *cli.Context, advice *admin.ToleranceAdvice) {
 	if advice == nil {
 		return
 	}
@@ -98,6 +98,8 @@ func (s stdio) toleranceAdvice(advice *admin.ToleranceAdvice) {
 		where := ""
 		if step.On != "" {
 			where = " on " + step.On
+		} else if strings.HasPrefix(step.Command, "muster ") {
+			step.Command = onSameNode(c, step.Command)
 		}
 		s.printf("  - %s: `%s`%s\n", step.When, step.Command, where)
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/api/admin"
 )
 
 // render decodes a JSON response and returns the text that the command would print for it.
@@ -22,6 +24,7 @@ func render[A any](t *testing.T, text string, show func(stdio, A)) string {
 const member = `"state":"active","applied":41,"lag":0,"slots":4096,"series":120000,"version":"0.1.0"`
 
 func TestStatusOutput(t *testing.T) {
+	show := func(s stdio, st admin.Status) { s.status(nil, st) }
 	healthy := `{"cluster":"prod","healthy":true,"failure_tolerance":1,"leader":"n1","revision":41,
 		"raft":{"voters":3,"heard":3,"needed":2},"cluster_version":1,"spoken_version":1,
 		"rings":[{"name":"default","replication_factor":3,"slots":4096}],"nodes":[
@@ -34,7 +37,7 @@ func TestStatusOutput(t *testing.T) {
 		"n2    10.0.0.2:19391  b     active  voter   34 ms         41       0    4096   120k    80 GiB     0.1.0",
 		"voters 3 of 3 heard, 2 needed · cluster version 1 · clocks within 3 ms · certificates valid for 28 days · 80 GiB free for the control state",
 		"",
-	}, "\n"), render(t, healthy, stdio.status))
+	}, "\n"), render(t, healthy, show))
 
 	sick := `{"cluster":"prod","healthy":false,"failure_tolerance":0,"leader":"","revision":41,"local":true,"maintenance":true,
 		"raft":{"voters":3,"heard":1,"needed":2},"cluster_version":1,"spoken_version":2,
@@ -52,7 +55,7 @@ func TestStatusOutput(t *testing.T) {
 		"* n1: 12 MiB of disk left for the control state, 64 wanted: it refuses changes where it leads",
 		"n2 lacks samples of 14 minutes",
 		"",
-	}, "\n"), render(t, sick, stdio.status))
+	}, "\n"), render(t, sick, show))
 }
 
 func TestVerifyOutput(t *testing.T) {

@@ -66,3 +66,12 @@ func TestSeveralServersAreListed(t *testing.T) {
 	require.Contains(t, f.Next, "--data-dir "+dirs[0])
 	require.Contains(t, f.Next, "--data-dir "+dirs[1])
 }
+
+func TestInitSingleExcludesTheClusterSecret(t *testing.T) {
+	_, _, err := readServerFlags(t, "--init-single", "--cluster-secret-file", "secret")
+	require.ErrorContains(t, err, "remove --init-single")
+	cfg, _, err := readServerFlags(t, "--init-single")
+	require.NoError(t, err)
+	require.True(t, cfg.Init)
+	require.True(t, cfg.InitSingle)
+}

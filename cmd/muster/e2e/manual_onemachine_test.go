@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -84,6 +85,8 @@ func TestFromOneMachineToThreeAsTheManualSays(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		const page = "docs/one-machine.md"
 		m := &machines{bed: emptyBed(t, 3)}
+		var log lockedLog
+		m.nodes[0].cfg.Log = slog.New(slog.NewMultiHandler(testLog(t, 0).Handler(), slog.NewTextHandler(&log, nil)))
 		write := func(i int) {
 			time.Sleep(time.Second)
 			m.write(i, "", batch("m", 50, time.Now().UnixMilli())...)
@@ -120,7 +123,7 @@ func TestFromOneMachineToThreeAsTheManualSays(t *testing.T) {
 
 		lastJoin := m.section(page, "Grow to three nodes")[1]
 		require.Contains(t, lastJoin, "ring default has replication factor 1.\n")
-		require.Contains(t, lastJoin, "`muster ring set default --replication-factor 3`")
+		require.Contains(t, lastJoin, "`muster ring set default --replication-factor 3 --data-dir "+m.path(2, "data")+"`")
 		testkit.Until(t, "a node may fail", func() bool {
 			time.Sleep(time.Second)
 			return strings.Contains(m.cli(0, "cluster", "status"), "failure tolerance 1")
@@ -128,8 +131,10 @@ func TestFromOneMachineToThreeAsTheManualSays(t *testing.T) {
 		m.stop(0)
 		write(1)
 		require.EqualValues(t, 200, count(2))
+		require.NotContains(t, log.String(), "remove --init-single")
 		m.start(0) // still with --init-single
 		m.settle()
+		require.Contains(t, log.String(), "remove --init-single")
 		require.EqualValues(t, 200, count(0))
 		require.Equal(t, 3, m.nodes[0].node.Cluster.State().Ring("default").RF())
 	})
@@ -140,7 +145,7 @@ func TestAPlainInitNamesTheCommandForOneNode(t *testing.T) {
 		b := emptyBed(t, 1)
 		b.start(0)
 		out := b.cli(0, "cluster", "init", "--tenant-auth", "header", "--slots", "64")
-		command := matchIn(t, out, "on this node alone: `muster (.*)`")
+		command := matchIn(t, out, "on this node alone: `muster (.*) --data-dir ")
 		status, _, _ := b.try(0, "cluster", "status")
 		require.Contains(t, status, command)
 		b.cli(0, strings.Fields(command)...)

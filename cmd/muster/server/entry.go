@@ -61,6 +61,9 @@ func (n *Node) newEntry() error {
 func (e *autoEntry) enter(ctx context.Context) error {
 	switch {
 	case e.member.State().Cluster() != nil:
+		if e.cfg.InitSingle && len(e.member.State().Members()) > 1 {
+			e.log.Warn("remove --init-single: the cluster has grown, and after the loss of its data directory this node would create a second cluster and accept writes into it")
+		}
 		return nil
 	case e.bootstrap != nil:
 		e.bootstrap.Run(ctx)
