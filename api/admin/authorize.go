@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -53,8 +54,8 @@ func callerOf(r *http.Request) caller {
 // Authorize enforces access control on the operator door. Requests over the Unix socket have full
 // access. Plain HTTP serves only metrics and health checks. Over TLS, every other route needs a
 // bearer token with a sufficient role, except for the console's static files, which contain no
-// data. Cross-origin browser requests cannot change anything.
-func Authorize(state func() *state.State, now func() time.Time, next http.Handler) http.Handler {
+// data. Cross-origin browser requests cannot change anything. Tenants are referred to the port of writeAddress.
+func Authorize(state func() *state.State, now func() time.Time, writeAddress func() string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		need := requiredRole(r)
 		switch {
@@ -67,11 +68,11 @@ func Authorize(state func() *state.State, now func() time.Time, next http.Handle
 			serveAs(w, r, next, socketCaller(r))
 		case need == noRole:
 			next.ServeHTTP(w, r)
-		case r.TLS == nil && r.URL.Path == "/" && console.Serves(r) && r.Host != "":
+		case r.TLS == nil && console.ServesPage(r) && r.Host != "":
 			// Redirect a user who typed the address into a browser to HTTPS.
-			http.Redirect(w, r, "https://"+r.Host+"/", http.StatusFound) //nolint:gosec // redirects to the host that the browser requested
+			http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusFound) //nolint:gosec // redirects to the host that the browser requested
 		case r.TLS == nil:
-			send(w, http.StatusForbidden, &problem{Message: "use https or the unix socket"})
+			send(w, http.StatusForbidden, cmp.Or(wrongPort(r, writeAddress), &problem{Message: "use https or the unix socket"}))
 		case console.Serves(r):
 			next.ServeHTTP(w, r)
 		default:
@@ -79,10 +80,10 @@ func Authorize(state func() *state.State, now func() time.Time, next http.Handle
 			switch {
 			case has == noRole:
 				w.Header().Set("WWW-Authenticate", `Bearer realm="muster"`)
-				send(w, http.StatusUnauthorized, &problem{
+				send(w, http.StatusUnauthorized, cmp.Or(wrongPort(r, writeAddress), &problem{
 					Message: why,
 					Next:    "send Authorization: Bearer TOKEN; `muster token create --role viewer|operator|admin` creates a token",
-				})
+				}))
 			case has < need:
 				send(w, http.StatusForbidden, &problem{
 					Message: "the token's role is " + has.String() + ", this needs " + need.String(),
@@ -93,6 +94,21 @@ func Authorize(state func() *state.State, now func() time.Time, next http.Handle
 			}
 		}
 	})
+}
+
+// wrongPort returns the error for a request with a tenant token, and nil for other requests. It does not verify the
+// token, and therefore names no host.
+func wrongPort(r *http.Request, writeAddress func() string) *problem {
+	token, _ := bearer(r)
+	_, password, _ := r.BasicAuth()
+	if !pki.IsTenantToken(token) && !pki.IsTenantToken(password) {
+		return nil
+	}
+	_, port, _ := net.SplitHostPort(writeAddress()) // all ports are bound before the first request
+	return &problem{
+		Message: "this is the operator port, but the token is a tenant's: use the write port, " + port + " on this node",
+		Next:    "tenants write, query and open their console there; behind a load balancer, use the address to which your senders write",
+	}
 }
 
 // crossOrigin rejects cross-origin browser requests that change state. This prevents CSRF where a

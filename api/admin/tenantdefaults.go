@@ -21,6 +21,11 @@ func effectiveDefaults(st *state.State, t *clusterpb.Tenant) (map[string]any, er
 	return all, err
 }
 
+// EffectiveLimits returns a tenant's limits with all defaults filled in.
+func EffectiveLimits(st *state.State, t *clusterpb.Tenant) *clusterpb.Limits {
+	return effectiveSpec(st, t).GetLimits()
+}
+
 // effectiveSpec returns a tenant's settings with all defaults filled in.
 func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
 	c := st.TenantConfig(t)

@@ -76,12 +76,21 @@ var files = sync.OnceValue(func() map[string]file {
 		if name == "web/index.html" {
 			url = "/"
 		}
-		sum := sha256.Sum256(text)
-		found[url] = file{contentTypes[path.Ext(name)], hex.EncodeToString(sum[:16]), text, compress(text)}
+		found[url] = newFile(path.Ext(name), text)
 		return nil
 	}) // reading embedded files cannot fail
 	return found
 })
+
+// tenantPage is the console's page, marked so that its scripts show the views of one tenant.
+var tenantPage = sync.OnceValue(func() file {
+	return newFile(".html", bytes.Replace(files()["/"].text, []byte("<html"), []byte(`<html data-audience="tenant"`), 1))
+})
+
+func newFile(extension string, text []byte) file {
+	sum := sha256.Sum256(text)
+	return file{contentTypes[extension], hex.EncodeToString(sum[:16]), text, compress(text)}
+}
 
 func compress(text []byte) []byte {
 	var out bytes.Buffer
@@ -96,18 +105,34 @@ func compress(text []byte) []byte {
 
 // Serves reports whether the request is for a file of the console.
 func Serves(r *http.Request) bool {
-	_, found := files()[r.URL.Path]
-	return found && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+	return ServesPage(r) || reads(r) && strings.HasPrefix(r.URL.Path, "/console/") && files()[r.URL.Path].text != nil
 }
 
-// Handler serves the console's page at / and its other files under /console/.
+// ServesPage reports whether the request is for the console's page. Alerts link to /graph, as in Prometheus.
+func ServesPage(r *http.Request) bool {
+	return reads(r) && (r.URL.Path == "/" || r.URL.Path == "/graph")
+}
+
+func reads(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
+
+// Handler serves the operators' console: its page, and its other files under /console/.
 func Handler() http.Handler {
+	return handler(func() file { return files()["/"] }, http.NotFoundHandler())
+}
+
+// ForTenants serves the tenants' console, and passes all other requests to next.
+func ForTenants(next http.Handler) http.Handler { return handler(tenantPage, next) }
+
+func handler(page func() file, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !Serves(r) {
-			http.NotFound(w, r)
+			next.ServeHTTP(w, r)
 			return
 		}
 		f := files()[r.URL.Path]
+		if ServesPage(r) {
+			f = page()
+		}
 		for name, value := range headers {
 			w.Header().Set(name, value)
 		}

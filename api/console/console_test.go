@@ -64,6 +64,18 @@ func TestBrowsersGetCompressedFiles(t *testing.T) {
 	}
 }
 
+func TestTenantsGetTheirOwnPageWithTheSameHeaders(t *testing.T) {
+	for _, path := range []string{"/", "/graph?g0.expr=up"} {
+		w := httptest.NewRecorder()
+		ForTenants(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+		require.Contains(t, w.Body.String(), `<html data-audience="tenant"`)
+		require.Contains(t, get(path).Body.String(), `<html lang`)
+		for name, value := range headers {
+			require.Equal(t, value, w.Header().Get(name))
+		}
+	}
+}
+
 func TestOnlyReadingServesFiles(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("x"))
 	require.False(t, Serves(r))

@@ -139,12 +139,18 @@ func (s *Senders) ListRefusals(r *http.Request) (any, error) {
 	if err := checkTenant(s.state(), id); err != nil {
 		return nil, err
 	}
-	answers, missing := s.refusals.DoAll(r.Context(), tenantQuery{id, s.members.Share(100*maxListedRefusals, 10)})
+	out := s.Refusals(r.Context(), id)
+	out.Refusals = out.Refusals[:min(len(out.Refusals), maxListedRefusals)]
+	return out, nil
+}
+
+// Refusals returns all members' recent refusals of a tenant's writes, newest first.
+func (s *Senders) Refusals(ctx context.Context, id string) admin.Refusals {
+	answers, missing := s.refusals.DoAll(ctx, tenantQuery{id, s.members.Share(100*maxListedRefusals, 10)})
 	out := admin.Refusals{Refusals: []admin.Refusal{}, Missing: append([]string{}, missing...)}
 	for _, a := range answers {
 		out.Refusals = append(out.Refusals, a.Body...)
 	}
 	slices.SortStableFunc(out.Refusals, func(a, b admin.Refusal) int { return b.Time.Compare(a.Time) })
-	out.Refusals = out.Refusals[:min(len(out.Refusals), maxListedRefusals)]
-	return out, nil
+	return out
 }

@@ -85,6 +85,9 @@ func (t *Authenticator) unknownToken(st *state.State, r *http.Request, text stri
 	switch {
 	case err == nil && token.ForTenant():
 		return refuse(http.StatusUnauthorized, "the tenant token is not known: it may have been revoked")
+	case err == nil:
+		return refuse(http.StatusUnauthorized, "the credential is not a tenant token: tenant tokens begin with MUSTERT1, "+
+			"and an operator's token works on the operator port (--http.address)").finalUnless(t.namesTenant(r))
 	case pki.IsTenantToken(text):
 		return refuse(http.StatusUnauthorized, "the tenant token is malformed: %v", err).asFinal()
 	default:

@@ -43,12 +43,14 @@ func (r *refusal) finalUnless(mayChange bool) *refusal {
 func (r *refusal) Error() string { return r.message }
 
 // writeHeader writes the status and the headers that clients act on.
-func (r *refusal) writeHeader(w http.ResponseWriter, contentType string) {
+func (r *refusal) writeHeader(w http.ResponseWriter, req *http.Request, contentType string) {
 	h := w.Header()
 	switch r.code {
 	case http.StatusUnauthorized:
 		h.Add("WWW-Authenticate", `Bearer realm="muster"`)
-		h.Add("WWW-Authenticate", `Basic realm="muster", charset="UTF-8"`)
+		if req.Header.Get("Muster-Console") == "" { // a browser would cover the console with its password dialog
+			h.Add("WWW-Authenticate", `Basic realm="muster", charset="UTF-8"`)
+		}
 	case http.StatusServiceUnavailable:
 		h.Set("Retry-After", "5")
 		h.Set("Connection", "close") // make the client reconnect, because another node may have a newer control state
@@ -58,12 +60,12 @@ func (r *refusal) writeHeader(w http.ResponseWriter, contentType string) {
 	w.WriteHeader(r.code)
 }
 
-func writeText(w http.ResponseWriter, _ *http.Request, r *refusal) {
-	r.writeHeader(w, "text/plain; charset=utf-8")
+func writeText(w http.ResponseWriter, req *http.Request, r *refusal) {
+	r.writeHeader(w, req, "text/plain; charset=utf-8")
 	_, _ = fmt.Fprintln(w, r.message) //nolint:gosec // plain text, not sniffed; the client may be gone.
 }
 
-func writeJSON(w http.ResponseWriter, _ *http.Request, r *refusal) {
+func writeJSON(w http.ResponseWriter, req *http.Request, r *refusal) {
 	kind := "forbidden"
 	switch r.code {
 	case http.StatusBadRequest:
@@ -73,7 +75,7 @@ func writeJSON(w http.ResponseWriter, _ *http.Request, r *refusal) {
 	case http.StatusServiceUnavailable:
 		kind = "unavailable"
 	}
-	r.writeHeader(w, "application/json")
+	r.writeHeader(w, req, "application/json")
 	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": kind, "error": r.message})
 }
 
@@ -90,6 +92,6 @@ func writeStatus(w http.ResponseWriter, req *http.Request, r *refusal) {
 		media, encode = "application/json", protojson.Marshal
 	}
 	body, _ := encode(s) // encoding cannot fail, because the message is valid UTF-8
-	r.writeHeader(w, media)
+	r.writeHeader(w, req, media)
 	_, _ = w.Write(body)
 }

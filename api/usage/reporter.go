@@ -70,6 +70,8 @@ type Reporter struct {
 
 	list   fanout.Call[listQuery, listAnswer]
 	tenant fanout.Call[tenantQuery, tenantAnswer]
+	// ownTenant serves the requests of tenants, whose delays must not affect those of operators.
+	ownTenant fanout.Call[tenantQuery, tenantAnswer]
 	// cardinality and ownCardinality send cardinality requests to all members, for
 	// operators and for tenants respectively.
 	cardinality, ownCardinality fanout.Call[cardinalityQuery, *cardinality]
@@ -88,6 +90,7 @@ func New(cfg Config) *Reporter {
 	}
 	r.list = fanout.Handle(cfg.Members, "usage", r.localList).Within(listTimeout)
 	r.tenant = fanout.Handle(cfg.Members, "tenant usage", r.localTenant).Within(listTimeout)
+	r.ownTenant = r.tenant.Apart()
 	r.cardinality = fanout.Handle(cfg.Members, "cardinality", r.localCardinality).Within(cardinalityTimeout)
 	r.ownCardinality = r.cardinality.Apart()
 	return r

@@ -111,6 +111,8 @@ func rounded(rate float64) float64 { return math.Round(rate*10) / 10 }
 type tenantQuery struct {
 	moment
 	Tenant string
+	// Own is true if the tenant itself asks. Its disk usage is then not measured again.
+	Own bool
 }
 
 type tenantAnswer struct {
@@ -124,7 +126,9 @@ func (r *Reporter) localTenant(ctx context.Context, q tenantQuery) (out tenantAn
 	if t == nil { // the tenant is not in this node's control state yet
 		return out, nil
 	}
-	r.cfg.Store.Usage().MeasureDisk(keyOf(t))
+	if !q.Own {
+		r.cfg.Store.Usage().MeasureDisk(keyOf(t))
+	}
 	out.Use, err = r.measureTenant(ctx, t, newParts(st, r.cfg.Self, q.moment), r.cfg.Writes.WrittenBy(q.Tenant))
 	out.History = r.hourOf(t)
 	return out, err
@@ -140,12 +144,25 @@ func (r *Reporter) Tenant(req *http.Request) (any, error) {
 	if t == nil {
 		return nil, admin.Missing("there is no tenant %s", state.Quote(id))
 	}
-	answers, missing := r.tenant.DoTogether(req.Context(), func(answering []string) tenantQuery { return tenantQuery{r.moment(answering), id} })
+	return r.oneTenant(req.Context(), st, t, false), nil
+}
+
+// ForTenant returns the usage that a tenant has requested. The caller must remove what concerns the cluster.
+func (r *Reporter) ForTenant(ctx context.Context, st *state.State, t *clusterpb.Tenant) OneTenant {
+	return r.oneTenant(ctx, st, t, true)
+}
+
+func (r *Reporter) oneTenant(ctx context.Context, st *state.State, t *clusterpb.Tenant, own bool) OneTenant {
+	call := r.tenant
+	if own {
+		call = r.ownTenant
+	}
+	answers, missing := call.DoTogether(ctx, func(answering []string) tenantQuery { return tenantQuery{r.moment(answering), t.GetId(), own} })
 	var sum tenantUsage
 	hours := make([]hour, 0, len(answers))
 	for _, a := range answers {
 		sum.addNode(a.Body.Use)
 		hours = append(hours, a.Body.History)
 	}
-	return OneTenant{Tenant: tenantOf(st, t, &sum), Missing: append([]string{}, missing...), History: historyOf(hours, len(missing) > 0)}, nil
+	return OneTenant{Tenant: tenantOf(st, t, &sum), Missing: append([]string{}, missing...), History: historyOf(hours, len(missing) > 0)}
 }

@@ -3,6 +3,8 @@
 // The token is kept in browser storage and sent as a header. A cookie would also be sent with
 // requests from other sites, and to every other server on this machine.
 
+import { forTenant, namedTenant, tenantWarnings, unavailable } from './audience.js'
+
 const tokenKey = 'muster-token'
 
 export class Problem extends Error {
@@ -25,7 +27,7 @@ let accepted = false // whether the node has accepted the token
 const tabs = new BroadcastChannel(tokenKey)
 tabs.onmessage = ({ data }) => {
   if (data === null) {
-    if (accepted) tabs.postMessage(token)
+    if (accepted && token) tabs.postMessage(token)
   } else if (data === '') {
     forget()
     dispatchEvent(new CustomEvent('muster-signed-out', { detail: new Problem(401, { error: 'you have signed out in another tab' }) }))
@@ -57,18 +59,23 @@ export function signOut() {
 /** Shares the token with other tabs if the node accepted it, and otherwise requests theirs. */
 export function share(works) {
   accepted = works
-  tabs.postMessage(works ? token : null)
+  if (!works) tabs.postMessage(null)
+  else if (token) tabs.postMessage(token)
 }
 
 export const hasToken = () => token !== ''
 
-/** Returns the Authorization header, if there is a token. */
-export const authorized = () => (token ? { Authorization: 'Bearer ' + token } : {})
+/** Returns the headers that identify the user. Muster-Console turns off the challenge for basic authentication. */
+export const authorized = () => ({
+  ...(token && { Authorization: 'Bearer ' + token }),
+  ...(forTenant && { 'Muster-Console': 'true' }),
+  ...(namedTenant && { 'THANOS-TENANT': encodeURI(namedTenant) }),
+})
 
 /** Exchanges the one-time secret in the URL from `muster console` for a token. */
 export async function useAddress() {
   const once = /^#once=([\w-]+)$/.exec(location.hash)?.[1]
-  if (!once) return
+  if (!once || forTenant) return
   history.replaceState(null, '', location.pathname)
   const answer = await fetch('/console/session', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ once }) })
   if (answer.ok) signIn((await answer.json()).token, true) // the token expires when `muster console` exits
@@ -80,21 +87,24 @@ export async function request(path, { method = 'GET', body, form, signal, timeou
   if (body !== undefined) headers['Content-Type'] = 'application/json'
   if (ifVersion) headers['If-Match'] = `"${ifVersion}"`
   const signals = [AbortSignal.timeout(timeout), ...(signal ? [signal] : [])]
-  let answer
+  let answer, text
   try {
     answer = await fetch('/api/v1' + path, {
       method, headers, signal: AbortSignal.any(signals), cache: 'no-store',
       body: form ? new URLSearchParams(form) : body === undefined ? undefined : JSON.stringify(body),
     })
+    text = await answer.text()
   } catch (err) {
     if (signal?.aborted) throw err
     throw new Problem(0, { error: err.name === 'TimeoutError' ? 'the request to this node timed out' : 'this node is not responding' })
   }
   const type = answer.headers.get('Content-Type') || ''
-  const content = type.includes('json') ? await answer.json() : { error: (await answer.text()).trim() }
+  const content = type.includes('json') ? JSON.parse(text) : { error: text.trim() }
+  if (forTenant && ['unavailable', 'internal'].includes(content.errorType)) content.error = unavailable
+  if (forTenant && content.warnings && !answer.headers.has('Muster-Complete')) content.warnings = tenantWarnings(content.warnings)
   if (answer.ok) return [content, answer.headers]
   const problem = new Problem(answer.status, content)
-  if (answer.status === 401) {
+  if (answer.status === 401 || (forTenant && content.errorType === 'forbidden')) {
     accepted = false
     dispatchEvent(new CustomEvent('muster-signed-out', { detail: problem }))
   }

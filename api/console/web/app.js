@@ -2,6 +2,8 @@
 
 import { html, render, useEffect, useRef, useState } from './lib/ui.js'
 import { get, hasToken, Problem, share, signOut, useAddress } from './api.js'
+import { forTenant, namedTenant } from './audience.js'
+import { followLink, openedByLink } from './graphlink.js'
 import { prepareStatus, useLive, useStatus } from './live.js'
 import { Icon, Mark, markAsIcon } from './icons.js'
 import { Notice, Tag } from './parts.js'
@@ -12,7 +14,7 @@ import { noToken, SignIn } from './views/signin.js'
 
 const later = (name, view) => () => import(`./views/${name}.js`).then((m) => m[view])
 
-const views = [
+const operatorViews = [
   ['Cluster'],
   ['', 'Overview', 'overview', async () => Overview],
   ['nodes', 'Nodes', 'nodes', later('nodes', 'Nodes')],
@@ -30,6 +32,12 @@ const views = [
   ['queries', 'Query activity', 'running', later('queries', 'Queries')],
 ]
 
+const shared = (path) => operatorViews.find((view) => view[0] === path)
+
+const views = !forTenant ? operatorViews : [
+  ['Tenant'], ['', 'Usage and limits', 'overview', later('tenant', 'OwnTenant')], ...['cardinality', 'rules', 'Queries', 'query', 'queries'].map(shared),
+]
+
 /** Hues that identify clusters. Red, amber and green are reserved for health. */
 const hues = [255, 290, 325, 200, 50, 175]
 
@@ -40,10 +48,10 @@ function hueOf(id) {
   return hues[hash % hues.length]
 }
 
-function Frame({ me }) {
+function Frame({ me, onSwitch }) {
   const route = useRoute(), status = useStatus(), [open, setOpen] = useState(false)
-  const queries = useLive('/queries', 10000)
-  const name = status.data?.cluster ?? me.cluster
+  const queries = useLive(!forTenant && '/queries', 10000)
+  const name = me.id ?? status.data?.cluster ?? me.cluster
   const here = route.path[0] || ''
   const current = views.find((v) => v.length > 1 && v[0] === here) || views[1]
   const first = useRef(true)
@@ -60,10 +68,12 @@ function Frame({ me }) {
     document.querySelector('link[rel=icon]').href = markAsIcon(hue)
   }, [status.data?.id])
   useEffect(() => {
-    const state = status.data && !status.data.healthy ? '⚠ ' : ''
+    const state = !forTenant && status.data && !status.data.healthy ? '⚠ ' : ''
     document.title = `${state}${name || 'muster'}: ${current[1]}`
   }, [name, current, status.data?.healthy])
-  const counts = { moves: status.data?.rings.filter((r) => r.moving > 0).length, queries: queries.data?.queries.length }
+  const tenantState = forTenant && (status.data ?? me).state
+  const guessed = forTenant && openedByLink && here === 'query' && !me.authenticated && !namedTenant
+  const counts = { moves: status.data?.rings?.filter((r) => r.moving > 0).length, queries: queries.data?.queries.length }
   return html`
     <div class=${'shell' + (open ? ' open' : '')}>
       <header class="top">
@@ -71,23 +81,30 @@ function Frame({ me }) {
         <a class="brand" href="#/" data-test="cluster"><${Mark} /><span>${name || 'muster'}</span></a>
         <${Health} status=${status} />
         <div class="spread" />
-        <span class="who" data-test="who">${me.role} on ${me.node}</span>
+        <span class="who" data-test="who">${forTenant ? 'tenant' : `${me.role} on ${me.node}`}</span>
+        ${forTenant && !me.authenticated && html`<button class="button small" data-test="switch-tenant" onClick=${onSwitch}>Switch tenant</button>`}
         <${Zone} />
         <${Theme} />
-        <button class="plain" title="sign out" aria-label="sign out" data-test="sign-out" onClick=${() => { signOut(); location.reload() }}><${Icon} name="leave" /></button>
+        ${hasToken() && html`<button class="plain" title="sign out" aria-label="sign out" data-test="sign-out" onClick=${() => { signOut(); location.reload() }}><${Icon} name="leave" /></button>`}
       </header>
       <nav class="side" aria-label="views">
         ${views.map(([path, title, icon]) => (title === undefined ? html`<h2>${path}</h2>` : html`
           <a href=${'#/' + path} aria-current=${path === current[0] ? 'page' : undefined}><${Icon} name=${icon} />${title}
             ${counts[path] > 0 && html`<span class="tag own count num">${counts[path]}</span>`}</a>`))}
       </nav>
-      <main id="main" tabindex="-1" class=${status.error && 'outdated'}><${View} key=${route.path.join('/')} load=${(route.path[1] && current[4]) || current[3]} me=${me} route=${route} /></main>
+      <main id="main" tabindex="-1" class=${status.error && 'outdated'}>
+        ${tenantState === 'unknown' ? html`<${Notice} kind="bad" data-test="unknown-tenant">Tenant <b>${me.id}</b> does not exist. Switch to another tenant, or wait for its first samples.<//>` : html`
+          <${View} key=${route.path.join('/')} load=${(route.path[1] && current[4]) || current[3]} me=${me} route=${route}>
+            ${tenantState === 'suspended' && html`<${Notice} kind="warn" data-test="suspended">This tenant is suspended: its writes are refused, and its rules are not evaluated.<//>`}
+            ${guessed && html`<${Notice} data-test="guessed-tenant">The link names no tenant, so this page queries <b>${me.id}</b>. If the alert is another tenant's, switch to that tenant.<//>`}
+          <//>`}
+      </main>
     </div>`
 }
 
 function Health({ status }) {
   if (status.error) return html`<${Tag} kind="warn" icon="warn">${status.error.status ? 'out of date' : 'no response'}<//>`
-  if (!status.data) return null
+  if (!status.data || forTenant) return null
   const problems = status.data.problems?.length || 0, warnings = status.data.warnings?.length || 0
   const [kind, text] = problems ? ['bad', plural(problems, 'problem')] : warnings ? ['warn', plural(warnings, 'warning')] : ['good', 'healthy']
   return html`<a href="#/" data-test="health"><${Tag} kind=${kind} icon=${kind}>${text}<//></a>`
@@ -117,24 +134,32 @@ function Theme() {
 }
 
 /** Renders a view, loading its code on first use. */
-function View({ load, me, route }) {
+function View({ load, me, route, children }) {
   const [state, setState] = useState({})
   useEffect(() => { load().then((view) => setState({ view }), (error) => setState({ error })) }, [load])
   if (state.error) return html`<${Notice} kind="bad">This view could not be loaded. <button class="button small" onClick=${() => location.reload()}>Reload the page</button><//>`
-  return state.view ? html`<div class="view"><${state.view} me=${me} route=${route} id=${route.path[1]} /></div>` : null
+  return state.view ? html`<div class="view">${children}<${state.view} me=${me} route=${route} id=${route.path[1]} /></div>` : null
+}
+
+/** Asks the node who the user is. A tenant may need no token. */
+function identify() {
+  if (forTenant) return get('/tenant')
+  return hasToken() ? get('/whoami') : Promise.reject(new Problem(401, { error: noToken }))
 }
 
 function App() {
-  const [me, setMe] = useState()
-  const ask = () => (hasToken() ? get('/whoami') : Promise.reject(new Problem(401, { error: noToken }))).then(
+  const [me, setMe] = useState(), tenant = useRef()
+  const ask = () => identify().then(
     (who) => {
-      share(true)
+      tenant.current ??= who.id
+      if (tenant.current !== who.id) return location.reload() // discards the former tenant's responses
+      share(Boolean(hasToken() || who.authenticated || namedTenant)) // another tab's token takes precedence over the default tenant
       setMe({ ...who, can: (role) => roles.indexOf(who.role) >= roles.indexOf(role) })
     },
     (error) => {
       if (error.status === 401) share(false)
       setMe({ error })
-      if (![401, 403].includes(error.status)) setTimeout(ask, 3000) // the node may be starting
+      if (![400, 401, 403].includes(error.status)) setTimeout(ask, 3000) // the node may be starting
     },
   )
   useEffect(() => {
@@ -151,11 +176,12 @@ function App() {
     }
   }, [])
   if (!me) return null
-  return me.error ? html`<${SignIn} error=${me.error} onDone=${ask} />` : html`<${Frame} me=${me} />`
+  return me.error ? html`<${SignIn} error=${me.error} onDone=${ask} />` : html`<${Frame} me=${me} onSwitch=${() => setMe({ error: new Error(noToken) })} />`
 }
 
 const roles = ['viewer', 'operator', 'admin']
 
 const theme = localStorage.getItem('muster-theme')
 if (theme) document.documentElement.dataset.theme = theme
+if (openedByLink) followLink()
 render(html`<${App} />`, document.body)

@@ -97,3 +97,12 @@ export const percent = (part) => (part == null ? '–' : part > 0 && part < 0.01
 export const shellWord = (text) => (/^[\w.:@=+/-]+$/.test(text) ? text : "'" + text.replaceAll("'", "'\\''") + "'")
 
 export const selectorOf = (name) => (/^[a-zA-Z_:][\w:]*$/.test(name) ? name : `{${JSON.stringify(name)}}`)
+
+const unitSeconds = { ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800, y: 31536000 }
+
+/** Converts a number of seconds or a duration such as 1m30s to seconds. It returns undefined for other text. */
+export function parseDuration(text) {
+  const parts = [...text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhdwy]|$)/g)]
+  const seconds = parts.reduce((sum, [, n, unit]) => sum + n * unitSeconds[unit || 's'], 0)
+  if (seconds >= 0.001 && parts.map(([part]) => part).join('') === text) return Number(seconds.toFixed(3))
+}

@@ -2,6 +2,7 @@
 
 import { useEffect, useState } from './lib/ui.js'
 import { get, withQuery } from './api.js'
+import { forTenant } from './audience.js'
 
 const kept = new Map()
 
@@ -62,10 +63,10 @@ export function useLive(path, every = 5000) {
   return { ...(resource?.state || {}), refresh: () => resource?.load() }
 }
 
-const statusPath = '/cluster/status?consistency=local'
+const statusPath = forTenant ? '/tenant' : '/cluster/status?consistency=local'
 
-/** Polls the cluster status, which all views share. */
-export const useStatus = () => useLive(statusPath, 2000)
+/** Polls the status of the cluster or of the signed-in tenant, which all views share. */
+export const useStatus = () => useLive(statusPath, forTenant ? 5000 : 2000)
 
 /** Prefetches the cluster status. */
 export function prepareStatus() {

@@ -4,6 +4,7 @@ import { html, useEffect, useRef, useState } from './lib/ui.js'
 import { Icon } from './icons.js'
 import { averaged, Spark } from './graph.js'
 import { request } from './api.js'
+import { forTenant } from './audience.js'
 
 export { Icon }
 
@@ -100,8 +101,9 @@ export const Failure = ({ of }) => html`
 export const Advice = ({ text }) => text.split(/`([^`]+)`/).map((part, i) => (i % 2 ? html`<code>${part}</code> <${CopyButton} text=${part} />` : part))
 
 /** Warns that a response omits the members that did not respond. */
-export const Missing = ({ nodes }) => nodes?.length > 0 && html`
-  <${Notice} kind="warn"><b>${nodes.slice(0, 5).join(', ')}${nodes.length > 5 ? ` and ${nodes.length - 5} more` : ''}</b> did not respond, so these statistics cover only the other nodes.<//>`
+export const Missing = ({ nodes, partial = nodes?.length > 0 }) => partial && (forTenant ? html`
+  <${Notice} kind="warn">Part of the service did not respond, so these statistics may be incomplete.<//>` : html`
+  <${Notice} kind="warn"><b>${nodes.slice(0, 5).join(', ')}${nodes.length > 5 ? ` and ${nodes.length - 5} more` : ''}</b> did not respond, so these statistics cover only the other nodes.<//>`)
 
 /** A modal dialog that opens when it is mounted. */
 export function Dialog({ title, onClose, children }) {

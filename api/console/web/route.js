@@ -1,10 +1,14 @@
 // Routing by URL fragment, such as #/tenants/team-a?sort=series.
 
 import { useLayoutEffect, useState } from './lib/ui.js'
+import { forTenant } from './audience.js'
+
+/** Reports whether a parameter applies. A tenant's views cannot select another tenant. */
+const applies = ([name]) => !forTenant || name !== 'tenant'
 
 function read() {
   const [path, query = ''] = location.hash.replace(/^#\/?/, '').split('?')
-  return { path: path.split('/').filter(Boolean).map(decodeSafely), query: Object.fromEntries(new URLSearchParams(query)) }
+  return { path: path.split('/').filter(Boolean).map(decodeSafely), query: Object.fromEntries([...new URLSearchParams(query)].filter(applies)) }
 }
 
 function decodeSafely(text) {
@@ -24,7 +28,7 @@ export function useRoute() {
 
 /** Returns the URL of a view, omitting empty parameters. */
 export function to(path, query = {}) {
-  const used = Object.entries(query).filter(([, v]) => v !== '' && v != null && v !== false)
+  const used = Object.entries(query).filter(applies).filter(([, v]) => v !== '' && v != null && v !== false)
   return '#/' + [path].flat().map(encodeURIComponent).join('/') + (used.length ? '?' + new URLSearchParams(used) : '')
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
@@ -44,6 +45,8 @@ func TestTheQueryPage(t *testing.T) {
 	axesFitTheirValues(b)
 	valuesKeepTheirDigits(b)
 	refreshSurvivesFailures(b)
+	refreshSurvivesAHangingRequest(b)
+	editorAddsLinesAndCompletes(b, "query?tenant=a&show=table")
 	queriesAreKeptInTheURL(b)
 	written := fmt.Sprintf("query?tenant=a&end=%d", at/1000+60) // keeps the samples within the lookback
 	metricsAreListedWithHelp(b, written)
@@ -113,6 +116,37 @@ func refreshSurvivesFailures(b *browser) {
 	b.sees("answer", "complete")
 	require.NotContains(b.t, b.texts("panel"), "not responding")
 	require.Contains(b.t, b.texts("expression"), "unfinished")
+}
+
+// refreshSurvivesAHangingRequest expects a refreshing query. Its requests hang until the page aborts them.
+func refreshSurvivesAHangingRequest(b *browser) {
+	evaluate[bool](b, `window.fetch = (url, options) => !String(url).endsWith('/query_range') ? realFetch(url, options) :
+		new Promise((_, reject) => options.signal.addEventListener('abort', () => reject(options.signal.reason))), true`)
+	b.sees("panel", "still waiting for a response")
+	b.sees("answer", "out of date")
+	evaluate[bool](b, `window.fetch = realFetch, true`)
+	b.sees("answer", "complete")
+}
+
+// editorAddsLinesAndCompletes expects an empty query view of a tenant that has the metric requests_total.
+func editorAddsLinesAndCompletes(b *browser, view string) {
+	b.goTo(view)
+	b.sees("panel", "Enter a query")
+	expr := func() string {
+		return evaluate[string](b, `new URLSearchParams(location.hash.split('?')[1]).get('expr') || ''`)
+	}
+	b.write("expression", "2 *")
+	b.do(chromedp.KeyEvent(kb.Enter, chromedp.KeyModifiers(kb.ModifierShift)), chromedp.KeyEvent("requests_t"))
+	b.until("the completion is selected", func() bool {
+		b.do(chromedp.KeyEvent(kb.ArrowDown))
+		return evaluate[bool](b, `document.querySelector('[aria-selected=true] .cm-completionLabel')?.textContent === 'requests_total'`)
+	})
+	b.do(chromedp.KeyEvent(kb.Enter))
+	b.sees("expression", "requests_total")
+	require.Empty(b.t, expr(), "neither Shift+Enter nor a completion runs the query")
+	b.do(chromedp.KeyEvent(kb.Enter))
+	b.until("the query has run", func() bool { return expr() != "" })
+	require.Regexp(b.t, `^2 \*\n\s*requests_total\s*$`, expr())
 }
 
 func queriesAreKeptInTheURL(b *browser) {

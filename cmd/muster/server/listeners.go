@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/listener"
 	"github.com/muster-metrics/muster/api/ports"
+	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/api/store"
 	"github.com/muster-metrics/muster/cluster/repair"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -39,8 +40,9 @@ func (n *Node) newPorts() *ports.Ports {
 
 // attachServices connects the components to the ports.
 func (n *Node) attachServices() {
+	senders := reports.NewSenders(n.members, n.Cluster.State, writeStats{n.ingest.Account})
 	n.ports.Attach(ports.Services{
-		Write: n.writeRoutes(), Operator: n.operatorRoutes(), Members: n.newMemberServer(), NewStore: n.newStoreServer,
+		Write: n.writeRoutes(senders), Operator: n.operatorRoutes(senders), Members: n.newMemberServer(), NewStore: n.newStoreServer,
 		Uncompressed: ingest.WithDecodedBody,
 	})
 }

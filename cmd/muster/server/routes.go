@@ -17,13 +17,14 @@ import (
 	"github.com/muster-metrics/muster/api/console"
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/reports"
+	"github.com/muster-metrics/muster/api/tenantview"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/ingest"
 )
 
-// writeRoutes returns the handler of the write port, which serves the tenants' writes and queries.
-func (n *Node) writeRoutes() http.Handler {
-	mux := http.NewServeMux()
+// writeRoutes returns the handler of the write port, which serves the tenants' writes, queries and console.
+func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
+	mux := &n.writeRouter
 	write := n.tenancy.Write(n.ingest.ServeWrite)
 	for _, path := range []string{"/api/v1/receive", "/api/v1/write", "/api/v1/push"} {
 		mux.Handle("POST "+path, write)
@@ -50,6 +51,12 @@ func (n *Node) writeRoutes() http.Handler {
 	for pattern, serve := range n.prom.Rules.TenantRoutes() {
 		mux.Handle(pattern, n.tenancy.Query(serve))
 	}
+	view := tenantview.API{
+		State: n.Cluster.State, Admit: n.prom.Admit, Usage: n.usage.ForTenant, Refusals: senders.Refusals, RuleGroups: n.prom.Rules.Summaries,
+	}
+	for pattern, serve := range view.Routes() {
+		mux.Handle(pattern, compressed(n.tenancy.Query(serve)))
+	}
 	mux.HandleFunc("/api/v1/admin/tsdb/delete_series", admin.RefuseTenantDeletion)
 	mux.HandleFunc("/api/v1/tenants/{id}/admin/tsdb/delete_series", admin.RefuseTenantDeletion)
 	// HAProxy checks with OPTIONS. POST is left out, so that a misdirected sender gets no 2xx.
@@ -57,7 +64,8 @@ func (n *Node) writeRoutes() http.Handler {
 		mux.HandleFunc(method+" /-/healthy", serveHealthy)
 		mux.HandleFunc(method+" /-/ready", n.Ready.serveTenants)
 	}
-	return toleratePathSlashes(mux, ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf))
+	// The console has no pattern, so that a sender that posts to / is told the right path.
+	return toleratePathSlashes(&mux.ServeMux, console.ForTenants(ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf)))
 }
 
 // toleratePathSlashes wraps mux so that it also serves paths with redundant slashes. Requests for
@@ -93,15 +101,15 @@ func (s *statusRecorder) Write(b []byte) (int, error) { return len(b), nil }
 
 // operatorRoutes returns the handler of the operator port and the Unix socket. admin.Authorize
 // checks access to each route.
-func (n *Node) operatorRoutes() http.Handler {
-	mux := http.NewServeMux()
+func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
+	mux := &n.operatorRouter
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.Reg, promhttp.HandlerOpts{Registry: n.Reg, EnableOpenMetrics: true}))
 	mux.HandleFunc("/-/healthy", serveHealthy)
 	mux.Handle("/-/ready", n.Ready)
 	t := n.cfg.Timing.WithDefaults()
 	mux.Handle("/api/v1/", compressed(admin.New(n.Cluster, admin.Config{
 		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Log: n.component("admin"),
-		Reports: n.newReports(), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
+		Reports: n.newReports(senders), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
 		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
 		Bucket:           n.newBucketAdmin(),
 		TenantSeries:     n.usage.Series,
@@ -112,6 +120,7 @@ func (n *Node) operatorRoutes() http.Handler {
 		ReadTimeout:      t.Wait, ChangeTimeout: t.Ask + t.Wait,
 	})))
 	mux.Handle("GET /{$}", console.Handler())
+	mux.Handle("GET /graph", console.Handler())
 	mux.Handle("GET /console/", console.Handler())
 	ask := compressed(http.HandlerFunc(n.prom.ServeOperator))
 	for _, path := range prom.Paths() {
@@ -125,13 +134,12 @@ func (n *Node) operatorRoutes() http.Handler {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return admin.Authorize(n.Cluster.State, n.now, admin.RejectUncleanPaths(mux))
+	return admin.Authorize(n.Cluster.State, n.now, n.ports.Advertised("write"), admin.RejectUncleanPaths(mux))
 }
 
 // newReports builds the admin API handlers that return runtime data, keyed by route.
-func (n *Node) newReports() map[string]admin.Report {
+func (n *Node) newReports(senders *reports.Senders) map[string]admin.Report {
 	current := n.Cluster.State
-	senders := reports.NewSenders(n.members, current, writeStats{n.ingest.Account})
 	differences := reports.NewDifferences(reports.DifferencesConfig{
 		Store: n.DataDir.StoreID, State: current, Members: n.members, Compare: n.healer.Compare, Missed: n.missed,
 	})

@@ -3,6 +3,7 @@
 import { html } from '../lib/ui.js'
 import { useLive } from '../live.js'
 import { withQuery } from '../api.js'
+import { forTenant } from '../audience.js'
 import { ago, bytes, count, exact, percent } from '../format.js'
 import { Card, Figure, Head, Loaded, None, Notice } from '../parts.js'
 import { TenantChoice } from './tenantchoice.js'
@@ -23,7 +24,7 @@ export function Cardinality({ route }) {
   const tenant = route.query.tenant || ''
   const stats = useLive(withQuery('/status/tsdb', { tenant, limit: 4 * most }), 30000)
   return html`
-    <${Head} title="Cardinality" about="Series in memory on the nodes, not counting replicas."><${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
+    <${Head} title="Cardinality" about=${forTenant ? 'Series with samples in the last few hours.' : 'Series in memory on the nodes, not counting replicas.'}><${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
     <${Loaded} of=${stats}>${({ data, warnings }) => html`
       ${warnings?.map((w) => html`<${Notice} kind="warn">${w}<//>`)}
       ${data.headStats.numSeries === 0 ? html`<section class="card"><${None} icon="cardinality" title="No series">No samples were received in the last few hours.<//></section>` : html`

@@ -43,12 +43,12 @@ function Verdict({ now, of, me }) {
       <${Tolerance} now=${now} />
       ${alarms.length > 0 && html`<ul class="alarms">${alarms.slice(0, 12).map((a, i) => html`<${Alarm} key=${a.text.replace(/\d+/g, '#') + i} of=${a} open=${i < 3} />`)}</ul>`}
       ${alarms.length > 12 && html`<p class="small soft more">and ${alarms.length - 12} more: <code>muster cluster status</code> lists them all</p>`}
-      ${now.tolerance_advice && html`<ul class="alarms"><${Alarm} of=${now.tolerance_advice} open /></ul>`}
+      ${now.tolerance_advice && html`<ul class="alarms"><${Alarm} of=${now.tolerance_advice} open kind="info" /></ul>`}
     </section>`
 }
 
-const Alarm = ({ of, open }) => html`
-  <li data-test="alarm"><${Icon} name=${of.problem ? 'bad' : 'warn'} /><details open=${open}><summary>${of.text}</summary><div class="stack">
+const Alarm = ({ of, open, kind = of.problem ? 'bad' : 'warn' }) => html`
+  <li data-test="alarm" data-kind=${kind}><${Icon} name=${kind} /><details open=${open}><summary>${of.text}</summary><div class="stack">
     ${(of.next || []).map((step) => html`<div class="step">${step.text && html`<span class="small soft">${step.text}</span>`}<${Command} text=${step.command} on=${step.on} /></div>`)}
   </div></details></li>`
 

@@ -3,6 +3,7 @@
 import { html, useState } from '../lib/ui.js'
 import { useLive } from '../live.js'
 import { request } from '../api.js'
+import { errorText, forTenant } from '../audience.js'
 import { ago, bytes, duration, exact } from '../format.js'
 import { Bar, Card, Failure, Head, Icon, Loaded, Missing, None, Switch, Tag } from '../parts.js'
 import { to } from '../route.js'
@@ -10,7 +11,7 @@ import { to } from '../route.js'
 export function Queries({ me }) {
   const queries = useLive('/queries', 2000)
   return html`
-    <${Head} title="Query activity" about="Running and recent queries across all nodes." />
+    <${Head} title="Query activity" about=${`Running and recent queries ${forTenant ? 'of this tenant' : 'across all nodes'}.`} />
     <${Loaded} of=${queries}>${({ queries: all, missing, recent }) => html`
       <${Missing} nodes=${missing} />
       <${Card} title="Running" about="Longest first." flush>${all.length === 0 ? html`<${None} title="No running queries">Very short queries may finish before they appear here.<//>` : html`
@@ -40,15 +41,15 @@ const Finished = ({ q, most }) => html`
         <${Tag}>${q.endpoint}<//>
         <${Origin} q=${q} />
         <span>· ${ago(q.finished)}</span></div>
-      ${q.error && html`<span class="small error">${q.error}</span>`}</div>
+      ${q.error && html`<span class="small error">${errorText(q.error)}</span>`}</div>
     <div class="cost"><b class="num nowrap">${bytes(q.memory_bytes)}</b><${Bar} part=${q.memory_bytes / most} warn=${9} bad=${9} /></div>
   </li>`
 
 /** A query's tenant, time range, client and node. */
 const Origin = ({ q }) => html`
-  ${q.all_tenants || !q.tenant ? html`<span>all tenants</span>` : html`<a class="link" href=${to(['tenants', q.tenant])}>${q.tenant}</a>`}
+  ${forTenant ? null : q.all_tenants || !q.tenant ? html`<span>all tenants</span>` : html`<a class="link" href=${to(['tenants', q.tenant])}>${q.tenant}</a>`}
   ${q.range_seconds > 0 && html`<span>over ${duration(q.range_seconds)}${q.step_seconds > 0 && ', every ' + duration(q.step_seconds)}</span>`}
-  <span>${q.client || 'unknown client'} from ${q.from}, on ${q.node}</span>`
+  <span>${q.client || 'unknown client'}${!forTenant && ` from ${q.from}, on ${q.node}`}</span>`
 
 function Query({ q, most, me, refresh }) {
   const [state, setState] = useState({})
@@ -68,6 +69,6 @@ function Query({ q, most, me, refresh }) {
           <${Origin} q=${q} /></div>
         ${state.error && html`<${Failure} of=${state.error} />`}</div>
       <div class="cost"><b class="num nowrap">${bytes(q.memory_bytes)}</b><${Bar} part=${q.memory_bytes / Math.max(1, most)} warn=${9} bad=${9} /></div>
-      ${me.can('operator') && html`<button class="button small danger" disabled=${state.busy} onClick=${end} data-test="cancel"><${Icon} name="close" size=${12} />Cancel</button>`}
+      ${(forTenant || me.can('operator')) && html`<button class="button small danger" disabled=${state.busy} onClick=${end} data-test="cancel"><${Icon} name="close" size=${12} />Cancel</button>`}
     </li>`
 }

@@ -2,8 +2,9 @@
 
 import { html, useEffect, useMemo, useRef, useState } from '../lib/ui.js'
 import { get } from '../api.js'
+import { forTenant } from '../audience.js'
 import { duration, fromField, selectorOf, toField, zoneName } from '../format.js'
-import { Failure, Head, Icon, None, Notice, Switch } from '../parts.js'
+import { Failure, Head, Icon, None, Notice, Switch, Tag } from '../parts.js'
 import { Answer } from './answer.js'
 import { Editor, insertText, setText, textOf } from './editor.js'
 import { MetricList } from './metriclist.js'
@@ -22,9 +23,10 @@ function expressionsOf(query) {
   return exprKeys.slice(0, length).map((key) => query[key] || '')
 }
 
-export function Query({ route }) {
+export function Query({ route, me }) {
   const { tenant = '', show = 'graph', end = '', step = '', refresh = '', metrics = '', match = '' } = route.query
   const range = route.query.range > 0 ? +route.query.range : 3600
+  const historyKey = forTenant ? 'muster-queries/' + me.id : 'muster-queries'
   const exprs = expressionsOf(route.query)
   const editors = useMemo(() => exprKeys.map(() => ({})), []), focused = useRef(0)
   const [, redraw] = useState() // each result advances the displayed time range
@@ -44,7 +46,7 @@ export function Query({ route }) {
   const insert = (name) => insertText(editors[Math.min(focused.current, exprs.length - 1)], selectorOf(name))
 
   return html`
-    <${Head} title="Query" about="PromQL over one tenant or all."><${TenantChoice} value=${tenant} all onChange=${(t) => change({ tenant: t })} /><//>
+    <${Head} title="Query" about=${forTenant ? `PromQL over the series of ${me.id}.` : 'PromQL over one tenant or all.'}><${TenantChoice} value=${tenant} all onChange=${(t) => change({ tenant: t })} /><//>
     <section class="card"><div class="body stack">
       <div class="row">
         <${Switch} label="result format" value=${show} options=${[['graph', 'Graph'], ['table', 'Table']]} onChange=${(v) => change({ show: v })} />
@@ -57,7 +59,7 @@ export function Query({ route }) {
     </div></section>
     ${metrics && html`<${MetricList} tenant=${tenant} range=${range} end=${end} match=${match} onChoose=${insert} />`}
     ${exprs.map((expr, i) => html`
-      <${Panel} key=${i} query=${{ expr, tenant, show, range, end, step, refresh }} editor=${editors[i]} onChange=${change} onResult=${redraw}
+      <${Panel} key=${i} query=${{ expr, tenant, show, range, end, step, refresh }} editor=${editors[i]} historyKey=${historyKey} onChange=${change} onResult=${redraw}
         onFocus=${() => { focused.current = i }} onRemove=${exprs.length > 1 && (() => remove(i))} />`)}
     <div><button class="button" disabled=${exprs.length === exprKeys.length} onClick=${add} data-test="add-query">Add query</button></div>`
 }
@@ -65,13 +67,13 @@ export function Query({ route }) {
 const example = 'count by (job) (up)'
 
 /** One query's editor and result. */
-function Panel({ query, editor, onChange, onResult, onFocus, onRemove }) {
-  const { result, error, busy, run, stop } = useQuery(query)
+function Panel({ query, editor, historyKey, onChange, onResult, onFocus, onRemove }) {
+  const { result, error, busy, late, run, stop } = useQuery(query)
   const [formatError, setFormatError] = useState()
   useEffect(() => { onResult(result?.received) }, [result])
   useEffect(() => {
     setFormatError(undefined)
-    if (query.expr.trim()) remember(query.expr)
+    if (query.expr.trim()) remember(historyKey, query.expr)
   }, [query.expr])
   const submit = () => {
     setFormatError(undefined)
@@ -97,33 +99,33 @@ function Panel({ query, editor, onChange, onResult, onFocus, onRemove }) {
         <div class="row">
           <button class="button main" onClick=${submit} data-test="run">Run</button>
           <button class="button" onClick=${format} data-test="format">Format</button>
-          <${Earlier} onChoose=${replace} />
+          <${Earlier} historyKey=${historyKey} onChoose=${replace} />
           ${onRemove && html`<button class="button" onClick=${onRemove} data-test="remove-query">Remove</button>`}
           <span class="small soft">Enter to run, Shift+Enter for a new line</span>
           ${busy && html`<button class="button" onClick=${stop} data-test="stop"><${Icon} name="close" size=${13} />Stop</button>`}
+          ${busy && late && html`<${Tag} kind="warn" icon="running">still waiting for a response<//>`}
         </div>
         ${formatError && html`<${Failure} of=${formatError} />`}
       </div></section>
       ${error && (error.kind === 'unavailable' ? html`
         <${Notice} kind="warn" data-test="incomplete"><div class="stack"><b>The result would be incomplete</b><span>${error.message}</span>
           <div><button class="button small" onClick=${() => run(true)} data-test="partial">Show partial result</button></div></div><//>` : html`<${Failure} of=${error} />`)}
-      ${result && html`<${Answer} ...${result} outdated=${Boolean(error)} onSelect=${(from, to) => onChange({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
+      ${result && html`<${Answer} ...${result} outdated=${Boolean(error || late)} onSelect=${(from, to) => onChange({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
       ${!query.expr && !onRemove && html`<section class="card"><${None} icon="query" title="Enter a query">Try <button class="link plain" style=${{ display: 'inline' }} onClick=${() => replace(example)}><code>${example}</code></button><//></section>`}
     </div>`
 }
 
-const historyKey = 'muster-queries'
-function remembered() {
+function remembered(historyKey) {
   try { return [JSON.parse(localStorage.getItem(historyKey) || '[]')].flat() } catch { return [] }
 }
 
 /** Saves a query in this browser's history of the last 50. */
-function remember(expr) {
-  localStorage.setItem(historyKey, JSON.stringify([expr, ...remembered().filter((e) => e !== expr)].slice(0, 50)))
+function remember(historyKey, expr) {
+  localStorage.setItem(historyKey, JSON.stringify([expr, ...remembered(historyKey).filter((e) => e !== expr)].slice(0, 50)))
 }
 
-const Earlier = ({ onChoose }) => {
-  const all = remembered()
+const Earlier = ({ historyKey, onChoose }) => {
+  const all = remembered(historyKey)
   return all.length > 0 && html`
     <select aria-label="query history" class="earlier" value="" onChange=${(e) => onChoose(e.target.value)} data-test="history">
       <option value="">history</option>${all.map((e) => html`<option value=${e}>${e.length > 100 ? e.slice(0, 100) + '…' : e}</option>`)}</select>`

@@ -2,16 +2,20 @@
 
 import { useEffect, useRef, useState } from '../lib/ui.js'
 import { get, request } from '../api.js'
+import { parseDuration } from '../format.js'
 
 const mostSeries = 2000
+
+/** A refresh may take three times as long as the previous request, within these limits in milliseconds. */
+const shortestTimeout = 10000, longestTimeout = 300000
 
 /** Runs a query whenever its parameters change. After an error, its last result stays available. */
 export function useQuery(query) {
   const { expr, tenant, show, range, end, step, refresh } = query
   const parameters = [expr, tenant, show, range, end, step]
-  const [state, setState] = useState({}), running = useRef(), partial = useRef(false)
+  const [state, setState] = useState({}), running = useRef(), partial = useRef(false), took = useRef(0)
   const stop = () => running.current?.abort()
-  const run = async (allowPartial) => {
+  const run = async (allowPartial, refreshing) => {
     stop()
     running.current = undefined
     if (!expr.trim()) return setState({})
@@ -19,8 +23,13 @@ export function useQuery(query) {
     running.current = abort
     partial.current = allowPartial
     setState((old) => ({ ...(old.result?.expr === expr && old.result.tenant === tenant && old), busy: true }))
-    const outcome = await evaluate(query, allowPartial, abort.signal).then((result) => ({ result }), (error) => ({ error }))
+    const began = performance.now()
+    const patience = refreshing ? Math.min(longestTimeout, Math.max(shortestTimeout, 3 * took.current)) : shortestTimeout
+    const overdue = setTimeout(() => running.current === abort && setState((old) => ({ ...old, late: true })), patience / 2)
+    const outcome = await evaluate(query, allowPartial, abort.signal, refreshing ? Math.round(patience) : longestTimeout).then((result) => ({ result }), (error) => ({ error }))
+    clearTimeout(overdue)
     if (running.current !== abort) return
+    took.current = performance.now() - began
     running.current = undefined
     setState((old) => (abort.signal.aborted ? { ...old, busy: false } : { result: old.result, ...outcome }))
   }
@@ -30,17 +39,17 @@ export function useQuery(query) {
   }, parameters)
   useEffect(() => {
     if (!(refresh >= 1) || end) return
-    const timer = setInterval(() => { if (!running.current && !document.hidden) run(partial.current) }, refresh * 1000)
+    const timer = setInterval(() => { if (!running.current && !document.hidden) run(partial.current, true) }, refresh * 1000)
     return () => clearInterval(timer)
   }, [...parameters, refresh])
   return { ...state, run, stop }
 }
 
-async function evaluate(query, partial, signal) {
+async function evaluate(query, partial, signal, timeout) {
   const { expr, tenant, show } = query, began = performance.now()
   const form = { query: expr, ...timesOf(query), limit: mostSeries, ...(tenant && { tenant }), ...(partial && { partial_response: true }) }
   const [[answer, headers]] = await Promise.all([
-    request(show === 'graph' ? '/query_range' : '/query', { method: 'POST', signal, timeout: 300000, form }),
+    request(show === 'graph' ? '/query_range' : '/query', { method: 'POST', signal, timeout, form }),
     checkTenant(tenant, signal),
   ])
   return {
@@ -49,7 +58,7 @@ async function evaluate(query, partial, signal) {
   }
 }
 
-/** Throws if the tenant does not exist, because the query API treats an unknown tenant as empty. */
+/** Throws if the tenant that an operator chose does not exist, because the query API treats an unknown tenant as empty. */
 export async function checkTenant(tenant, signal) {
   if (!tenant) return
   try {
@@ -63,7 +72,8 @@ export async function checkTenant(tenant, signal) {
 function timesOf({ show, range, end, step: text }) {
   const to = end ? +end : Date.now() / 1000
   if (show !== 'graph') return { time: to }
-  const step = text ? parseStep(text) : defaultStep(range)
+  const step = text ? parseDuration(text) : defaultStep(range)
+  if (!step) throw new Error(`invalid step ${JSON.stringify(text)}: enter a duration such as 15s or 1m30s, or clear the field`)
   const align = (t) => Number((Math.floor(t / step) * step).toFixed(3))
   return { start: align(to - Math.max(range, step)), end: align(to), step }
 }
@@ -72,14 +82,4 @@ function timesOf({ show, range, end, step: text }) {
 export function defaultStep(range) {
   const steps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200, 86400]
   return steps.find((s) => s >= range / 300) || 86400
-}
-
-const unitSeconds = { ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800, y: 31536000 }
-
-/** Converts a number of seconds or a duration such as 1m30s to seconds. */
-function parseStep(text) {
-  const parts = [...text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhdwy]|$)/g)]
-  const seconds = parts.reduce((sum, [, n, unit]) => sum + n * unitSeconds[unit || 's'], 0)
-  if (seconds < 0.001 || parts.map(([part]) => part).join('') !== text) throw new Error(`invalid step ${JSON.stringify(text)}: enter a duration such as 15s or 1m30s, or clear the field`)
-  return Number(seconds.toFixed(3))
 }

@@ -3,6 +3,7 @@
 import { html } from '../lib/ui.js'
 import { useLive } from '../live.js'
 import { withQuery } from '../api.js'
+import { errorText, forTenant } from '../audience.js'
 import { ago, duration, exact, plural, shellWord, selectorOf } from '../format.js'
 import { Card, Command, Head, Loaded, None, Search, Switch, Tag } from '../parts.js'
 import { TenantChoice } from './tenantchoice.js'
@@ -19,16 +20,16 @@ const filters = [
 const urgency = (g) => (g.error ? 4 : g.late || g.delay ? 3 : g.firing ? 2 : g.pending ? 1 : 0)
 const keyOf = (g) => JSON.stringify([g.tenant, g.namespace, g.group])
 
-export function Rules({ route }) {
+export function Rules({ route, me }) {
   const { tenant = '', match = '', show = '', open = '' } = route.query
-  const groups = useLive(withQuery('/rule-groups', { tenant, consistency: 'local' }), 5000)
+  const groups = useLive(forTenant ? '/tenant/rule-groups' : withQuery('/rule-groups', { tenant, consistency: 'local' }), 5000)
   return html`
-    <${Head} title="Rules and alerts" about="One node evaluates each group. If it fails, another node continues.">
+    <${Head} title="Rules and alerts" about=${forTenant ? 'Recording and alerting rules, and their active alerts.' : 'One node evaluates each group. If it fails, another node continues.'}>
       <${Search} label="group or namespace" value=${match} onInput=${(text) => setQuery({ match: text })} />
       <${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
     <${Loaded} of=${groups}>${({ groups: all }) => (all.length > 0 ? html`<${Groups} all=${all} match=${match} show=${show} open=${open} />` : html`
-      <${Card} name="rule-groups"><${None} icon="rules" title="No rules">Load a Prometheus rule file:<//>
-        <${Command} text=${`muster rules apply --tenant ${shellWord(tenant || 'team-a')} rules.yml`} /><//>`)}<//>`
+      <${Card} name="rule-groups"><${None} icon="rules" title="No rules">${forTenant ? 'An operator can load' : 'Load'} a Prometheus rule file:<//>
+        <${Command} text=${`muster rules apply --tenant ${shellWord(me.id || tenant || 'team-a')} rules.yml`} /><//>`)}<//>`
 }
 
 function Groups({ all, match, show, open }) {
@@ -52,7 +53,7 @@ const Group = ({ g, open }) => html`
       ${g.pending > 0 && html`<${Tag} kind="warn" icon="running">${exact(g.pending)} pending<//>`}
       <div class="spread" />
       <button class="button small" aria-expanded=${open} data-test="open-group" onClick=${() => setQuery({ open: open ? '' : keyOf(g) })}>${open ? 'Hide' : 'Show'} ${plural(g.rules, 'rule')}</button></div>
-    <div class="row tight small soft"><a class="link" href=${to(['tenants', g.tenant])}>${g.tenant}</a>
+    <div class="row tight small soft">${g.tenant && html`<a class="link" href=${to(['tenants', g.tenant])}>${g.tenant}</a>`}
       <span>every ${duration(g.interval_seconds)}${g.owner && ' on ' + g.owner}</span>
       ${g.last_evaluation && html`<span title=${g.last_evaluation}>· evaluated ${ago(g.last_evaluation)}</span>`}</div>
     ${g.error && html`<span class="small error">${g.error}</span>`}
@@ -80,7 +81,7 @@ function Rule({ r, tenant }) {
         <span class="small soft">${labelText(r.labels)}</span><div class="spread" />
         <a class="link small" data-test="rule-graph" href=${to('query', { tenant, expr: r.type === 'recording' ? selectorOf(r.name) : r.query })}>Graph</a></div>
       <code>${r.query}</code>
-      ${r.lastError && html`<span class="small error">${r.lastError}</span>`}
+      ${r.lastError && html`<span class="small error">${errorText(r.lastError)}</span>`}
       ${alerts.slice(0, maxAlerts).map((a) => html`<${Alert} key=${a.text} a=${a} />`)}
       ${alerts.length > maxAlerts && html`
         <a class="link small" href=${to('query', { tenant, show: 'table', expr: `ALERTS{alertname=${JSON.stringify(r.name)}}` })}>and ${exact(alerts.length - maxAlerts)} more</a>`}

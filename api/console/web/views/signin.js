@@ -1,33 +1,49 @@
 // Sign-in form that asks for a token.
 
 import { html, useState } from '../lib/ui.js'
-import { signIn } from '../api.js'
+import { hasToken, signIn, withQuery } from '../api.js'
+import { forTenant, namedTenant } from '../audience.js'
 import { Command, Notice } from '../parts.js'
 import { Mark } from '../icons.js'
 
 /** The error that the console itself raises before sign-in. */
 export const noToken = 'this window has no token'
 
+const otherToken = "this is not a tenant token, which begins with MUSTERT1: an operator's token works on the operator port (--http.address)"
+
 export function SignIn({ error, onDone }) {
   const [token, setToken] = useState(''), [keep, setKeep] = useState(false), [tried, setTried] = useState(false)
+  const [tenant, setTenant] = useState(namedTenant), [mistake, setMistake] = useState()
   const submit = (e) => {
     e.preventDefault()
+    // The write port may be unencrypted, and may ignore a credential of another kind.
+    if (forTenant && token && !token.includes('MUSTERT1.')) return setMistake(otherToken)
     signIn(token, keep)
+    if (forTenant) {
+      history.replaceState(null, '', withQuery('/', { tenant: tenant.trim() }) + location.hash)
+      return location.reload()
+    }
     setTried(true)
     onDone()
   }
   const refused = error.status === 401 || error.status === 403
-  if (location.protocol === 'http:') return html`<${Closed} error=${error} refused=${refused} />` // `muster console` does not accept typed tokens
+  const needsToken = !forTenant || (error.status === 401 && /^no /.test(error.message) && !hasToken())
+  const expected = forTenant && error.message.startsWith('no tenant token')
+  const message = mistake || (!expected && (tried || error.message !== noToken) && error.message)
+  if (!forTenant && location.protocol === 'http:') return html`<${Closed} error=${error} refused=${refused} />` // `muster console` does not accept typed tokens
   return html`
     <main class="ask"><div class="card"><form onSubmit=${submit}>
       <div class="row"><${Mark} size=${34} /><h1>muster</h1></div>
-      ${(tried || error.message !== noToken) && html`<${Notice} kind="bad">${error.message}<//>`}
-      <label class="field">Token
-        <input type="password" name="token" autocomplete="current-password" autofocus required value=${token} onInput=${(e) => setToken(e.target.value)} data-test="token" /></label>
+      ${message && html`<${Notice} kind="bad" data-test="refused">${message}<//>`}
+      <label class="field">${forTenant ? 'Tenant token' : 'Token'}
+        <input type="password" name="token" autocomplete="current-password" autofocus required=${needsToken} value=${token} onInput=${(e) => setToken(e.target.value)} data-test="token" /></label>
+      ${(namedTenant || !needsToken) && html`<label class="field">Tenant
+        <input name="tenant" placeholder="not needed with a token" value=${tenant} onInput=${(e) => setTenant(e.target.value)} data-test="tenant" /></label>`}
       <label class="row tight"><input type="checkbox" style=${{ width: 'auto', minHeight: 0 }} checked=${keep} onChange=${(e) => setKeep(e.target.checked)} />Remember the token in this browser</label>
       <button class="button main" style=${{ justifyContent: 'center' }} data-test="sign-in">Sign in</button>
+      ${forTenant ? html`<div class="stack small soft">An operator creates a read-only token with:<${Command} text="muster tenant token create TENANT --access read" /></div>` : html`
       <div class="stack small soft">To create a read-only token, run this on a node:<${Command} text="muster token create --role viewer" />
-        On the node itself no token is needed:<${Command} text="muster console" /></div>
+        On the node itself no token is needed:<${Command} text="muster console" /></div>`}
     </form></div></main>`
 }
 

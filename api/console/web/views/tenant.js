@@ -1,7 +1,7 @@
 // Tenant view: one tenant's usage and refused writes in the last hour, and its configuration.
 
 import { html, useRef, useState } from '../lib/ui.js'
-import { useLive } from '../live.js'
+import { useLive, useStatus } from '../live.js'
 import { request } from '../api.js'
 import { ago, bytes, count, exact, percent, plural, shellWord } from '../format.js'
 import { Bar, Card, Change, Command, Dialog, Failure, Figure, Head, Icon, Loaded, Missing, None, Tag } from '../parts.js'
@@ -21,9 +21,7 @@ export function Tenant({ id, me }) {
     <${Loaded} of=${usage}>${(t) => html`
       <${Missing} nodes=${t.missing} />
       <section class="kpis" aria-label="now">
-        <${Figure} name="samples per second" value=${count(t.samples_per_second)} note="the last minute" />
-        <${Figure} name="active series" value=${count(t.series)} note=${count(t.new_series) + ' new in the last hour'} />
-        <${Figure} name="refused samples" value=${count(t.refused)} note="in the last hour" />
+        <${Writes} t=${t} />
         <${Figure} name="on disk" value=${bytes(t.disk_bytes)} note=${bytes(t.memory_bytes) + ' in memory'} />
         <${Figure} name="in the bucket" value=${bytes(t.bucket_bytes)} note=${inBucket(t)} />
       </section>
@@ -35,11 +33,41 @@ export function Tenant({ id, me }) {
     <div class="grid"><${TryRelabel} path=${path} of=${settings} id=${id} /><${Tokens} path=${path} id=${id} me=${me} /></div>`
 }
 
+/** The page that a tenant sees of itself. */
+export function OwnTenant() {
+  const usage = useLive('/tenant/usage', 10000), status = useStatus()
+  return html`
+    <${Head} title="Usage and limits" about="What this tenant has written in the last hour." />
+    <${Loaded} of=${usage}>${(t) => html`
+      <${Missing} partial=${t.partial} />
+      <section class="kpis" aria-label="now" data-test="usage">
+        <${Writes} t=${t} />
+        <${Figure} name="refused requests" value=${count(t.refused_requests)} note="in the last hour" />
+      </section>
+      <${Hour} of=${t.history} />`}<//>
+    <div class="grid">
+      <${Card} title="Limits" about="An operator can change them." name="limits"><div class="stack">
+        ${usage.data && html`<${LimitUse} t=${usage.data} />`}
+        <${Loaded} of=${status}>${({ limits = {} }) => html`
+          <dl class="pairs">${Object.entries(limits).map(([name, value]) => html`<dt>${words(name)}</dt><dd class="num">${limitText(name, value)}</dd>`)}</dl>`}<//>
+      </div><//>
+      <${Refusals} path="/tenant" />
+    </div>`
+}
+
+const Writes = ({ t }) => html`
+  <${Figure} name="samples per second" value=${count(t.samples_per_second)} note="the last minute" />
+  <${Figure} name="active series" value=${count(t.series)} note=${count(t.new_series) + ' new in the last hour'} />
+  <${Figure} name="refused samples" value=${count(t.refused)} note="in the last hour" />`
+
+const LimitUse = ({ t }) => t.limits.length > 0 && html`<ul class="ranks">${t.limits.map((l) => html`
+  <li><div class="of"><span>${words(l.limit)}</span><span class="num"><b>${percent(l.used / l.of)}</b> <span class="soft">${count(l.used)} of ${count(l.of)}</span></span></div><${Bar} part=${l.used / l.of} /></li>`)}</ul>`
+
 function Hour({ of }) {
   if (!of) return null
   const times = of.samples_per_second.map((_, i, all) => of.end_ms / 1000 - (all.length - 1 - i) * of.step_seconds)
   const graph = (title, values, more) => html`<${Card} title=${title}><${Graph} times=${times} lines=${[{ name: title, values, ...more }]} height=${170} /><//>`
-  return html`<div class="grid">
+  return html`<div class="grid narrow">
     ${graph('Samples per second', of.samples_per_second)}
     ${graph('Active series', of.series, { of: '--c2' })}
     ${of.refused.some((n) => n > 0) && graph('Refused samples per minute', of.refused, { of: '--c5' })}</div>`
@@ -51,6 +79,9 @@ const limitDefaults = {
   label_names_per_series: 64, label_name_length: 1024, label_value_length: 4096, exemplars: 100000,
 }
 
+const zeroLimits = { burst_samples: 'one minute of the rate', exemplars: exact(1048576) }
+const limitText = (name, value) => (value ? exact(value) : zeroLimits[name] || 'no limit')
+
 /** Shows the tenant's effective limits and its usage of them. */
 function Limits({ t, of, me }) {
   const cluster = useLive('/settings?consistency=local', 30000), [editing, setEditing] = useState(false)
@@ -58,11 +89,10 @@ function Limits({ t, of, me }) {
   return html`
     <${Card} title="Limits" name="limits" tools=${of.data && me.can('operator') && html`<button class="button small" onClick=${() => setEditing(true)} data-test="change-limits">Change</button>`}>
       <div class="stack">
-        ${t.limits.length > 0 && html`<ul class="ranks">${t.limits.map((l) => html`
-          <li><div class="of"><span>${words(l.limit)}</span><span class="num"><b>${percent(l.used / l.of)}</b> <span class="soft">${count(l.used)} of ${count(l.of)}</span></span></div><${Bar} part=${l.used / l.of} /></li>`)}</ul>`}
+        <${LimitUse} t=${t} />
         <${Loaded} of=${of}>${({ limits = {} }) => html`
           <dl class="pairs">${Object.entries(defaults).map(([name, value]) => html`
-            <dt>${words(name)}</dt><dd class="num">${(limits[name] ?? value) ? exact(limits[name] ?? value) : 'no limit'}${limits[name] == null && html` <small class="faint">default</small>`}</dd>`)}</dl>`}<//>
+            <dt>${words(name)}</dt><dd class="num">${limitText(name, limits[name] ?? value)}${limits[name] == null && html` <small class="faint">default</small>`}</dd>`)}</dl>`}<//>
       </div>
       ${editing && html`<${ChangeLimits} tenant=${of.data} defaults=${defaults} onClose=${() => { setEditing(false); of.refresh() }} />`}
     <//>`
@@ -154,7 +184,7 @@ function Placement({ path }) {
 function Refusals({ path }) {
   const refusals = useLive(path + '/refusals', 10000)
   return html`
-    <${Card} title="Recent refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing }) => html`<${Missing} nodes=${missing} />${all.length === 0 ? html`<${None} title="Nothing was refused">${missing.length === 0 && 'Every sample in the last hour was stored.'}<//>` : html`
+    <${Card} title="Recent refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing, partial = missing.length > 0 }) => html`<${Missing} nodes=${missing} partial=${partial} />${all.length === 0 ? html`<${None} title="Nothing was refused">${!partial && 'Every sample in the last hour was stored.'}<//>` : html`
       <ul class="refusals">${all.map((r) => html`
         <li><div class="row tight"><${Tag} kind="bad" icon="bad">${r.reason}<//><b class="num">${r.samples ? plural(r.samples, 'sample') : 'entire requests'}</b><span class="soft small">${ago(r.time)}${r.from && ' from ' + r.from}</span></div>
           ${r.detail && html`<p>${r.detail}</p>`}${r.series && html`<code class="small soft">${r.series}</code>`}</li>`)}</ul>`}`}<//><//>`

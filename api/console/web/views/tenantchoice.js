@@ -3,8 +3,11 @@
 import { html, useEffect, useState } from '../lib/ui.js'
 import { useLive } from '../live.js'
 import { withQuery } from '../api.js'
+import { forTenant } from '../audience.js'
 
-export function TenantChoice({ value, onChange, all }) {
+export const TenantChoice = forTenant ? () => null : Choice
+
+function Choice({ value, onChange, all }) {
   const [text, setText] = useState(value)
   useEffect(() => setText(value), [value])
   const found = useLive(withQuery('/usage', { match: text === value ? '' : text, limit: 30, sort: 'series' }), 60000)

@@ -1,0 +1,23 @@
+package server
+
+import "net/http"
+
+// router is an http.ServeMux that remembers its patterns.
+type router struct {
+	http.ServeMux
+	patterns []string
+}
+
+// Handle registers a handler.
+func (r *router) Handle(pattern string, h http.Handler) {
+	r.patterns = append(r.patterns, pattern)
+	r.ServeMux.Handle(pattern, h)
+}
+
+// HandleFunc registers a handler function.
+func (r *router) HandleFunc(pattern string, h http.HandlerFunc) { r.Handle(pattern, h) }
+
+// Routes returns the http.ServeMux patterns of the write port and the operator port. The admin API is one pattern.
+func (n *Node) Routes() (write, operator []string) {
+	return n.writeRouter.patterns, n.operatorRouter.patterns
+}
