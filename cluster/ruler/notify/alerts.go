@@ -40,13 +40,14 @@ func notifications(alerts []*rules.Alert, tenantLabel, tenant string, external m
 }
 
 // generatorURL returns the link to an expression, or "" if the tenant has configured none or it would be too long.
-func generatorURL(options state.RuleOptions, expr string) string {
+func generatorURL(options state.RuleOptions, tenant, expr string) string {
 	link := options.GeneratorURL
 	switch {
 	case len(expr)*max(strings.Count(link, "{expr}"), 1) > maxLinkedBytes:
 		return ""
 	case link == "" && options.ExternalURL != "":
-		return strings.TrimRight(options.ExternalURL, "/") + strutil.TableLinkForExpression(expr)
+		// The console needs the tenant if its user has no tenant token.
+		return strings.TrimRight(options.ExternalURL, "/") + strutil.TableLinkForExpression(expr) + "&tenant=" + escape(tenant)
 	}
 	// Links to Grafana's Explore page have the expression in a JSON string.
 	quoted, _ := json.Marshal(expr) // a string cannot fail

@@ -135,7 +135,7 @@ func (n *Notifier) Send(tenant, expr string, alerts []*rules.Alert) {
 		return
 	}
 	options := st.RuleOptions(t)
-	all := notifications(alerts, st.Settings().GetTenantLabel(), tenant, options.ExternalLabels, generatorURL(options, expr))
+	all := notifications(alerts, st.Settings().GetTenantLabel(), tenant, options.ExternalLabels, generatorURL(options, tenant, expr))
 	n.mu.Lock()
 	routes := n.routes(tenant, options.Alertmanager)
 	n.mu.Unlock()

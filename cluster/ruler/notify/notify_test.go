@@ -226,13 +226,13 @@ func TestShutdownFlushesDespiteAHangingAlertmanager(t *testing.T) {
 
 func TestGeneratorURL(t *testing.T) {
 	for want, options := range map[string]state.RuleOptions{
-		"":                                    {},
-		"/p/graph?g0.expr=a+%22b%22&g0.tab=1": {ExternalURL: "/p/"},
-		"/?q=a%20%22b%22":                     {ExternalURL: "/p/", GeneratorURL: "/?q={expr}"},
-		"/?json=%22a%20%5C%22b%5C%22%22":      {GeneratorURL: "/?json=%22{expr}%22"},
+		"": {},
+		"/p/graph?g0.expr=a+%22b%22&g0.tab=1&tenant=t": {ExternalURL: "/p/"},
+		"/?q=a%20%22b%22":                {ExternalURL: "/p/", GeneratorURL: "/?q={expr}"},
+		"/?json=%22a%20%5C%22b%5C%22%22": {GeneratorURL: "/?json=%22{expr}%22"},
 	} {
-		require.Equal(t, want, generatorURL(options, `a "b"`))
-		require.Empty(t, generatorURL(options, strings.Repeat("a", maxLinkedBytes+1)))
+		require.Equal(t, want, generatorURL(options, "t", `a "b"`))
+		require.Empty(t, generatorURL(options, "t", strings.Repeat("a", maxLinkedBytes+1)))
 	}
 }
 
