@@ -89,3 +89,10 @@ func (a *reportAPI) serve(pattern string, answer Handler) http.Handler {
 		send(w, http.StatusOK, body)
 	})
 }
+
+// MissingFrom is Missing for an object that the given command lists.
+func MissingFrom(list, format string, args ...any) error {
+	p := notFound(format, args...)
+	p.Next = "`" + list + "` shows what exists"
+	return p
+}

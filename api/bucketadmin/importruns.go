@@ -119,7 +119,7 @@ func (h *handlers) findImport(ctx context.Context, of ship.ImportTarget, number 
 	}
 	i := slices.IndexFunc(all, func(one *ship.Import) bool { return one.Number == number })
 	if i < 0 {
-		return nil, admin.Missing("tenant %s has no import %d: see `muster bucket imports`", of.Tenant, number)
+		return nil, admin.MissingFrom("muster bucket imports", "tenant %s has no import %d", of.Tenant, number)
 	}
 	return all[i], nil
 }

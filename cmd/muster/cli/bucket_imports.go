@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/display"
-	"github.com/muster-metrics/muster/ship/shell"
 )
 
 func bucketImportsCommand(std stdio) *cli.Command {
@@ -67,12 +65,7 @@ func bucketUndoImportCommand(std stdio) *cli.Command {
 				return usageError(errors.New("muster bucket undo-import needs --tenant"))
 			}
 			path := "/api/v1/imports/" + url.PathEscape(c.String("tenant")) + "/runs/" + url.PathEscape(c.Args().First()) + "/undo"
-			err := sendToBucket(c, std, request{method: http.MethodPost, path: path, dryRun: c.Bool("dry-run")}, std.undoneImport)
-			var f *failure
-			if errors.As(err, &f) && strings.Contains(f.Text, " has no import ") { // an unknown tenant has the same status
-				f.Next = "`" + onSameNode(c, "muster bucket imports --tenant "+shell.Word(c.String("tenant"))) + "` shows what exists"
-			}
-			return err
+			return sendToBucket(c, std, request{method: http.MethodPost, path: path, dryRun: c.Bool("dry-run")}, std.undoneImport)
 		},
 	}
 }

@@ -72,7 +72,7 @@ func TestAnImportCanBeUndoneUntilItIsMergedWithAnother(t *testing.T) {
 		require.Regexp(t, "import undone.*import "+number, b.cli(0, "cluster", "events"))
 		_, msg, _ := b.try(0, "bucket", "undo-import", "-t", "a", "1")
 		require.Contains(t, msg, "has no import 1")
-		require.Contains(t, msg, "next:  `muster bucket imports --tenant a ")
+		require.Contains(t, msg, "next:  `muster bucket imports`")
 
 		b.bring(dir)
 		b.cli(0, "settings", "set", "deletion_delay=0s")
