@@ -118,6 +118,9 @@ func remoteClient(c *cli.Context, server string) (*client, error) {
 
 // trustTokenCA configures TLS to trust only the CA whose fingerprint is embedded in the token.
 func trustTokenCA(conf *tls.Config, text string) error {
+	if pki.IsTenantToken(text) {
+		return errors.New("this command needs an operator's token: " + tenantPortAdvice)
+	}
 	token, err := pki.ParseClusterToken(text)
 	if err != nil {
 		return fmt.Errorf("parse the token: %w", err)

@@ -174,6 +174,10 @@ func TestQueryPrintsInfosAndAcceptsATenantsToken(t *testing.T) {
 		require.Equal(t, exitUsage, code, out)
 		out, _ = query(addresses.HTTP, tenantToken)
 		require.Contains(t, out, "--remote-write.address")
+		var status bytes.Buffer
+		code = cli.Run(t.Context(), []string{"muster", "cluster", "status", "--server", "https://" + addresses.HTTP, "--token-file", tenantToken}, &status, &status)
+		require.Equal(t, 1, code)
+		require.Contains(t, status.String(), "http://HOST:19291")
 		out, code = query(addresses.HTTP, operatorToken, "-t", "a")
 		require.Equal(t, exitUsage, code, "an operator's token must not be sent unencrypted: %s", out)
 	})
