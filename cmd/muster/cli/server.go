@@ -44,7 +44,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "objstore.config", Usage: "object storage configuration, in Thanos' YAML format", DefaultText: "blocks are not uploaded"},
 		&cli.StringFlag{Name: "objstore.config-file", Usage: "file containing --objstore.config"},
 		&cli.StringFlag{Name: "bucket.cache-size", Usage: "disk space for the parts of blocks that queries read from the bucket, such as 50GiB", DefaultText: "10GiB, at most a tenth of the disk"},
-		&cli.StringSliceFlag{Name: "store-gateway.address", Usage: "HOST:PORT of the Thanos Store Gateways through which queries read the bucket; comma-separated gateways serve parts of the bucket, and A|B the same blocks", DefaultText: "queries read only the nodes"},
+		&cli.StringSliceFlag{Name: "store-gateway.address", Usage: "HOST:PORT of the Thanos Store Gateways through which queries read the bucket; comma-separated gateways serve parts of the bucket, and A|B the same blocks", DefaultText: "none"},
 		&cli.DurationFlag{Name: "store-gateway.timeout", Value: history.DefaultTimeout, Usage: "how long a query waits for a Store Gateway's next message"},
 		&cli.BoolFlag{Name: "store-gateway.all-clusters", Usage: "also read the blocks that other muster clusters uploaded for a tenant of the same name"},
 		&cli.BoolFlag{Name: "store-gateway.tls", Usage: "use TLS for the Store Gateways; implied by the other --store-gateway.tls flags"},
