@@ -18,8 +18,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/memnet"
 )
 
-// Epoch is the initial time of the virtual clock in every synctest bubble.
-var Epoch = time.Date(2027, 1, 1, 0, 7, 0, 0, time.UTC)
+// Epoch is the initial time of the virtual clock in every synctest bubble. It is in the past, so
+// that files, which get their times from the real clock, are ahead of it whenever a test runs.
+var Epoch = time.Date(2026, 12, 18, 0, 7, 0, 0, time.UTC)
 
 // World is the environment of a test that runs on the virtual clock: a network and a directory.
 type World struct {
