@@ -48,6 +48,8 @@ type identity struct {
 	// Authenticated is false if a header or the default tenant identified the caller.
 	Authenticated bool              `json:"authenticated"`
 	Limits        *clusterpb.Limits `json:"limits,omitempty"`
+	// CreatedMS distinguishes the tenant from a deleted one with the same ID.
+	CreatedMS int64 `json:"created_ms,omitempty"`
 }
 
 // serveIdentity asks no other node, so a tenant can sign in while its queries are queued.
@@ -56,6 +58,7 @@ func (a API) serveIdentity(w http.ResponseWriter, r *http.Request, tenant string
 	out := identity{ID: tenant, State: "unknown", Authenticated: tenancy.Authenticated(r.Context())}
 	if t := st.Tenant(tenant); t != nil {
 		out.State = state.TenantStateText(t.GetState())
+		out.CreatedMS = t.GetCreatedMs()
 		out.Limits = admin.EffectiveLimits(st, t)
 	}
 	send(w, http.StatusOK, out)

@@ -36,7 +36,7 @@ func rules(r *http.Request) any {
 		for i := range 3000 {
 			alerts = append(alerts, object{
 				"labels": object{"alertname": "DiskFull", "instance": nodeName(i), "path": Hostile}, "annotations": object{"summary": Hostile},
-				"state": state, "activeAt": ago(time.Hour), "value": []string{"NaN", "9.7e-01", "+Inf"}[i%3],
+				"state": state, "activeAt": ago(time.Hour), "value": []string{"NaN", "9.999996e-01", "+Inf"}[i%3],
 			})
 		}
 	}

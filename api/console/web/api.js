@@ -3,13 +3,13 @@
 // The token is kept in browser storage and sent as a header. A cookie would also be sent with
 // requests from other sites, and to every other server on this machine.
 
-import { forTenant, namedTenant, tenantWarnings, unavailable } from './audience.js'
+import { errorText, forTenant, namedTenant, tenantWarnings, unavailable } from './audience.js'
 
 const tokenKey = 'muster-token'
 
 export class Problem extends Error {
   constructor(status, body) {
-    super(body.error || 'the node responded with status ' + status)
+    super(errorText(body.error || 'the node responded with status ' + status))
     this.status = status
     this.field = body.field
     this.next = body.next
@@ -19,20 +19,26 @@ export class Problem extends Error {
 
 let token = sessionStorage.getItem(tokenKey) || localStorage.getItem(tokenKey) || ''
 let accepted = false // whether the node has accepted the token
+let owner // the token's tenant
+const tried = new Set() // other tabs' tokens, which may have been revoked
 
 /**
  * Channel to the console's other tabs. A tab without a valid token posts null to request their
- * token, and '' announces a sign-out.
+ * token and its tenant, and '' announces a sign-out.
  */
 const tabs = new BroadcastChannel(tokenKey)
 tabs.onmessage = ({ data }) => {
   if (data === null) {
-    if (accepted && token) tabs.postMessage(token)
+    if (accepted) share(true, owner)
   } else if (data === '') {
     forget()
     dispatchEvent(new CustomEvent('muster-signed-out', { detail: new Problem(401, { error: 'you have signed out in another tab' }) }))
-  } else if (!accepted && data !== token) {
-    signIn(data, false)
+  } else {
+    const [offered, tenant] = data.split(' ')
+    if (accepted || offered === token || tried.has(offered) || (namedTenant && tenant !== namedTenant)) return
+    tried.add(offered)
+    token = offered
+    sessionStorage.setItem(tokenKey, token)
     dispatchEvent(new Event('muster-signed-in'))
   }
 }
@@ -46,6 +52,7 @@ export function signIn(text, keep) {
 
 function forget() {
   token = ''
+  tried.clear()
   accepted = false
   sessionStorage.removeItem(tokenKey)
   localStorage.removeItem(tokenKey)
@@ -57,10 +64,11 @@ export function signOut() {
 }
 
 /** Shares the token with other tabs if the node accepted it, and otherwise requests theirs. */
-export function share(works) {
+export function share(works, tenant) {
+  owner = tenant
   accepted = works
   if (!works) tabs.postMessage(null)
-  else if (token) tabs.postMessage(token)
+  else if (token) tabs.postMessage(forTenant ? `${token} ${tenant}` : token)
 }
 
 export const hasToken = () => token !== ''
@@ -104,7 +112,8 @@ export async function request(path, { method = 'GET', body, form, signal, timeou
   if (forTenant && content.warnings && !answer.headers.has('Muster-Complete')) content.warnings = tenantWarnings(content.warnings)
   if (answer.ok) return [content, answer.headers]
   const problem = new Problem(answer.status, content)
-  if (answer.status === 401 || (forTenant && content.errorType === 'forbidden')) {
+  const refused = answer.status === 401 || (forTenant && content.errorType === 'forbidden')
+  if (refused && headers.Authorization === authorized().Authorization) { // another tab may have replaced the token
     accepted = false
     dispatchEvent(new CustomEvent('muster-signed-out', { detail: problem }))
   }

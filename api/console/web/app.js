@@ -153,11 +153,11 @@ function App() {
     (who) => {
       tenant.current ??= who.id
       if (tenant.current !== who.id) return location.reload() // discards the former tenant's responses
-      share(Boolean(hasToken() || who.authenticated || namedTenant)) // another tab's token takes precedence over the default tenant
+      share(Boolean(hasToken() || who.authenticated || namedTenant), who.id) // another tab's token takes precedence over the default tenant
       setMe({ ...who, can: (role) => roles.indexOf(who.role) >= roles.indexOf(role) })
     },
     (error) => {
-      if (error.status === 401) share(false)
+      if (error.status === 401 || (error.status === 403 && namedTenant)) share(false)
       setMe({ error })
       if (![400, 401, 403].includes(error.status)) setTimeout(ask, 3000) // the node may be starting
     },

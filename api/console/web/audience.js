@@ -10,7 +10,14 @@ export const unavailable = 'some data is unavailable, or the service is busy: tr
 // The query API explains outages in terms of nodes and rings, on which a tenant cannot act. The functions below
 // reword those explanations. They are not access control.
 
-export const errorText = (text) => (forTenant ? text.replace(/(incomplete answer|the group's owner).*/s, unavailable) : text)
+const rewordings = [
+  [/(incomplete answer|the group's owner).*/s, unavailable],
+  [/(not enough memory for this query).*/s, '$1: ask for a shorter range or fewer series, or try again later'],
+  [/(query was cancelled by )(tenant )?.*/s, (_, start, own) => start + (own ? 'this tenant' : 'an operator')],
+  [/^the tenant header names (".*"), but .* (".*").*/s, 'this link is for tenant $1, but your credential belongs to $2: sign in as $1'],
+]
+
+export const errorText = (text) => (forTenant ? rewordings.reduce((result, pair) => result.replace(...pair), text) : text)
 
 export const tenantWarnings = (all) => [...new Set(all.map((w) => (
   /^(PromQL |results truncated)/.test(w) ? w : 'this result may be incomplete or inexact: an operator can see why')))]

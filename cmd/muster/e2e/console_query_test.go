@@ -137,6 +137,10 @@ func editorAddsLinesAndCompletes(b *browser, view string) {
 	}
 	b.write("expression", "2 *")
 	b.do(chromedp.KeyEvent(kb.Enter, chromedp.KeyModifiers(kb.ModifierShift)), chromedp.KeyEvent("requests_t"))
+	// Until the list opens, ArrowDown moves the cursor, which can cancel the completion.
+	b.until("the completion is offered", func() bool {
+		return evaluate[bool](b, `[...document.querySelectorAll('.cm-completionLabel')].some((e) => e.textContent === 'requests_total')`)
+	})
 	b.until("the completion is selected", func() bool {
 		b.do(chromedp.KeyEvent(kb.ArrowDown))
 		return evaluate[bool](b, `document.querySelector('[aria-selected=true] .cm-completionLabel')?.textContent === 'requests_total'`)
@@ -172,6 +176,8 @@ func queriesAreKeptInTheURL(b *browser) {
 	b.sees("last-value", "77")
 	b.goTo("query?expr=1&step=5x")
 	b.sees("panel", `invalid step "5x"`)
+	b.goTo("query?expr=88&end=now&range=1e20")
+	b.sees("last-value", "88")
 }
 
 func metricsAreListedWithHelp(b *browser, view string) {

@@ -31,7 +31,7 @@ func TestConsoleShowsRulesAndAlerts(t *testing.T) {
 	require.Regexp(t, `(?s)failing.*3,000 firing.*disks-2.*late.*backlogs.*disks-0`, b.texts("rule-group"), "problems come first")
 	b.click("open-group")
 	b.sees("rule", "and 2,950 more")
-	for _, want := range []string{"summary: " + consoletest.Hostile, `path="<img src=x`, "value NaN", "value +Inf", "value 0.97"} {
+	for _, want := range []string{"summary: " + consoletest.Hostile, `path="<img src=x`, "value NaN", "value +Inf", "value 0.9999996"} {
 		require.Contains(t, b.texts("alert"), want)
 	}
 	require.Zero(t, evaluate[int](b, `document.querySelectorAll('main img').length`))

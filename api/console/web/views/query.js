@@ -23,10 +23,14 @@ function expressionsOf(query) {
   return exprKeys.slice(0, length).map((key) => query[key] || '')
 }
 
+/** Reports whether a URL parameter is a number of seconds that a date can hold. */
+const isSeconds = (value) => value > 0 && value < 1e12
+
 export function Query({ route, me }) {
-  const { tenant = '', show = 'graph', end = '', step = '', refresh = '', metrics = '', match = '' } = route.query
-  const range = route.query.range > 0 ? +route.query.range : 3600
-  const historyKey = forTenant ? 'muster-queries/' + me.id : 'muster-queries'
+  const { tenant = '', show = 'graph', step = '', refresh = '', metrics = '', match = '' } = route.query
+  const range = isSeconds(route.query.range) ? +route.query.range : 3600
+  const end = isSeconds(Math.abs(route.query.end)) ? route.query.end : ''
+  const historyKey = forTenant ? `muster-queries/${me.id}/${me.created_ms}` : 'muster-queries'
   const exprs = expressionsOf(route.query)
   const editors = useMemo(() => exprKeys.map(() => ({})), []), focused = useRef(0)
   const [, redraw] = useState() // each result advances the displayed time range

@@ -4,7 +4,7 @@ import { html } from '../lib/ui.js'
 import { useLive } from '../live.js'
 import { withQuery } from '../api.js'
 import { errorText, forTenant } from '../audience.js'
-import { ago, duration, exact, plural, shellWord, selectorOf } from '../format.js'
+import { ago, duration, exact, parseSample, plural, sample, shellWord, selectorOf } from '../format.js'
 import { Card, Command, Head, Loaded, None, Search, Switch, Tag } from '../parts.js'
 import { TenantChoice } from './tenantchoice.js'
 import { setQuery, to } from '../route.js'
@@ -68,8 +68,6 @@ function GroupRules({ g }) {
 
 const stateKinds = { firing: 'bad', pending: 'warn', inactive: 'good' }
 const labelText = (labels) => Object.entries(labels).filter(([name]) => name !== 'alertname').map(([name, value]) => `${name}=${JSON.stringify(value)}`).join(', ')
-/** Rounds a value from the API, which may also be NaN, +Inf or -Inf. */
-const valueText = (text) => (Number.isFinite(Number(text)) ? String(Number(Number(text).toPrecision(6))) : text)
 
 function Rule({ r, tenant }) {
   const alerts = (r.alerts || []).map((a) => ({ ...a, text: labelText(a.labels) }))
@@ -91,6 +89,6 @@ function Rule({ r, tenant }) {
 const Alert = ({ a }) => html`
   <div class="alert small" data-test="alert">
     <div class="row tight"><${Tag} kind=${stateKinds[a.state]}>${a.state}<//><code>${a.text}</code>
-      <span class="soft" title=${a.activeAt}>value ${valueText(a.value)} · began ${ago(a.activeAt)}</span></div>
+      <span class="soft" title=${a.activeAt}>value ${sample(parseSample(a.value))} · began ${ago(a.activeAt)}</span></div>
     ${Object.entries(a.annotations).map(([name, text]) => html`<div><span class="soft">${name}:</span> ${text}</div>`)}
   </div>`

@@ -18,6 +18,7 @@ export function SignIn({ error, onDone }) {
     e.preventDefault()
     // The write port may be unencrypted, and may ignore a credential of another kind.
     if (forTenant && token && !token.includes('MUSTERT1.')) return setMistake(otherToken)
+    if (/MUSTERT?1\./.test(tenant)) return setMistake('a token belongs in the first field') // the tenant becomes part of the URL
     signIn(token, keep)
     if (forTenant) {
       history.replaceState(null, '', withQuery('/', { tenant: tenant.trim() }) + location.hash)

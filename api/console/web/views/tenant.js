@@ -184,7 +184,7 @@ function Placement({ path }) {
 function Refusals({ path }) {
   const refusals = useLive(path + '/refusals', 10000)
   return html`
-    <${Card} title="Recent refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing, partial = missing.length > 0 }) => html`<${Missing} nodes=${missing} partial=${partial} />${all.length === 0 ? html`<${None} title="Nothing was refused">${!partial && 'Every sample in the last hour was stored.'}<//>` : html`
+    <${Card} title="Recent refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing, partial }) => html`<${Missing} nodes=${missing} partial=${partial} />${all.length === 0 ? html`<${None} title="Nothing was refused">Only the sender's log shows writes that failed with an invalid token, during an outage or before a restart.<//>` : html`
       <ul class="refusals">${all.map((r) => html`
         <li><div class="row tight"><${Tag} kind="bad" icon="bad">${r.reason}<//><b class="num">${r.samples ? plural(r.samples, 'sample') : 'entire requests'}</b><span class="soft small">${ago(r.time)}${r.from && ' from ' + r.from}</span></div>
           ${r.detail && html`<p>${r.detail}</p>`}${r.series && html`<code class="small soft">${r.series}</code>`}</li>`)}</ul>`}`}<//><//>`
