@@ -65,6 +65,7 @@ func (s Source) dirs() []string {
 func (s *Shipper) list(ctx context.Context, state *sourceState, forced bool) (r result) {
 	src, began := state.src, time.Now()
 	s.m.syncs.WithLabelValues(src.Tenant).Inc()
+	s.m.uploads.WithLabelValues(src.Tenant) // starts at 0, so that increase() counts the first upload
 	if clears := s.cfg.Ledger.clears.Load(); clears != state.clears {
 		state.clears, state.listed = clears, changes{}
 	}

@@ -248,6 +248,7 @@ func TestOneFailingTenantStopsNoOther(t *testing.T) {
 # HELP thanos_shipper_uploads_total Blocks uploaded.
 # TYPE thanos_shipper_uploads_total counter
 thanos_shipper_uploads_total{tenant="a"} 1
+thanos_shipper_uploads_total{tenant="b"} 0
 thanos_shipper_uploads_total{tenant="c"} 1
 thanos_shipper_uploads_total{tenant="d"} 1
 `), "thanos_shipper_uploads_total")
