@@ -70,7 +70,7 @@ type Reporter struct {
 
 	list   fanout.Call[listQuery, listAnswer]
 	tenant fanout.Call[tenantQuery, tenantAnswer]
-	// ownTenant serves the requests of tenants, whose delays must not affect those of operators.
+	// ownTenant serves tenants' requests, whose delays must not affect operators' requests.
 	ownTenant fanout.Call[tenantQuery, tenantAnswer]
 	// cardinality and ownCardinality send cardinality requests to all members, for
 	// operators and for tenants respectively.

@@ -195,7 +195,7 @@ func (b *scrapedBench) count(ctx context.Context, s *server, names []string) (in
 }
 
 // reportScraped prints the costs. It returns an error unless each server has all samples, because its
-// figures would then be those of another load.
+// figures would then describe another load.
 func reportScraped(to io.Writer, costs []scrapedCost, rate float64, scraped int64) (failed error) {
 	if scraped == 0 {
 		failed = errors.New("the sender has no samples")

@@ -84,7 +84,7 @@ func (b *bed) refusedOnEachNode(tenant string, series labels.Labels) {
 }
 
 // allRoutes returns "METHOD PATH" for the routes of both ports. TestOpenAPIHasEveryRoute ensures that the OpenAPI
-// document lists those of the admin API.
+// document lists the admin API's routes.
 func (b *bed) allRoutes() (routes []string) {
 	patterns := slices.Concat(b.nodes[0].node.Routes())
 	var document struct{ Paths map[string]map[string]any }
