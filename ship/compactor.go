@@ -13,11 +13,11 @@ import (
 // Compactor runs the jobs that package compaction plans. Several nodes and a Thanos Compactor may work on the same
 // blocks at once. Its methods return ErrRelist if the catalogue behind a job is outdated. They are not safe for
 // concurrent use.
-type Compactor struct{ Eraser }
+type Compactor struct{ Rewriter }
 
 // Compact replaces blocks that have the same external labels, owner and form with one block.
 func (c *Compactor) Compact(ctx context.Context, of Erasure, blocks []catalogue.Block) error {
-	t, err := c.newRewriter(of)
+	t, err := c.forTenant(of)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (c *Compactor) Compact(ctx context.Context, of Erasure, blocks []catalogue.
 // MarkSuperseded finishes an interrupted or duplicate compaction. The replacement must be the result of
 // Catalogue.ReplacementOf for each of the blocks.
 func (c *Compactor) MarkSuperseded(ctx context.Context, of Erasure, blocks []catalogue.Block, replacement *catalogue.Block) error {
-	t, err := c.newRewriter(of)
+	t, err := c.forTenant(of)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (c *Compactor) MarkSuperseded(ctx context.Context, of Erasure, blocks []cat
 	return t.retireAll(ctx, blocks, replacement)
 }
 
-func (t *rewriter) retireAll(ctx context.Context, blocks []catalogue.Block, replacement *catalogue.Block) error {
+func (t *tenantRewriter) retireAll(ctx context.Context, blocks []catalogue.Block, replacement *catalogue.Block) error {
 	for _, b := range blocks {
 		if _, err := t.retire(ctx, &b, replacement); err != nil {
 			return fmt.Errorf("mark block %s: %w", b.ID, err)

@@ -70,7 +70,7 @@ func TestAFailedCompactionLeavesOnlyItsInputs(t *testing.T) {
 	} {
 		t.Run(fault, func(t *testing.T) {
 			b, ids := newPair(t)
-			inputs, c := b.list().Catalogue().Of("a"), Compactor{*newEraser(b.bucket, t.TempDir())}
+			inputs, c := b.list().Catalogue().Of("a"), Compactor{newRewriter(b.bucket, t.TempDir())}
 			c.Limits = RewriteLimits{SpareBytes: spare(1 << 40), HeapBytes: 1 << 20}
 			var marked []ulid.ULID
 			switch fault {
@@ -138,7 +138,7 @@ func TestInputsAreMarkedAndDeletedOnlyWithACompleteReplacement(t *testing.T) {
 			require.NoError(t, os.Remove(b.pathOf(ids[0], deletionMark))) // as after a crash
 			n, output := b.list(), b.onlyLive()
 			require.NoError(t, os.RemoveAll(b.pathOf(output.ID, lost)))
-			c := Compactor{*newEraser(b.bucket, t.TempDir())}
+			c := Compactor{newRewriter(b.bucket, t.TempDir())}
 			err := c.MarkSuperseded(t.Context(), erasureOf(), n.Catalogue().Of("a")[:1], &output)
 			swept := b.sweepNow(n)
 			if lost == "nothing" {
@@ -160,7 +160,7 @@ func TestOfTwoEqualOutputsOnlyTheHigherIDIsMarked(t *testing.T) {
 	n := b.list()
 	b.before(metaName, func(ulid.ULID) { require.NoError(t, b.mergeAll(n)) })
 	require.NoError(t, b.mergeAll(n))
-	outputs, c := b.list().Catalogue().Of("a")[2:], Compactor{*newEraser(b.bucket, t.TempDir())}
+	outputs, c := b.list().Catalogue().Of("a")[2:], Compactor{newRewriter(b.bucket, t.TempDir())}
 	require.Error(t, c.MarkSuperseded(t.Context(), erasureOf(), outputs[:1], &outputs[1]))
 	require.NoError(t, c.MarkSuperseded(t.Context(), erasureOf(), outputs[1:], &outputs[0]))
 	require.Equal(t, Swept{Deleted: 3}, b.sweepNow(n))

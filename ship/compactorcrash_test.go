@@ -43,7 +43,7 @@ func compactAndSweep(ctx context.Context, root, scratch string, reach func(step 
 	if err != nil {
 		return err
 	}
-	c := Compactor{*newEraser(steppingBucket{inner, reach}, scratch)}
+	c := Compactor{newRewriter(steppingBucket{inner, reach}, scratch)}
 	c.Confirm = func(context.Context, Erasure) error {
 		reach("confirm")
 		return nil

@@ -33,7 +33,7 @@ type download struct {
 	filter deletionFilter
 }
 
-func (t *rewriter) newDownload(b catalogue.Block) *download {
+func (t *tenantRewriter) newDownload(b catalogue.Block) *download {
 	filter := deletionFilter{records: t.records, names: exported.NamesOf(t.of.Target.Source().Labels), form: b.Form}
 	return &download{Block: b, bucket: t.Bucket, limits: t.Limits, dir: filepath.Join(t.Dir, b.ID.String()), filter: filter}
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -26,19 +25,8 @@ import (
 // for the next pass. A deletion therefore counts as erased only once no block has its data, not even a marked
 // one. Like Thanos, this assumes that a compaction takes less time than a marked block stays.
 type Eraser struct {
-	Bucket objstore.Bucket
-	// Dir is a directory with room for two copies of the largest block.
-	Dir    string
+	Rewriter
 	DryRun bool
-	// Confirm checks with the leader that the tenant still exists and has its final deletions.
-	Confirm func(context.Context, Erasure) error
-	// Notef reports progress.
-	Notef func(format string, args ...any)
-	// Store names the upload records of the new blocks. Default "erase".
-	Store  string
-	Limits RewriteLimits
-	// Now returns the time for IDs and marks. Default time.Now.
-	Now func() time.Time
 
 	inventory Inventory         // shared by all tenants, so that each meta.json is read once
 	searches  map[string]search // by tenant
@@ -111,7 +99,7 @@ const (
 	BlockForeign     Obstacle = "foreign" // the block may have samples of another cluster or system
 	BlockDamaged     Obstacle = "damaged"
 	BlockAmbiguous   Obstacle = "ambiguous" // a series matches only in some of the forms that it may have had
-	BlockOversized   Obstacle = "oversized" // the block exceeds Eraser.Limits
+	BlockOversized   Obstacle = "oversized" // the block exceeds Rewriter.Limits
 )
 
 // LeftBlock is a block that may still have data of some deletions.
@@ -151,21 +139,23 @@ const (
 
 // tenantEraser is the state of one call of Erase.
 type tenantEraser struct {
-	*rewriter
-	searched map[ulid.ULID]remains
-	out      Erased
-	changed  bool // whether the listing of the current pass is out of date
+	*tenantRewriter
+	dryRun    bool
+	inventory *Inventory
+	searched  map[ulid.ULID]remains
+	out       Erased
+	changed   bool // whether the listing of the current pass is out of date
 }
 
 // Erase makes passes over a tenant's blocks until one changes nothing. It is not safe for concurrent use.
 func (e *Eraser) Erase(ctx context.Context, of Erasure) (Erased, error) {
-	r, err := e.newRewriter(of)
-	t := tenantEraser{rewriter: r, searched: e.searchedFor(of), out: Erased{Left: []LeftBlock{}}}
+	r, err := e.forTenant(of)
+	t := tenantEraser{tenantRewriter: r, dryRun: e.DryRun, inventory: &e.inventory, searched: e.searchedFor(of), out: Erased{Left: []LeftBlock{}}}
 	if err != nil || len(r.records) == 0 {
 		return t.out, err
 	}
 	e.inventory.Bucket, e.inventory.Header.Labels = e.Bucket, of.Target.Labels
-	e.inventory.Uploads = r.marker.Uploads
+	e.inventory.Uploads = r.uploads
 	for range maxErasePasses {
 		if err = t.pass(ctx); !errors.Is(err, ErrRelist) && (err != nil || !t.changed) {
 			break
@@ -234,7 +224,7 @@ func (t *tenantEraser) obstacle(b catalogue.Block) Obstacle {
 		return BlockIncomplete
 	case b.Resolution > 0:
 		return BlockDownsampled
-	case b.Owner == 0 && (b.Replica != t.of.Target.Cluster || b.FirstMs < t.of.NotBeforeMs):
+	case !t.of.mayRewrite(&b):
 		return BlockForeign
 	}
 	return ""
@@ -263,7 +253,7 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 	case reason != "":
 	case !found.erasable:
 		reason = BlockAmbiguous
-	case t.DryRun:
+	case t.dryRun:
 		reason = BlockAffected
 	default:
 		reason, err = t.replace(ctx, local)

@@ -31,7 +31,11 @@ func erasureOf(all ...Deletion) Erasure {
 }
 
 func newEraser(bkt objstore.Bucket, dir string) *Eraser {
-	return &Eraser{Bucket: bkt, Dir: dir, Confirm: func(context.Context, Erasure) error { return nil }, Notef: func(string, ...any) {}}
+	return &Eraser{Rewriter: newRewriter(bkt, dir)}
+}
+
+func newRewriter(bkt objstore.Bucket, dir string) Rewriter {
+	return Rewriter{Bucket: bkt, Dir: dir, Confirm: func(context.Context, Erasure) error { return nil }, Notef: func(string, ...any) {}}
 }
 
 // eraseBed is a bucket with blocks of importTarget.

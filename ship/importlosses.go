@@ -41,7 +41,7 @@ func (f importFacts) isRestorable(block ulid.ULID, current Deletions) bool {
 
 // noteLosses records the losses of a downloaded input. They apply to all its imported sources, because a compacted
 // block does not show which source had a sample.
-func (t *rewriter) noteLosses(ctx context.Context, in *download) error {
+func (t *tenantRewriter) noteLosses(ctx context.Context, in *download) error {
 	if in.Owner != 0 && !in.Imported {
 		return nil
 	}
@@ -51,14 +51,14 @@ func (t *rewriter) noteLosses(ctx context.Context, in *download) error {
 	if err != nil || len(found.samples) == 0 {
 		return err
 	}
-	known, err := t.marker.Uploads.readRecords(ctx, in.Tenant, 0, func(name string) bool { return mayList(name, []catalogue.Block{in.Block}) })
+	known, err := t.uploads.readRecords(ctx, in.Tenant, 0, func(name string) bool { return mayList(name, []catalogue.Block{in.Block}) })
 	if err != nil && !errors.Is(err, errBadRecord) {
 		return err
 	}
 	sources := slices.DeleteFunc(slices.Clone(in.meta.Compaction.Sources), func(id ulid.ULID) bool {
 		return !known.imported[id] || known.owner[id] != t.of.Target.Incarnation
 	})
-	return t.marker.Uploads.noteLosses(ctx, t.of.Target.Source(), found.samples, sources)
+	return t.uploads.noteLosses(ctx, t.of.Target.Source(), found.samples, sources)
 }
 
 // hasLostPart reports whether a result of Importer.Present lists a part of the block that must be imported again.

@@ -153,17 +153,8 @@ func (im *Importer) Undo(ctx context.Context, of ImportTarget, one *Import) erro
 	if err := im.uploads.tagged(tagUndo, one.Number).Note(ctx, of.Source(), one.sources, nil); err != nil {
 		return err
 	}
-	marker := &Purger{Bucket: im.uploads.Bucket, Uploads: &im.uploads, Now: im.now}
+	marker := newMarker(im.uploads.Bucket, im.uploads.Cluster(), im.now)
 	return each(ctx, one.own, func(ctx context.Context, b catalogue.Block) error { return marker.markUndone(ctx, &b) })
-}
-
-func (p *Purger) markUndone(ctx context.Context, b *catalogue.Block) error {
-	_, _, err := p.mark(ctx, b.ID, "an import of tenant "+b.Tenant+" was undone", false)
-	if err != nil {
-		return fmt.Errorf("mark block %s of an undone import: %w", b.ID, err)
-	}
-	b.Marked, b.NoCompact = true, true
-	return nil
 }
 
 // checkNotUndone stops a running import after its undo.

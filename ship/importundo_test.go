@@ -67,7 +67,7 @@ func (b undoBed) live() []catalogue.Block {
 }
 
 func (b undoBed) compact(all ...Deletion) {
-	c := Compactor{*newEraser(b.bucket, b.t.TempDir())}
+	c := Compactor{newRewriter(b.bucket, b.t.TempDir())}
 	require.NoError(b.t, c.Compact(b.t.Context(), erasureOf(all...), b.live()))
 }
 

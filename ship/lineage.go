@@ -47,7 +47,7 @@ func (n *Inventory) attribute(ctx context.Context, blocks []catalogue.Block) err
 		if len(known.owner) > 0 {
 			m, err := n.sourcesOf(ctx, b)
 			if err == nil && n.Marker != nil && !b.Marked && known.areUndone(m.SourceIDs...) {
-				err = n.Marker.markUndone(ctx, b)
+				err = n.Marker.marker().markUndone(ctx, b)
 			}
 			if err != nil {
 				return err

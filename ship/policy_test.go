@@ -120,7 +120,7 @@ func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 func TestTheTestDeletionTellsTheDocumentedPoliciesApart(t *testing.T) {
 	for file, want := range map[string]error{"s3-policy.json": errDenied, "s3-policy-manage.json": nil} {
 		objects := objstore.NewInMemBucket()
-		c := Compactor{Eraser{Bucket: withPolicy(t, objects, file)}}
+		c := Compactor{Rewriter{Bucket: withPolicy(t, objects, file)}}
 		if err := c.ProbeDeletion(t.Context()); !errors.Is(err, want) || len(objects.Objects()) > 0 {
 			t.Errorf("%s: got %v and %d objects, want %v and none", file, err, len(objects.Objects()), want)
 		}

@@ -1,11 +1,8 @@
 package ship
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"path"
 	"slices"
 	"sync"
 	"time"
@@ -69,11 +66,6 @@ type Purged struct {
 	Others map[string]int
 }
 
-const (
-	deletionMark  = "deletion-mark.json"
-	noCompactMark = "no-compact-mark.json"
-)
-
 // Mark writes deletion marks for the blocks of one deleted tenant. The progress callback, if not
 // nil, is called after each marked block.
 func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Purged, error) {
@@ -88,7 +80,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 	// record the end of an upload.
 	arriving := map[ulid.ULID]bool{}
 	for id := range known.ended {
-		if _, listed := p.Inventory.listed[id]; !listed && !of.Again && p.now().Sub(id.Timestamp()) < maxUploadAge {
+		if _, listed := p.Inventory.listed[id]; !listed && !of.Again && p.marker().now().Sub(id.Timestamp()) < maxUploadAge {
 			arriving[id] = slices.Contains(known.uploading, id)
 			blocks = append(blocks, id)
 		}
@@ -103,7 +95,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 		fresh := false
 		if verdict == ours {
 			var marked bool
-			if marked, fresh, err = p.mark(ctx, id, details, arriving[id]); err != nil {
+			if marked, fresh, err = p.marker().mark(ctx, id, details, arriving[id]); err != nil {
 				return fmt.Errorf("mark block %s: %w", id, err)
 			}
 			if !marked {
@@ -145,15 +137,6 @@ func (p *Purger) candidates(of Purge, known recordedBlocks) []ulid.ULID {
 	return out
 }
 
-// verdict classifies a block by its owner.
-type verdict int
-
-const (
-	foreign verdict = iota // the block belongs to another tenant, or to a newer tenant of the same name
-	ours                   // the block belongs to the deleted tenant and must be marked for deletion
-	others                 // the block has the tenant's name, but may hold data of another cluster or a newer tenant
-)
-
 // classify classifies a block by its owner, and also returns its replica label.
 func (p *Purger) classify(ctx context.Context, id ulid.ULID, of Purge, known recordedBlocks) (verdict, string, error) {
 	m, err := p.Inventory.read(ctx, id)
@@ -167,118 +150,11 @@ func (p *Purger) classify(ctx context.Context, id ulid.ULID, of Purge, known rec
 	case known.ended[id]:
 		return ours, "", nil
 	}
-	claimed := m.Replica != "" && (m.Replica == p.Uploads.Cluster() || slices.Contains(of.Replicas, m.Replica)) && of.covers(m.SourceIDs)
-	return classifySources(m.SourceIDs, known, claimed), m.Replica, nil
-}
-
-// covers reports whether all blocks from which a block was compacted predate the tenant's deletion.
-// Labels cannot decide this, because a newer tenant of the same name has the same labels.
-func (of Purge) covers(sources []ulid.ULID) bool {
-	return of.Since.IsZero() || !slices.ContainsFunc(sources, func(s ulid.ULID) bool { return s.Timestamp().After(of.Since) })
-}
-
-// classifySources determines the owner of a block from the blocks it was compacted from. A block
-// that contains data of a newer tenant of the same name is never marked for deletion.
-func classifySources(sources []ulid.ULID, known recordedBlocks, claimed bool) verdict {
-	over, living := 0, 0
-	for _, s := range sources {
-		if known.ended[s] {
-			over++
-		}
-		if known.live[s] {
-			living++
-		}
-	}
-	switch {
-	case len(sources) > 0 && living == len(sources):
-		return foreign
-	case living > 0:
-		return others
-	case len(sources) > 0 && over == len(sources), claimed:
-		return ours
-	default:
-		return others
-	}
+	return of.verdictOn(m, p.Uploads.Cluster(), known), m.Replica, nil
 }
 
 // maxUploadAge limits how long after a block's creation a purge assumes that its upload may still
 // be running. A block that is uploaded later is marked for deletion by the next purge.
 const maxUploadAge = 24 * time.Hour
 
-func (p *Purger) now() time.Time {
-	if p.Now != nil {
-		return p.Now()
-	}
-	return time.Now()
-}
-
-// isGone reports whether a block has been deleted from the bucket since the listing, leaving at
-// most its deletion and no-compact marks.
-func (p *Purger) isGone(ctx context.Context, id ulid.ULID) (bool, error) {
-	gone := true
-	err := eachFile(ctx, p.Bucket, id.String()+objstore.DirDelim, func(name string) {
-		base := path.Base(name)
-		gone = gone && (base == deletionMark || base == noCompactMark)
-	})
-	return gone, err
-}
-
-// mark marks a block for deletion, unless it is already marked or deleted. The fresh result is true
-// if this call marked it. If the arriving argument is true, the block's upload may not have started
-// yet, so it is marked even if absent. The no-compact mark is written first, because the Compactor
-// still compacts deletion-marked blocks for a day and would merge them with the blocks of a newer
-// tenant of the same name. After a crash between the two writes, both are repeated.
-func (p *Purger) mark(ctx context.Context, id ulid.ULID, details string, arriving bool) (marked, fresh bool, err error) {
-	name := path.Join(id.String(), deletionMark)
-	if marked, err = p.Bucket.Exists(ctx, name); err != nil || marked {
-		return marked, false, err
-	}
-	if !arriving {
-		if gone, err := p.isGone(ctx, id); err != nil || gone {
-			return false, false, err
-		}
-	}
-	err = p.markNoCompact(ctx, id, details)
-	if err == nil {
-		err = p.writeMark(ctx, name, deletion{id, 1, details, p.now().Unix(), p.Uploads.Cluster()})
-	}
-	return err == nil, err == nil, err
-}
-
-func (p *Purger) markNoCompact(ctx context.Context, id ulid.ULID, details string) error {
-	return p.writeMark(ctx, path.Join(id.String(), noCompactMark), noCompaction{id, 1, details, p.now().Unix(), "manual"})
-}
-
-func (p *Purger) writeMark(ctx context.Context, name string, mark any) error {
-	text, err := json.Marshal(mark)
-	if err != nil {
-		return err
-	}
-	return p.Bucket.Upload(ctx, name, bytes.NewReader(text))
-}
-
-// readMark reads a deletion mark, or the same fields of a no-compact mark. A corrupt mark has empty fields.
-func readMark(ctx context.Context, b objstore.Bucket, id ulid.ULID, file string) (mark deletion, _ error) {
-	text, err := bucket.Read(ctx, b, path.Join(id.String(), file))
-	_ = json.Unmarshal(text, &mark)
-	return mark, err
-}
-
-// deletion is Thanos' deletion-mark.json; the time is in Unix seconds.
-type deletion struct {
-	ID           ulid.ULID `json:"id"`
-	Version      int       `json:"version"`
-	Details      string    `json:"details"`
-	DeletionTime int64     `json:"deletion_time"`
-	// Cluster is the ID of the cluster that wrote the mark. Thanos ignores it, and releases before 0.6.0 omit it.
-	Cluster string `json:"muster_cluster,omitempty"`
-}
-
-// noCompaction is Thanos' no-compact-mark.json; the time is in Unix seconds.
-type noCompaction struct {
-	ID            ulid.ULID `json:"id"`
-	Version       int       `json:"version"`
-	Details       string    `json:"details"`
-	NoCompactTime int64     `json:"no_compact_time"`
-	Reason        string    `json:"reason"`
-}
+func (p *Purger) marker() marker { return newMarker(p.Bucket, p.Uploads.Cluster(), p.Now) }

@@ -18,7 +18,7 @@ func (b eraseBed) pathOf(id ulid.ULID, name string) string {
 }
 
 func (b eraseBed) mergeAll(n *Inventory) error {
-	c := Compactor{*newEraser(b.bucket, b.t.TempDir())}
+	c := Compactor{newRewriter(b.bucket, b.t.TempDir())}
 	return c.Compact(b.t.Context(), erasureOf(), n.Catalogue().Of("a"))
 }
 

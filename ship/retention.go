@@ -68,9 +68,10 @@ func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error)
 		if err != nil || m.Tenant != of.Tenant || !hasExpired(m.MaxTime, of.Limit(bucketTime)) {
 			return err
 		}
-		own, fresh := classifySources(m.SourceIDs, known, p.hasClusterLabel(m)) == ours, false
+		own := mayExpire(m, p.Uploads.Cluster(), known)
+		fresh := false
 		if own {
-			if _, fresh, err = p.mark(ctx, id, "past the bucket_retention of tenant "+of.Tenant, false); err != nil {
+			if _, fresh, err = p.marker().mark(ctx, id, "past the bucket_retention of tenant "+of.Tenant, false); err != nil {
 				return fmt.Errorf("mark block %s: %w", id, err)
 			}
 		}
@@ -89,10 +90,6 @@ func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error)
 
 // hasExpired reports whether a block ended by the limit. A block without an end never expires.
 func hasExpired(endMs, limitMs int64) bool { return endMs > 0 && endMs <= limitMs }
-
-func (p *Purger) hasClusterLabel(m catalogue.Meta) bool {
-	return m.Replica != "" && m.Replica == p.Uploads.Cluster()
-}
 
 // bucketTime returns the modification time that the bucket gives to a new object. It is independent
 // of the members' clocks, which can all be wrong together.
@@ -137,7 +134,7 @@ func (p *Purger) RecordImports(ctx context.Context, tenant string, incarnation u
 			return err
 		}
 		examined = append(examined, b.ID)
-		if m.Tenant == tenant && p.hasClusterLabel(m) {
+		if m.Tenant == tenant && hasClusterLabel(&m.Block, p.Uploads.Cluster()) {
 			sources = append(sources, m.SourceIDs...)
 		}
 	}

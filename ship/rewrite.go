@@ -14,6 +14,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
@@ -23,7 +24,23 @@ import (
 	"github.com/muster-metrics/muster/tsdb/deleted"
 )
 
-// rewriter replaces blocks of one tenant in the bucket, for an erasure or a compaction. It
+// Rewriter holds the dependencies with which a Compactor or an Eraser replaces blocks in the bucket.
+type Rewriter struct {
+	Bucket objstore.Bucket
+	// Dir is a directory with room for two copies of the largest block.
+	Dir string
+	// Confirm checks with the leader that the tenant still exists and has its final deletions.
+	Confirm func(context.Context, Erasure) error
+	// Notef reports progress.
+	Notef func(format string, args ...any)
+	// Store names the upload records of the new blocks. Default "erase".
+	Store  string
+	Limits RewriteLimits
+	// Now returns the time for IDs and marks. Default time.Now.
+	Now func() time.Time
+}
+
+// tenantRewriter replaces blocks of one tenant in the bucket, for an erasure or a compaction. It
 //
 //  1. downloads and checks the inputs, and merges them without the final deletions,
 //  2. records the output's ID, so that a purge of the tenant finds the running upload,
@@ -33,11 +50,12 @@ import (
 //
 // A crash before meta.json leaves a partial block, which readers ignore and a Sweeper deletes. After meta.json, the
 // sources make Thanos and the catalogue prefer the output, and the next run verifies it and marks the inputs.
-type rewriter struct {
-	*Eraser
+type tenantRewriter struct {
+	*Rewriter
 	of      Erasure
 	records deleted.Set
-	marker  *Purger
+	uploads *Uploads
+	marker  marker
 }
 
 // replacedBy starts the details in the deletion mark of a block whose samples are still needed.
@@ -46,14 +64,19 @@ const replacedBy = "replaced by block "
 // ErrBadReplacement indicates that superseded blocks are kept, because they have the only good copy of their samples.
 var ErrBadReplacement = errors.New("superseded by a damaged or missing block")
 
-func (e *Eraser) newRewriter(of Erasure) (*rewriter, error) {
+func (r *Rewriter) forTenant(of Erasure) (*tenantRewriter, error) {
 	records, err := of.Deletions.Final()
-	uploads := &Uploads{Bucket: e.Bucket, Store: cmp.Or(e.Store, "erase"), Cluster: func() string { return of.Target.Cluster }}
-	return &rewriter{e, of, records, &Purger{Bucket: e.Bucket, Uploads: uploads, Now: e.Now}}, err
+	return &tenantRewriter{
+		Rewriter: r,
+		of:       of,
+		records:  records,
+		uploads:  &Uploads{Bucket: r.Bucket, Store: cmp.Or(r.Store, "erase"), Cluster: func() string { return of.Target.Cluster }},
+		marker:   newMarker(r.Bucket, of.Target.Cluster, r.Now),
+	}, err
 }
 
 // checkBucket returns an error for another bucket or an unmounted directory, in which nothing would be found.
-func (t *rewriter) checkBucket(ctx context.Context) error {
+func (t *tenantRewriter) checkBucket(ctx context.Context) error {
 	found, err := (&identity{bucket: t.Bucket}).has(ctx, t.of.Bucket)
 	if err == nil && !found {
 		err = fmt.Errorf("the bucket has no %s%s%s, so the nodes use another one: check its configuration", identityPrefix, t.of.Bucket, markerSuffix)
@@ -62,7 +85,7 @@ func (t *rewriter) checkBucket(ctx context.Context) error {
 }
 
 // confirm checks that the bucket, the tenant and its final deletions are still the same.
-func (t *rewriter) confirm(ctx context.Context) error {
+func (t *tenantRewriter) confirm(ctx context.Context) error {
 	if err := t.checkBucket(ctx); err != nil {
 		return err
 	}
@@ -71,7 +94,7 @@ func (t *rewriter) confirm(ctx context.Context) error {
 
 // rewrite uploads the inputs as one block, and returns that block, or nil if no sample remains. The inputs must have
 // the same external labels and form. It calls proceed before the upload, and again before meta.json.
-func (t *rewriter) rewrite(ctx context.Context, inputs []*download, proceed func(context.Context) error) (*catalogue.Block, error) {
+func (t *tenantRewriter) rewrite(ctx context.Context, inputs []*download, proceed func(context.Context) error) (*catalogue.Block, error) {
 	dir := filepath.Join(t.Dir, "output")
 	defer os.RemoveAll(dir)
 	out, err := t.merge(ctx, inputs, dir)
@@ -93,7 +116,7 @@ func (t *rewriter) rewrite(ctx context.Context, inputs []*download, proceed func
 	if err := t.restoreRecords(ctx, inputs, m.Compaction.Sources); err != nil {
 		return nil, err
 	}
-	if err := t.marker.Uploads.Note(ctx, src, nil, ids); err != nil {
+	if err := t.uploads.Note(ctx, src, nil, ids); err != nil {
 		return nil, err
 	}
 	if err := t.inheritNoCompact(ctx, inputs[0], m.ULID); err != nil {
@@ -107,13 +130,13 @@ func (t *rewriter) rewrite(ctx context.Context, inputs []*download, proceed func
 	if err := t.publish(ctx, dir, m, proceed); err != nil {
 		return nil, err
 	}
-	return &catalogue.Block{ID: m.ULID, Sources: len(m.Compaction.Sources)}, t.marker.Uploads.Note(ctx, src, ids, nil)
+	return &catalogue.Block{ID: m.ULID, Sources: len(m.Compaction.Sources)}, t.uploads.Note(ctx, src, ids, nil)
 }
 
 // restoreRecords records the sources whose upload records have been deleted. The catalogue remembers the inputs' owner,
 // but takes the output's owner from the records.
-func (t *rewriter) restoreRecords(ctx context.Context, inputs []*download, sources []ulid.ULID) error {
-	first, uploads := inputs[0], *t.marker.Uploads
+func (t *tenantRewriter) restoreRecords(ctx context.Context, inputs []*download, sources []ulid.ULID) error {
+	first, uploads := inputs[0], *t.uploads
 	if first.Owner == 0 {
 		return nil
 	}
@@ -131,7 +154,7 @@ func (t *rewriter) restoreRecords(ctx context.Context, inputs []*download, sourc
 }
 
 // inheritNoCompact copies an operator's no-compact mark to the output of an erasure.
-func (t *rewriter) inheritNoCompact(ctx context.Context, input *download, output ulid.ULID) error {
+func (t *tenantRewriter) inheritNoCompact(ctx context.Context, input *download, output ulid.ULID) error {
 	if !input.NoCompact {
 		return nil
 	}
@@ -143,7 +166,7 @@ func (t *rewriter) inheritNoCompact(ctx context.Context, input *download, output
 }
 
 // merge writes the inputs' samples that are not deleted as a verified block.
-func (t *rewriter) merge(ctx context.Context, inputs []*download, dir string) (merge.Result, error) {
+func (t *tenantRewriter) merge(ctx context.Context, inputs []*download, dir string) (merge.Result, error) {
 	if err := t.Limits.admit(ctx, inputs); err != nil {
 		return merge.Result{}, err
 	}
@@ -210,7 +233,7 @@ func metaOfOutput(inputs []*download, out blockdir.Block, now time.Time) (Meta, 
 }
 
 // publish uploads a block. It compares the files before meta.json, with which a Thanos Compactor may mark the inputs.
-func (t *rewriter) publish(ctx context.Context, dir string, m Meta, proceed func(context.Context) error) error {
+func (t *tenantRewriter) publish(ctx context.Context, dir string, m Meta, proceed func(context.Context) error) error {
 	files := slices.DeleteFunc(slices.Clone(m.Thanos.Files), func(f File) bool { return f.RelPath == metaName })
 	object := func(f File) string { return path.Join(m.ULID.String(), f.RelPath) }
 	sentMeta := false
@@ -235,7 +258,7 @@ func (t *rewriter) publish(ctx context.Context, dir string, m Meta, proceed func
 }
 
 // verifyReplacement checks all checksums of a block that another run or a Thanos Compactor has uploaded.
-func (t *rewriter) verifyReplacement(ctx context.Context, b *catalogue.Block) error {
+func (t *tenantRewriter) verifyReplacement(ctx context.Context, b *catalogue.Block) error {
 	local := t.newDownload(*b)
 	defer local.remove()
 	err := local.fetchAll(ctx)
@@ -249,7 +272,7 @@ func (t *rewriter) verifyReplacement(ctx context.Context, b *catalogue.Block) er
 }
 
 // checkUnmarked returns ErrRelist if a block has one of the marks, or is gone.
-func (t *rewriter) checkUnmarked(ctx context.Context, id ulid.ULID, marks ...string) error {
+func (t *tenantRewriter) checkUnmarked(ctx context.Context, id ulid.ULID, marks ...string) error {
 	files, err := filesOf(ctx, t.Bucket, id)
 	marked := slices.ContainsFunc(files, func(name string) bool { return slices.Contains(marks, path.Base(name)) })
 	if err == nil && (marked || len(files) == 0) {
@@ -260,7 +283,7 @@ func (t *rewriter) checkUnmarked(ctx context.Context, id ulid.ULID, marks ...str
 
 // retire marks a block whose samples are in a verified replacement, or are all deleted if that is nil. It reports
 // whether the mark is new.
-func (t *rewriter) retire(ctx context.Context, b, replacement *catalogue.Block) (bool, error) {
+func (t *tenantRewriter) retire(ctx context.Context, b, replacement *catalogue.Block) (bool, error) {
 	details := "has only deleted series of tenant " + b.Tenant
 	if replacement != nil {
 		if !replacement.Precedes(b) {

@@ -189,8 +189,7 @@ func (p *sweepPass) hasDueMark(ctx context.Context, b *catalogue.Block) (bool, e
 
 // isOwn reports whether this cluster has uploaded or marked a block.
 func (p *sweepPass) isOwn(b *catalogue.Block, markedBy string) (bool, error) {
-	cluster := p.Purger.Uploads.Cluster()
-	own := b.Owner != 0 || b.Replica == cluster || markedBy == cluster
+	own := maySweep(b, p.Purger.Uploads.Cluster(), markedBy)
 	if !own && b.Sources == 0 {
 		recorded, err := p.recorded()
 		if err != nil {

@@ -236,7 +236,7 @@ func TestRandomQueriesEqualPrometheusAtEachStepOfACompaction(t *testing.T) {
 	foreign := b.add(overlappingBlock(t, b.random, 1))
 	b.compareAll("before the compaction")
 
-	c := ship.Compactor{Eraser: ship.Eraser{
+	c := ship.Compactor{Rewriter: ship.Rewriter{
 		Bucket: b, Dir: t.TempDir(), Notef: func(string, ...any) {}, Confirm: func(context.Context, ship.Erasure) error { return nil },
 		Now: func() time.Time { return time.UnixMilli(k.inventory.Header.ListedMs).Add(-2 * oneDay) },
 	}}

@@ -168,7 +168,7 @@ func (j compactionJob) withMergeWrite(ctx context.Context, dir string) (uint64, 
 
 // asNode also downloads and checks the inputs, and uploads and compares the output.
 func (j compactionJob) asNode(ctx context.Context, dir string) (uint64, error) {
-	c := ship.Compactor{Eraser: ship.Eraser{
+	c := ship.Compactor{Rewriter: ship.Rewriter{
 		Bucket: j.bucket, Dir: dir, Notef: func(string, ...any) {},
 		Confirm: func(context.Context, ship.Erasure) error { return nil },
 		Limits:  ship.RewriteLimits{SpareBytes: func() int64 { return math.MaxInt64 }, HeapBytes: maxCompactionHeapMiB << 20},

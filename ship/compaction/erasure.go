@@ -55,8 +55,8 @@ func (t *tenant) stillListed(blocks []ship.LeftBlock, listed *catalogue.Catalogu
 
 func (w *Worker) erase(ctx context.Context, t *tenant) {
 	of := w.erasureOf(t.id)
-	w.compactor.Resume(w.cfg.Catalogue.Latest())
-	got, err := w.compactor.Erase(ctx, of)
+	w.eraser.Resume(w.cfg.Catalogue.Latest())
+	got, err := w.eraser.Erase(ctx, of)
 	if got.Marked > 0 {
 		w.cfg.Log.Info("erased deleted series from blocks in the bucket", "tenant", t.id, "rewritten", got.Rewritten, "marked", got.Marked)
 	}

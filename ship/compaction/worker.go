@@ -73,6 +73,7 @@ type Status struct {
 type Worker struct {
 	cfg       Config
 	compactor ship.Compactor
+	eraser    ship.Eraser
 	tenants   map[string]*tenant
 
 	denied  error
@@ -100,12 +101,14 @@ func New(cfg Config) *Worker {
 		merged:   f.NewCounter(prometheus.CounterOpts{Name: "muster_bucket_compactions_total", Help: "Merges of blocks in the bucket that this node has completed."}),
 		failures: f.NewCounter(prometheus.CounterOpts{Name: "muster_bucket_compaction_failures_total", Help: "Failed compactions and erasures of blocks in the bucket. They are retried."}),
 	}
-	w.compactor.Eraser = ship.Eraser{
+	rewriter := ship.Rewriter{
 		Bucket: cfg.Bucket.Unmonitored(), Dir: cfg.Dir, Store: cfg.Store + "-compact", Limits: cfg.Limits, Now: cfg.Now, Confirm: w.confirm,
 		Notef: func(format string, args ...any) {
 			cfg.Log.Debug("rewriting blocks in the bucket", "step", strings.TrimSpace(fmt.Sprintf(format, args...)))
 		},
 	}
+	w.compactor.Rewriter = rewriter
+	w.eraser.Rewriter = rewriter
 	w.status.Store(&Status{})
 	return w
 }
@@ -198,7 +201,7 @@ func (w *Worker) plan() (assigned []*tenant) {
 		t.planJob(planner, listed, status)
 		t.planErasure(ship.DeletionsOf(spec), listed, status)
 	})
-	w.compactor.Retain(func(id string) bool { return w.tenants[id] != nil && w.tenants[id].erasure != nil })
+	w.eraser.Retain(func(id string) bool { return w.tenants[id] != nil && w.tenants[id].erasure != nil })
 	w.status.Store(status)
 	return assigned
 }
@@ -206,7 +209,7 @@ func (w *Worker) plan() (assigned []*tenant) {
 // errOutdated ends a job that the control state no longer allows. The next round plans again.
 var errOutdated = errors.New("the tenant, its deletions or the setting history have changed")
 
-// confirm implements ship.Eraser.Confirm.
+// confirm implements ship.Rewriter.Confirm.
 func (w *Worker) confirm(ctx context.Context, of ship.Erasure) error {
 	err := w.cfg.ConfirmUpload(ctx, of.Target.Source())
 	now := w.erasureOf(of.Target.Tenant)

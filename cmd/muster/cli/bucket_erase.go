@@ -89,7 +89,8 @@ func (e *eraseRun) run() error {
 	}
 	defer scratch.Close()
 	defer os.RemoveAll(scratch.Name())
-	eraser := &ship.Eraser{Bucket: bucket.NewTimed(bkt, func(context.Context, error) {}), Dir: scratch.Name(), DryRun: e.DryRun, Confirm: e.confirm, Notef: e.notef}
+	rewriter := ship.Rewriter{Bucket: bucket.NewTimed(bkt, func(context.Context, error) {}), Dir: scratch.Name(), Confirm: e.confirm, Notef: e.notef}
+	eraser := &ship.Eraser{Rewriter: rewriter, DryRun: e.DryRun}
 	var failed error // one tenant must not block the others
 	for _, of := range all.Tenants {
 		if err := e.erase(eraser, of, all.Revision); err != nil {
@@ -154,7 +155,7 @@ func (e *eraseRun) list(ctx context.Context, tenant string) (all admin.Erasures,
 	return all, err
 }
 
-// confirm implements ship.Eraser.Confirm. The IDs of deletions also identify the tenant's incarnation.
+// confirm implements ship.Rewriter.Confirm. The IDs of deletions also identify the tenant's incarnation.
 func (e *eraseRun) confirm(ctx context.Context, of ship.Erasure) error {
 	now, err := e.list(ctx, of.Target.Tenant)
 	if err == nil && (len(now.Tenants) == 0 || slices.ContainsFunc(of.Deletions, func(was ship.Deletion) bool {
