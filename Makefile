@@ -11,13 +11,12 @@ RELEASE := $(shell cat cmd/muster/VERSION)
 # A development version also has the commit's time and hash, so that its packages sort in order.
 VERSION ?= $(RELEASE)$(if $(filter %-dev,$(RELEASE)),$(shell TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=.%cd.g%h 2>/dev/null))
 LDFLAGS := -s -w -X main.version=$(VERSION)
-# In CI, the skipped tests are listed too.
-TEST := $(if $(CI),$(GO) run ./scripts/testreport,$(GO) test)
+TEST := $(GO) run ./scripts/testreport -vet=off
 LINT := $(GO) tool -modfile=scripts/tools/lint/go.mod golangci-lint
 
 .PHONY: help
 help: ## show this list
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build the binary into build/muster; TAGS=gcs adds Google Cloud Storage, as in the packages and images
@@ -48,30 +47,52 @@ image: $(ARCHITECTURES:%=linux-%) ## build container images for amd64 and arm64 
 demo: build ## run three nodes with live samples on this machine; DURATION=60s stops after that time
 	@$(BUILD)/muster demo $(if $(DURATION),--duration $(DURATION))
 
-.PHONY: test-short
-test-short: ## run the unit tests
-	$(GO) test -vet=off -short ./...
+.PHONY: test test-short
+test-short: test
+test: ## run the fast tests and a few cluster stories; needs only Go
+	$(TEST) -short -timeout 30m ./...
 
-.PHONY: test
-test: ## also run cluster tests on a virtual clock and a smoke test of the binary; needs only Go
-	$(TEST) -vet=off -timeout 30m ./...
+INTEGRATION = env PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(TEST) -count=1 -tags integration -timeout 80m
+# This slow test finds races, so test-race runs it instead of test-all.
+MAINTENANCE := TestSamplesWrittenDuringMaintenanceSurviveARestart
 
-INTEGRATION = env PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster $(TEST) -vet=off -tags integration -timeout 80m
+.PHONY: programs
+programs:
+	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium minio
 
 .PHONY: test-all
-test-all: build ## also use the race detector, and test real senders, the console, packages, containers and old releases; installs its dependencies
-	@[ "$$(id -u)" = 0 ] && command -v dpkg >/dev/null || echo "packages, containers and examples for new machines cannot be tested: that needs root and dpkg" >&2
-	@scripts/toolchain.sh
-	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium minio
+test-all: build programs ## run the slower tests, with real processes and senders, a browser, the deb and the last release; installs its dependencies
+	$(INTEGRATION) -skip $(MAINTENANCE) ./...
+	$(TEST) -tags gcs -run Provider ./ship/bucket
+
+.PHONY: test-race
+test-race: ## run the fast tests of the concurrent packages with the race detector
+	GO=$(GO) scripts/testrace.sh short $(TEST) -timeout 30m
+	CGO_ENABLED=1 $(TEST) -race -run $(MAINTENANCE) ./tsdb
+
+.PHONY: test-long
+test-long: ## run all other tests (scripts/testlong.txt), for hours; ONLY=life,upgrade selects parts; MINUTES=30 runs the stalest parts that fit
+	@scripts/testlong.sh
+
+.PHONY: test-slowest
+test-slowest: build programs ## run the Go tests that are too slow for test-all, and the large numbers of random cases
 	@scripts/packages/machine.sh $(BUILD)/machine
-	GO=$(GO) scripts/testall.sh $(INTEGRATION)
-	$(GO) test -vet=off -tags gcs -run Provider ./ship/bucket
+	TEST_LONG=1 scripts/marked.sh 'Slowest|Cases|Full' $(INTEGRATION)
+	TEST_LONG=1 $(INTEGRATION) ./ring
+
+.PHONY: test-race-all
+test-race-all: build programs ## run all tests of the concurrent packages with the race detector
+	TEST_LONG=1 GO=$(GO) scripts/testrace.sh all $(INTEGRATION)
+
+.PHONY: test-e2e
+test-e2e: build programs ## run the tests of whole nodes that match RUN=TestName, in any tier
+	TEST_LONG=1 $(INTEGRATION) -run '$(RUN)' ./cmd/muster/e2e
 
 .PHONY: test-thanos
 test-thanos: build ## run the tests with a real Thanos, which must be on the PATH
-	@command -v thanos >/dev/null || { echo "thanos is not on the PATH: install a release from https://github.com/thanos-io/thanos/releases" >&2; exit 1; }
+	@command -v thanos >/dev/null || { echo "not run: thanos is not on the PATH: install a release from https://github.com/thanos-io/thanos/releases" >&2; exit 1; }
 	@scripts/programs.sh $(BUILD) prometheus promtool
-	$(INTEGRATION) -run 'Thanos|Gateway|QueryFrontend|LongTermStorage' ./cmd/muster/e2e ./scripts/testkit/apitest
+	TEST_LONG=1 scripts/marked.sh Thanos $(INTEGRATION)
 
 .PHONY: life
 life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"
@@ -79,13 +100,14 @@ life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=
 	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
 
 .PHONY: long-race
-long-race: ## run the short simulations and the PromQL corpus of make test with the race detector
-	CGO_ENABLED=1 $(GO) test -vet=off -race -timeout 60m ./scripts/life
-	CGO_ENABLED=1 $(GO) test -vet=off -race -timeout 60m -run PromQLCorpus ./api/prom
+long-race: ## run the short simulations and the PromQL corpus with the race detector
+	@scripts/toolchain.sh
+	TEST_LONG=1 CGO_ENABLED=1 $(GO) test -count=1 -vet=off -race -timeout 60m ./scripts/life
+	TEST_LONG=1 CGO_ENABLED=1 $(GO) test -count=1 -vet=off -race -timeout 60m -run PromQLCorpus ./api/prom
 
 .PHONY: mutations
 mutations: ## compile one deliberate bug at a time, and check that the simulations find it
-	$(GO) test -vet=off -timeout 60m -run 'Sabotage|ModelNeeds' ./scripts/life -mutations
+	$(GO) test -vet=off -timeout 60m -run 'Sabotage|ModelNeeds|Safeguard' ./scripts/life -mutations
 
 .PHONY: check
 check: format vet lint vulnerabilities generated breaking ## check formatting, vet, lint, known vulnerabilities, generated files, wire compatibility, import rules and size limits
@@ -135,6 +157,7 @@ libraries: ## bundle the console's JavaScript libraries after a change in script
 
 .PHONY: poison
 poison: ## test the write path in a build that overwrites buffers when they return to a pool
+	@scripts/toolchain.sh
 	CGO_ENABLED=1 $(GO) test -race -tags poison -timeout 10m ./ingest/...
 
 BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SERIES),--series $(SERIES)) $(if $(TIMES),--times $(TIMES)) $(BENCH)

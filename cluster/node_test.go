@@ -227,6 +227,7 @@ func TestEveryNodeComesBackWithItsState(t *testing.T) {
 }
 
 func TestAnotherNodeLeadsWhenTheLeaderIsKilled(t *testing.T) {
+	testkit.Story(t)
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{})
 		b.voters(3)

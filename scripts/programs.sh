@@ -25,7 +25,7 @@ install_minio() {
 }
 
 skip() {
-  echo "SKIP: no $1 ($(tail -1 "$1.log")); tests with a real $1 are skipped" >&2
+  echo "not run: the tests with a real $1, which cannot be installed ($(tail -1 "$1.log"))" >&2
 }
 
 mkdir -p "$1/bin" && cd "$1" || exit

@@ -6,5 +6,5 @@ if command -v apt-get >/dev/null 2>&1 && [ "$(id -u)" = 0 ]; then
   apt-get update -qq && apt-get install -y -qq --no-install-recommends gcc libc6-dev
   exit 0
 fi
-echo "make test-all needs a C compiler for the race detector: install gcc and libc6-dev" >&2
+echo "not run: the race detector needs a C compiler: install gcc and libc6-dev" >&2
 exit 1

@@ -5,7 +5,7 @@ set -uo pipefail
 out=$("${GO:-go}" tool -modfile=scripts/tools/vuln/go.mod govulncheck ./cmd/... 2>&1)
 code=$?
 if [ $code -ne 0 ] && grep -q 'fetching vulnerabilities' <<<"$out"; then
-  echo "known vulnerabilities: NOT CHECKED, the vulnerability database is unreachable"
+  echo "not run: the check for known vulnerabilities, whose database is unreachable"
   exit 0
 fi
 echo "$out"

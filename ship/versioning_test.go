@@ -43,7 +43,7 @@ func TestABucketWithVersioningWorks(t *testing.T) {
 
 func TestMinIOWorksWithAndWithoutVersioning(t *testing.T) {
 	if !testkit.Integration {
-		t.Skip("needs the build tag integration")
+		t.Skip("runs in make test-all")
 	}
 	server := miniotest.Start(t)
 	run := func(name string, versioning bool, check func(*testing.T, objstore.Bucket)) {

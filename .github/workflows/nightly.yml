@@ -9,15 +9,35 @@ permissions:
   contents: read
 
 jobs:
-  run:
-    name: ${{ matrix.target }}
+  list:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    outputs:
+      parts: ${{ steps.names.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: names
+        run: echo "parts=$(scripts/testlong.sh names | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  # Some parts install Debian packages and boot containers, so they need root on Debian.
+  run:
+    name: ${{ matrix.part }}
+    needs: list
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    container:
+      image: debian:bookworm
+      options: --privileged --init
     strategy:
       fail-fast: false
       matrix:
-        target: [robust, life, long-race, mutations, fuzz, compliance, upgrade, poison, test-thanos]
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
     steps:
+      - run: |
+          apt-get update
+          apt-get install -y --no-install-recommends bzip2 ca-certificates curl git make
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # tests build earlier releases from the history
@@ -25,13 +45,13 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
-      - if: matrix.target == 'test-thanos'
-        run: |
+      - uses: mamba-org/setup-micromamba@v2 # installs MinIO
+      - run: |
           curl -fsSL https://github.com/thanos-io/thanos/releases/download/v0.42.4/thanos-0.42.4.linux-amd64.tar.gz | tar -xz -C "$RUNNER_TEMP"
           echo "$RUNNER_TEMP/thanos-0.42.4.linux-amd64" >>"$GITHUB_PATH"
       # Each night tries new seeds.
-      - run: make ${{ matrix.target }} SEED=$((GITHUB_RUN_NUMBER * 10))
-      - if: failure() && matrix.target == 'fuzz'
+      - run: make test-long ONLY=${{ matrix.part }} SEED=$((GITHUB_RUN_NUMBER * 10))
+      - if: failure() && matrix.part == 'fuzz'
         uses: actions/upload-artifact@v4
         with:
           name: fuzz-inputs

@@ -26,7 +26,7 @@ jobs:
         env:
           CI: "" # skip the tests that need root instead of failing them
 
-  # These tests install Debian packages and boot containers, so they need root on Debian.
+  # These tests install Debian packages, so they need root on Debian.
   test-all:
     runs-on: ubuntu-latest
     timeout-minutes: 90
@@ -46,6 +46,7 @@ jobs:
         with:
           go-version-file: go.mod
       - run: make test-all
+      - run: make test-race
 
   macos:
     runs-on: macos-latest

@@ -225,9 +225,9 @@ func (m *member) addBlock(key tsdb.Key, job fleetMetrics, perChunk int) {
 
 // All samples are in blocks, so the budget needs nothing for the head.
 func TestOrdinaryQueriesNeedABudgetInProportionToPrometheus(t *testing.T) {
-	testkit.Long(t)
+	testkit.Slowest(t)
 	if testkit.Race {
-		t.Skip("decoding a month of samples takes too long with the race detector")
+		t.Skip("runs in make test-long without the race detector, which decodes a month of samples too slowly")
 	}
 	var blocks []*promtsdb.Block
 	for _, job := range ordinaryJobs {

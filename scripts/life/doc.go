@@ -15,7 +15,7 @@
 // them later. Up to half of the nodes read the bucket through the test kit's Store Gateway.
 // The flag -history, or else the seed, chooses the setting history:
 //
-//   - off (seeds 1, 6, 11 and so on): the other nodes do not read the bucket, so that it cannot hide
+//   - off (seeds 3, 8, 13 and so on): the other nodes do not read the bucket, so that it cannot hide
 //     samples that the members fail to return.
 //   - read (seeds 5, 10, 15 and so on): the other nodes read the bucket themselves.
 //   - manage: the nodes also compact, erase and delete blocks. Even seeds have three nodes, no Compactor
@@ -123,5 +123,6 @@
 // In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
 // dropped blocks, early compaction, the check of the gateway's blocks and the takeover of rule groups
 // in turn, and expects the matching check to fail.
-// TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks.
+// TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks, and
+// TestEachSafeguardHasATest for the safeguards of sweeps and of the read index.
 package life

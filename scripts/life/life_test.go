@@ -25,7 +25,7 @@ var (
 	nodesFlag      = flag.Int("nodes", 0, "cluster size from 3 to 5; 0 derives it from the seed")
 	productionFlag = flag.Bool("production", false, "use the timing of a real cluster instead of stretched heartbeats")
 	historyFlag    = flag.String("history", "", "the setting history: off, read or manage; by default it is derived from the seed")
-	rulesFlag      = flag.Bool("rules", true, "give the tenants recording and alerting rules, with -days or -actions")
+	rulesFlag      = flag.Bool("rules", true, "give the tenants recording and alerting rules")
 	actionsFlag    = flag.String("actions", "", "actions to run, such as kill,partition; none disables faults")
 )
 
@@ -50,17 +50,16 @@ func (c *cluster) startTenants() {
 	c.createTenant("brief", "default", "1", 9*time.Hour)
 }
 
-// settingsOfSeed returns the settings and the cluster size for TestLife. Seed 1 has history: off, which
-// TestSabotageIsCaught needs.
+// settingsOfSeed returns the settings and the cluster size for TestLife.
 func settingsOfSeed() (s settings, size int) {
 	s = stretched
 	if *productionFlag {
 		s = production
 	}
-	if *rulesFlag && (*daysFlag > 0 || *actionsFlag != "") { // An alert outlasts three intervals without evaluations, which must cover a failover.
+	if *rulesFlag { // An alert outlasts three intervals without evaluations, which must cover a failover.
 		s.ruleInterval = max(s.timing.Stretch(ruleFailover)/3, time.Minute)
 	}
-	modes := []string{state.HistoryRead, state.HistoryOff, state.HistoryManage, state.HistoryManage, state.HistoryManage}
+	modes := []string{state.HistoryRead, state.HistoryManage, state.HistoryManage, state.HistoryOff, state.HistoryManage}
 	s.history = cmp.Or(*historyFlag, modes[*seedFlag%uint64(len(modes))])
 	s.thanos = !s.isManaged() || *seedFlag%2 == 1
 	switch {

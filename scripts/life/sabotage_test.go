@@ -56,7 +56,7 @@ func TestSabotageIsCaught(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			out, err := testWithBug(t, bug.file, bug.correct, bug.broken, "-run", "^TestLife$", ".", "-actions", bug.actions)
+			out, err := testWithBug(t, bug.file, bug.correct, bug.broken, "-run", "^TestLife$", ".", "-history", "off", "-actions", bug.actions)
 			require.Error(t, err, "the bug was not noticed")
 			require.Regexp(t, bug.failure, string(out))
 			require.Contains(t, string(out), "seed 1:")
@@ -87,6 +87,30 @@ func TestTheModelNeedsEachRule(t *testing.T) {
 			out, err := testWithBug(t, bug.file, bug.correct, bug.broken, "-run", "^TestRandomHistories", "../../cluster/health")
 			require.Error(t, err, "the bug was not noticed")
 			require.Contains(t, string(out), "after: seed ")
+		})
+	}
+}
+
+// TestEachSafeguardHasATest disables a safeguard, and expects the tests of its package to fail.
+func TestEachSafeguardHasATest(t *testing.T) {
+	for name, bug := range map[string]struct{ file, correct, broken, pkg, test string }{
+		"a sweep does not check the replacement": {
+			"ship/replacement.go", "if !mark.isReplaced() || !p.IsWanted(b) {", "if true {",
+			"ship", "TestBlocksThatThanosMarkedStayWithoutAGoodReplacement",
+		},
+		"a sweep owns every block": {
+			"ship/sweeper.go", "return own, nil", "return true, nil",
+			"ship", "TestASweepDeletesOnlyThisClustersBlocksAfterTheDelay",
+		},
+		"a read does not confirm the term": {
+			"cluster/consensus/readindex.go", " && e.confirmTerm()", "",
+			"cluster", "TestReadsNeedAMajorityOfVotersButNoLogEntries",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out, err := testWithBug(t, bug.file, bug.correct, bug.broken, "-run", "^"+bug.test+"$", "../../"+bug.pkg)
+			require.Error(t, err, "the bug was not noticed")
+			require.Contains(t, string(out), "--- FAIL: "+bug.test)
 		})
 	}
 }

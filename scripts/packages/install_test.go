@@ -40,6 +40,7 @@ func TestPackageKeepsDataAndSettings(t *testing.T) {
 // TestRPMKeepsDataAndSettings checks that upgrading and removing the rpm keeps data and settings.
 // It does not need dnf.
 func TestRPMKeepsDataAndSettings(t *testing.T) {
+	testkit.Slowest(t)
 	t.Chdir(filepath.Join("..", ".."))
 	programs, dir := machinePrograms(t), twoReleases(t, "rpm")
 	rpms, err := filepath.Glob(filepath.Join(dir, "*.rpm"))

@@ -20,5 +20,5 @@ for update in true "apt-get update -qq"; do
   rm -rf "$1.new"
   if $update && (unpack "$1"); then mv "$1.new" "$1"; exit; fi
 done >"$1.log" 2>&1
-echo "SKIP: cannot download the packages for the installation tests ($(tail -1 "$1.log")); containers, the rpm, cloud-init and Ansible are not tested" >&2
+echo "not run: cannot download the packages for the installation tests ($(tail -1 "$1.log")); containers, the rpm, cloud-init and Ansible are not tested" >&2
 exit 0

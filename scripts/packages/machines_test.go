@@ -30,7 +30,7 @@ func machinePrograms(t *testing.T) string {
 	dir, err := filepath.Abs("build/machine")
 	require.NoError(t, err)
 	if _, err := os.Stat(dir); err != nil {
-		testkit.Missing(t, "the programs that `make test-all` unpacks into build/machine")
+		testkit.Missing(t, "the programs that `make test-slowest` unpacks into build/machine")
 	}
 	return dir
 }
@@ -38,6 +38,7 @@ func machinePrograms(t *testing.T) string {
 // TestExamplesMakeClustersOfNewMachines runs the cloud-init and Ansible examples on copies of this
 // machine, each with its own systemd and network namespace.
 func TestExamplesMakeClustersOfNewMachines(t *testing.T) {
+	testkit.Slowest(t)
 	t.Chdir(filepath.Join("..", ".."))
 	programs, dir := machinePrograms(t), t.TempDir()
 	binary, err := fleet.Binary(t.Context(), dir)
@@ -66,6 +67,7 @@ func TestExamplesMakeClustersOfNewMachines(t *testing.T) {
 // overlay copy of the host, start even if the host has broken services. It adds a SysV script that
 // fails, as Debian's openipmi does in a container, and a systemd unit that never finishes starting.
 func TestCopiesDoNotDependOnTheServicesOfThisMachine(t *testing.T) {
+	testkit.Slowest(t)
 	t.Chdir(filepath.Join("..", ".."))
 	onACopy(t, `
 printf '#!/bin/sh\nexit 1\n' >/etc/init.d/broken
@@ -89,6 +91,7 @@ grep 'machine 1: failed units: muster.service' /said
 // TestContainerRunsAsDocumented runs the container commands from docs/install.md, using Podman
 // instead of Docker.
 func TestContainerRunsAsDocumented(t *testing.T) {
+	testkit.Slowest(t)
 	t.Chdir(filepath.Join("..", ".."))
 	programs, dir := machinePrograms(t), t.TempDir()
 	binary, err := fleet.Binary(t.Context(), dir)

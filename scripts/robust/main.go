@@ -140,6 +140,11 @@ func partNames() string {
 }
 
 func run(ctx context.Context, o options) error {
+	for name := range strings.SplitSeq(o.only, ",") {
+		if name != "" && !slices.Contains(strings.Split(partNames(), ","), name) {
+			return fmt.Errorf("unknown part %q: choose from %s", name, partNames())
+		}
+	}
 	if o.keep == "" {
 		dir, err := os.MkdirTemp(o.disk(), "muster-robust")
 		if err != nil {

@@ -1,12 +1,10 @@
 // Package testkit provides the fixtures that the tests of all packages share: a virtual clock with
-// an in-memory network, helpers that wait for a condition, and test selection by level.
-// docs/testing.md describes the levels.
+// an in-memory network, helpers that wait for a condition, and test selection by tier.
+// docs/testing.md describes the tiers.
 package testkit
 
 import (
 	"errors"
-	"os"
-	"os/exec"
 	"testing"
 	"time"
 )
@@ -56,46 +54,4 @@ func Within(t testing.TB, timeout time.Duration, what string, holds func() bool)
 		}
 		return nil
 	})
-}
-
-// Long skips a test in make test-short.
-func Long(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("skipped in make test-short")
-	}
-}
-
-// Missing skips an integration test because a prerequisite is not available on this machine. In CI,
-// it fails the test instead.
-func Missing(t testing.TB, what string) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatalf("this test needs %s", what)
-	}
-	t.Skipf("this test needs %s", what)
-}
-
-// Program returns the path of a program on the PATH. If it is not installed, the test is skipped,
-// or fails in CI.
-func Program(t testing.TB, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		Missing(t, name+" on the PATH")
-	}
-	return path
-}
-
-// Cases returns how many random cases a test should run: the second argument in CI and in `make test-all`,
-// the first in `make test` and under the race detector, and a tenth of the first in `make test-short`.
-func Cases(quick, full int) int {
-	switch {
-	case testing.Short():
-		return max(quick/10, 1)
-	case !Race && (Integration || os.Getenv("CI") != ""):
-		return full
-	default:
-		return quick
-	}
 }

@@ -1,8 +1,9 @@
 // Testreport runs `go test` with its arguments. It prints each package's duration, the output of the tests that
-// failed, and the tests that were skipped, which `go test` shows only among all others.
+// failed, the tests that lacked a prerequisite, and the slowest tests.
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,9 +47,11 @@ type event struct {
 
 func report(events io.Reader, w io.Writer) error {
 	outputs := map[string]map[string][]string{} // by package and test, until the test passes
+	var timed []event
 	for decoder := json.NewDecoder(events); ; {
 		var e event
 		if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
+			printSlowest(w, timed)
 			return nil
 		} else if err != nil {
 			return err
@@ -57,6 +60,9 @@ func report(events io.Reader, w io.Writer) error {
 			outputs[e.Package] = map[string][]string{}
 		}
 		e.print(w, outputs[e.Package])
+		if e.Test != "" && e.Elapsed > slowSeconds {
+			timed = append(timed, e)
+		}
 	}
 }
 
@@ -75,10 +81,35 @@ func (e event) print(w io.Writer, outputs map[string][]string) {
 	case e.Action == "pass" && e.Test == "":
 		fmt.Fprintf(w, "ok  \t%s\t%.1fs\n", e.Package, e.Elapsed)
 	case e.Action == "skip" && e.Test != "":
-		fmt.Fprintf(w, "skip\t%s\t%s\t%s\n", e.Package, e.Test, lastMessage(outputs[e.Test]))
+		e.printSkip(w, lastMessage(outputs[e.Test]))
 	}
 	if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
 		delete(outputs, e.Test)
+	}
+}
+
+// printSkip prints a skipped test, unless another tier runs it. The texts come from scripts/testkit.
+func (e event) printSkip(w io.Writer, reason string) {
+	switch {
+	case strings.Contains(reason, "runs in make "):
+	case strings.Contains(reason, "this test needs "):
+		fmt.Fprintf(w, "not run\t%s\t%s\t%s\n", e.Package, e.Test, reason)
+	default:
+		fmt.Fprintf(w, "skip\t%s\t%s\t%s\n", e.Package, e.Test, reason)
+	}
+}
+
+// The report lists at most maxSlowest tests that took more than slowSeconds.
+const (
+	maxSlowest  = 30
+	slowSeconds = 1
+)
+
+// printSlowest also lists subtests, because a test's duration excludes its parallel subtests.
+func printSlowest(w io.Writer, tests []event) {
+	slices.SortStableFunc(tests, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
+	for _, e := range tests[:min(len(tests), maxSlowest)] {
+		fmt.Fprintf(w, "slow\t%s\t%s\t%.1fs\n", e.Package, e.Test, e.Elapsed)
 	}
 }
 

@@ -22,3 +22,13 @@ func TestTheReportHasSkipsAndFailuresButNoOutputOfPassedTests(t *testing.T) {
 func TestAFailureOfGoTestIsReturned(t *testing.T) {
 	require.Error(t, run([]string{"-count=invalid"}))
 }
+
+func TestTheReportListsMissingProgramsAndSlowTests(t *testing.T) {
+	var out strings.Builder
+	require.NoError(t, report(strings.NewReader(`
+		{"Action":"output","Package":"a","Test":"Long","Output":"runs in make test-all\n"} {"Action":"skip","Package":"a","Test":"Long"}
+		{"Action":"output","Package":"a","Test":"Real","Output":"this test needs minio\n"} {"Action":"skip","Package":"a","Test":"Real"}
+		{"Action":"pass","Package":"a","Test":"Slow","Elapsed":2} {"Action":"pass","Package":"a","Test":"Fast","Elapsed":0.5}
+		{"Action":"pass","Package":"a","Test":"Slower","Elapsed":3}`), &out))
+	require.Equal(t, "not run\ta\tReal\tthis test needs minio\nslow\ta\tSlower\t3.0s\nslow\ta\tSlow\t2.0s\n", out.String())
+}

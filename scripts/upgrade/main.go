@@ -32,7 +32,7 @@ func main() {
 	}
 	err := do()
 	if errors.Is(err, rollout.ErrNoRelease) {
-		fmt.Println("SKIPPED: nothing was upgraded:", err)
+		fmt.Println("not run: nothing was upgraded:", err)
 		return
 	}
 	if err != nil {

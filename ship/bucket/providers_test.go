@@ -158,7 +158,7 @@ func (s *anyStore) eachProvider(t *testing.T, f func(t *testing.T, kind objstore
 	} {
 		t.Run(string(kind), func(t *testing.T) {
 			if _, known := providerOf(string(kind)); !known && kind == objstore.GCS {
-				t.Skip("needs the build tag gcs")
+				t.Skip("runs in make test-all, with the build tag gcs")
 			}
 			opened, err := Open(fmt.Appendf(nil, "type: %s\nconfig: %s\nprefix: p", kind, config), nil, nil)
 			require.NoError(t, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestACommandIsFoundInItsGroup(t *testing.T) {
@@ -60,7 +61,7 @@ func TestSeveralServersAreListed(t *testing.T) {
 	}
 	t.Chdir(t.TempDir())
 	if isDir(systemDataDir) {
-		t.Skip("this machine has " + systemDataDir)
+		testkit.NotRun(t, "a machine without "+systemDataDir)
 	}
 	f := (&client{where: "data/muster.sock", anyServer: true}).unreachable(net.ErrClosed)
 	require.Contains(t, f.Next, "--data-dir "+dirs[0])

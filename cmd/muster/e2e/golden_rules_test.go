@@ -8,9 +8,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestRulesCommands(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots)
 		group := func(name, rule, expr string) string {

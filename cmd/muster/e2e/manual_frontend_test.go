@@ -20,7 +20,7 @@ import (
 
 func TestQueryFrontendAsTheManualSetsItUp(t *testing.T) {
 	t.Parallel()
-	needThanos(t)
+	testkit.Thanos(t)
 	testkit.Program(t, "curl")
 	p, now := newPageFollower(t), time.Now().Truncate(time.Hour)
 	series := labels.FromStrings("__name__", "up", "job", "node")

@@ -40,7 +40,7 @@ type pageFollower struct {
 
 func TestLongTermStorageAsTheManualSetsItUp(t *testing.T) {
 	t.Parallel()
-	needThanos(t)
+	testkit.Thanos(t)
 	for _, program := range []string{"prometheus", "promtool", "jq"} {
 		testkit.Program(t, program)
 	}

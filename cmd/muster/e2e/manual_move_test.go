@@ -143,7 +143,7 @@ func TestMovingAPairAsTheManualSays(t *testing.T) {
 
 func TestMovingFromARealThanosReceiveAsTheManualSays(t *testing.T) {
 	t.Parallel()
-	needThanos(t)
+	testkit.Thanos(t)
 	m := newMove(t)
 	write, store, querier := m.newAddress(), m.newAddress(), m.newAddress()
 	receiver := startProgram(t, m.dir, "thanos", "receive", "--tsdb.path=receive", "--objstore.config-file=bucket.yaml", "--receive.default-tenant-id=team-a",

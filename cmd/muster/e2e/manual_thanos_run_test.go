@@ -20,7 +20,7 @@ import (
 // TestThanosAsTheManualRunsIt runs the manual's Queriers, Store Gateways and Compactor.
 func TestThanosAsTheManualRunsIt(t *testing.T) {
 	t.Parallel()
-	needThanos(t)
+	testkit.Thanos(t)
 	b, oneTenant, compact := blocksForThanos(t)
 	b.shows(b.run(commandsIn(sectionOf(t, "docs/query.md", "Thanos Querier"))), "team-a", "team-b")
 	for i, n := range b.nodes {
@@ -75,14 +75,6 @@ func (b thanosBed) run(commands []string) (api string) {
 		}
 	}
 	return api
-}
-
-// needThanos skips a test unless thanos is on the PATH, also in CI.
-func needThanos(t *testing.T) {
-	t.Helper()
-	if _, err := exec.LookPath("thanos"); err != nil {
-		t.Skip("this test needs thanos on the PATH")
-	}
 }
 
 func (b thanosBed) startThanos(args []string) *exec.Cmd {

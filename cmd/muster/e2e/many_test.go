@@ -31,7 +31,7 @@ import (
 func TestManyIdleTenants(t *testing.T) {
 	tenants, err := strconv.Atoi(testOptions["MUSTER_MANY"])
 	if err != nil {
-		t.Skip("SKIPPED: wants MUSTER_MANY, a number of tenants")
+		t.Skip("set MUSTER_MANY to a number of tenants")
 	}
 	const days, each = 15, 12
 	dir, err := os.MkdirTemp(testOptions["MUSTER_MANY_DIR"], "many")

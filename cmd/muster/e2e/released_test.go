@@ -24,6 +24,7 @@ import (
 // with an expired certificate. All data must be present before and after the cluster version
 // upgrade, and the old tokens must work.
 func TestADataDirectoryOfEachReleaseOpens(t *testing.T) {
+	testkit.Story(t)
 	t.Parallel()
 	archives, err := filepath.Glob(filepath.Join(releasedIn, "*.tar.gz"))
 	require.NoError(t, err)

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,11 +13,44 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestTheProgramKeepsSamplesOverARestart is the only test in `make test` that runs the real binary.
+// These are the only tests in `make test` that run the real binary.
+
+func TestThreeProcessesKeepSamplesOverAKill(t *testing.T) {
+	testkit.Story(t)
+	t.Parallel()
+	const series = 100
+	b := emptyBed(t, 1)
+	binary, err := built()
+	require.NoError(t, err)
+	f, err := fleet.Start(t.Context(), fleet.Config{Binary: binary, Dir: b.dir, Nodes: 3, Factor: 3})
+	require.NoError(t, err)
+	defer f.Stop()
+	writeURL, err := url.Parse(f.Nodes[1].WriteURL())
+	require.NoError(t, err)
+	b.nodes[0].cfg.Write = writeURL.Host
+	now := time.Now().Truncate(time.Second)
+	readBack := func(n *fleet.Node) {
+		var samples float64
+		testkit.Eventually(t, n.Name+" returns a complete result", func() (err error) {
+			samples, err = n.Sum(t.Context(), "a", "sum(count_over_time(m[1h]))", now)
+			return err
+		})
+		require.EqualValues(t, 2*series, samples, n.Name)
+	}
+	b.write(0, "a", batch("m", series, now.UnixMilli()-1)...)
+	f.Nodes[0].Kill()
+	b.write(0, "a", batch("m", series, now.UnixMilli())...)
+	readBack(f.Nodes[2])
+	require.NoError(t, f.Nodes[0].Start(t.Context()))
+	readBack(f.Nodes[0])
+}
+
 func TestTheProgramKeepsSamplesOverARestart(t *testing.T) {
+	testkit.Story(t)
 	t.Parallel()
 	b := emptyBed(t, 1)
 	binary, err := built()

@@ -194,6 +194,7 @@ func TestADeletionSelectsWrittenLabelsAndAnInclusiveRange(t *testing.T) {
 }
 
 func TestSeriesCommands(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
 		b.write(0, "a", append(batch("m", 3, time.Now().UnixMilli()), batch("n", 5, time.Now().UnixMilli())...)...)

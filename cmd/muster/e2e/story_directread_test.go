@@ -16,6 +16,7 @@ import (
 )
 
 func TestNodesReadImportedBlocksWithoutAGateway(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		bucket, dir := t.TempDir(), t.TempDir()
 		b := slottedBed(t, 3, 3, fewSlots, func(c *server.Config) {

@@ -22,7 +22,7 @@ import (
 // block and in the WALs, while one node is down.
 func TestADeletedValueIsErasedEverywhereWithThanos(t *testing.T) {
 	t.Parallel()
-	needThanos(t)
+	testkit.Thanos(t)
 	const secret = "leaked-7f3a9c51e2b8"
 	bucket, gateway := t.TempDir(), freeAddress(t, "127.0.0.1")
 	conf := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", bucket)

@@ -148,7 +148,7 @@ func counter(start time.Time, n int) (out []sample) {
 // release, this release's blocks, and a late block.
 func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 	t.Parallel()
-	needThanos(t)
+	testkit.Thanos(t)
 	conf, gateway := newS3Bucket(t), freeAddress(t, "127.0.0.1")
 	b := thanosBed{bed: slottedBed(t, 3, 3, fewSlots, func(c *server.Config) {
 		c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{gateway}}
@@ -254,7 +254,7 @@ func TestGatewayQueryCPU(t *testing.T) {
 	if series == 0 {
 		t.Skip("set MUSTER_GATEWAY_SERIES to measure")
 	}
-	needThanos(t)
+	testkit.Thanos(t)
 	conf, gateway := newS3Bucket(t), freeAddress(t, "127.0.0.1")
 	local := thanosBed{bed: slottedBed(t, 1, 1, fewSlots)}
 	remote := thanosBed{bed: slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{gateway}} })}

@@ -13,11 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestWrittenNamesSurviveTheCompactorAndCountOnceInThanos(t *testing.T) {
 	t.Parallel()
-	needThanos(t)
+	testkit.Thanos(t)
 	conf, gateway := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", t.TempDir()), freeAddress(t, "127.0.0.1")
 	b := thanosBed{bed: slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{gateway}} })}
 	b.save("bucket.yaml", conf)

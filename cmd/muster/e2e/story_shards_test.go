@@ -145,6 +145,7 @@ func changeShardsUnderLoad(t *testing.T, nodes int) {
 
 // A node misses samples under three routes, and must fetch its share of each.
 func TestSamplesOfFormerShardsAreRepaired(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		b := shardedBed(t, 5, func(c *server.Config) { c.RepairSettle = 500 * time.Millisecond })
 		b.cli(0, "tenant", "create", "a")

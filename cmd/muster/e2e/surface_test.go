@@ -24,6 +24,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cmd/muster/cli"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // releasedIn is the test data directory that records each release's public interface and data
@@ -35,6 +36,7 @@ var releasedIn = filepath.Join("testdata", "released")
 // methods, and metrics with labels. MUSTER_RELEASE=NAME records the current interface as a new
 // release.
 func TestNothingThatWasReleasedIsMissing(t *testing.T) {
+	testkit.Story(t)
 	inBubble(t, func(t *testing.T) {
 		have := surface(t)
 		if release := testOptions["MUSTER_RELEASE"]; release != "" {

@@ -72,6 +72,7 @@ func runScenarios(t *testing.T, nodes, factor int, scenarios ...Scenario) {
 // The following tests run a subset of `make robust ONLY=fencing` with shorter faults.
 
 func TestFencesHoldOnFiveNodes(t *testing.T) {
+	testkit.Slowest(t)
 	runScenarios(t, 5, 3, Minority, Restart)
 }
 
@@ -82,5 +83,6 @@ func TestFencesHoldWhileANodeJoins(t *testing.T) {
 // TestASilentNodeDelaysMovesButNoWrites uses replication factor 2, for which the write quorum is
 // one.
 func TestASilentNodeDelaysMovesButNoWrites(t *testing.T) {
+	testkit.Slowest(t)
 	runScenarios(t, 3, 2, Silent)
 }

@@ -72,6 +72,7 @@ func TestChangesAreLinearizableUnderFaults(t *testing.T) {
 }
 
 func TestTenantsGetTheSeriesOfTheirLimit(t *testing.T) {
+	testkit.Slowest(t)
 	short(t, 1, func(ctx context.Context, r *testbed.Run) error {
 		return Limits(ctx, r, OverLimit{Tenants: 4, Series: 1000, PerRequest: 100, Rounds: 2})
 	})
@@ -80,6 +81,7 @@ func TestTenantsGetTheSeriesOfTheirLimit(t *testing.T) {
 // TestAClusterGrowsAndShrinksUnderLoad runs a small growth scenario whose result does not depend on
 // the speed of the machine. `make robust ONLY=growth` also measures performance.
 func TestAClusterGrowsAndShrinksUnderLoad(t *testing.T) {
+	testkit.Slowest(t)
 	short(t, 1, func(ctx context.Context, r *testbed.Run) error {
 		return RunGrowth(ctx, r, Growth{Series: 2000, Tenants: 2, PerRequest: 200, Rate: 2000, Baseline: time.Second, Pause: time.Second})
 	})
@@ -89,6 +91,7 @@ func TestAClusterGrowsAndShrinksUnderLoad(t *testing.T) {
 // tenant's writes are refused and that all acknowledged samples are stored. `make robust
 // ONLY=storm` also measures write latency.
 func TestAStormHarmsNoOtherTenant(t *testing.T) {
+	testkit.Slowest(t)
 	short(t, 1, func(ctx context.Context, r *testbed.Run) error {
 		return RunStorm(ctx, r, Storm{
 			Budget: 256 << 20, Steady: 2, Series: 400, SteadyPerRequest: 100, Rate: 1000,

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore/providers/filesystem"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/compaction"
@@ -90,7 +91,7 @@ func (b raceBed) unmark(blocks []catalogue.Block) {
 }
 
 func (b raceBed) runMuster(r race, job compaction.Job) {
-	c := ship.Compactor{Eraser: ship.Eraser{
+	c := ship.Compactor{Rewriter: ship.Rewriter{
 		Bucket: b.inventory.Bucket, Dir: b.TempDir(), Notef: func(string, ...any) {},
 		Now: func() time.Time { return time.Now().Add(r.skew) }, Confirm: func(context.Context, ship.Erasure) error { return nil },
 	}}
@@ -164,9 +165,7 @@ func (b raceBed) stage(races []race) {
 }
 
 func TestThanosCompactorBesideMustersLosesNothing(t *testing.T) {
-	if _, err := exec.LookPath("thanos"); err != nil {
-		t.Skip("this test needs thanos on the PATH")
-	}
+	testkit.Thanos(t)
 	b, races := newRaceBed(t), allRaces()
 	later := func() time.Time { return time.Now().Add(72 * time.Hour) }
 	b.stage(races)

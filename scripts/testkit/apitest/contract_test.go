@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -25,8 +24,8 @@ import (
 func TestGatewayContract(t *testing.T) {
 	for name, start := range map[string]starter{"mock": startMock, "thanos": startThanos} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := exec.LookPath("thanos"); name == "thanos" && (err != nil || !testkit.Integration) {
-				t.Skip("this test needs the build tag integration, and thanos on the PATH")
+			if name == "thanos" {
+				testkit.Thanos(t)
 			}
 			for name, check := range map[string]func(*bed){
 				"selection": checkSelection, "external labels": checkExternalLabels, "downsampling": checkDownsampling,

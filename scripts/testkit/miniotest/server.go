@@ -29,7 +29,7 @@ type Server struct{ client *minio.Client }
 func Start(t *testing.T) Server {
 	t.Helper()
 	if !isInstalled("minio") && !isInstalled("micromamba") {
-		t.Skip("this test needs minio on the PATH, which `make test-all` installs with micromamba")
+		testkit.NotRun(t, "minio on the PATH, which `make test-all` installs with micromamba")
 	}
 	program, dir, free := testkit.Program(t, "minio"), t.TempDir(), testkit.Listen(t)
 	address := free.Addr().String()

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -23,9 +24,9 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn"))
 }
 
-// TestAReleaseIsUpgradedUnderLoad runs `make upgrade` on three nodes for the oldest and the newest release,
-// without waiting a minute for the cluster version to rise. The upgrade during a removal may need that wait,
-// so it runs only for the newest release.
+// TestAReleaseIsUpgradedUnderLoad runs `make upgrade` on three nodes for the newest release, and in make test-long
+// also for the oldest, without waiting a minute for the cluster version to rise. The upgrade during a removal may need
+// that wait, so it runs only for the newest release.
 func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
@@ -39,7 +40,11 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 			_ = os.RemoveAll(dir)
 		}
 	})
-	built, err := buildReleases(t.Context(), filepath.Join("..", "..", ".."), dir, []string{releases[0], releases[len(releases)-1]})
+	names := []string{releases[len(releases)-1]}
+	if testkit.Full {
+		names = slices.Insert(names, 0, releases[0])
+	}
+	built, err := buildReleases(t.Context(), filepath.Join("..", "..", ".."), dir, names)
 	if errors.Is(err, ErrNoRelease) {
 		testkit.Missing(t, "the releases: "+err.Error())
 	}

@@ -1,8 +1,11 @@
 #!/usr/bin/env bash
-# Runs the tests of `make test-all`. The arguments are the command that runs tests, with its common flags.
+# Runs the tests of the concurrent packages with the race detector:
+#   scripts/testrace.sh short|all COMMAND...
+# COMMAND runs tests, and has the common flags.
 set -euo pipefail
 go=${GO:-go}
-run=("$@")
+tier=$1
+run=("${@:2}")
 e2e=./cmd/muster/e2e
 
 # These packages start no goroutines, or only drive other processes. The race detector still covers the former
@@ -12,6 +15,13 @@ without_race=(./scripts/upgrade/... ./scripts/robust/... ./scripts/packages ./sc
 # `make long-race` covers scripts/life and the PromQL corpus.
 corpus=TestThePromQLCorpusPassesWithEachSampleOnTwoReplicas
 with_race=$($go list -tags integration ./... | grep -vxF "$($go list -tags integration "${without_race[@]}" $e2e ./scripts/life)")
+race() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 "$@"; }
+
+scripts/toolchain.sh
+if [ "$tier" = short ]; then
+  race "${run[@]}" -race -short $e2e $with_race
+  exit
+fi
 
 # Under the race detector, a process with a virtual clock uses one core. Load cannot make its tests time out, so they
 # run in two more processes with a low priority, while the other tests wait. The main run skips exactly these tests.
@@ -20,7 +30,6 @@ virtual=$(awk -F'[ (]' '/^func / {name = $2} /inBubble\(/ && name ~ /^Test/ {pri
 elsewhere=$(grep -rhoE --include='*_test.go' --exclude-dir=e2e --exclude-dir=build '^func Test[[:alnum:]_]+' . | cut -d' ' -f2 | sort -u)
 virtual=$(comm -23 <(echo "$virtual") <(echo "$elsewhere"))
 pattern() { echo "^($(paste -sd'|' -))\$"; }
-race() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 "$@"; }
 
 race "$go" list -race -tags integration -export -test $e2e >/dev/null # compile once for all three processes
 halves=()
@@ -29,8 +38,6 @@ for half in 0 1; do
   halves+=($!)
 done
 status=0
-"${run[@]}" "${without_race[@]}" || status=1
-echo "the other packages, with the race detector:"
 race "${run[@]}" -race -skip "$(printf '%s\n' $virtual $corpus | pattern)" $e2e $with_race || status=1
 for pid in "${halves[@]}"; do
   wait "$pid" || status=1
