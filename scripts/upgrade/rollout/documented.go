@@ -64,6 +64,13 @@ var documentedSince = map[string][]string{
 		"series undelete --tenant doc-d 1", "series forget --tenant doc-d 1", "bucket import --tenant doc-d DIR --dry-run",
 		"tenant delete doc-d --now",
 	},
+	"1fe69a2": {
+		"tenant create doc-r", "rules list", "rules list --tenant doc-r",
+		"rules apply --tenant doc-r DIR/rules.yaml --dry-run", "rules apply --tenant doc-r DIR/rules.yaml", "rules apply --tenant doc-r DIR/tenants.yaml",
+		"rules show --tenant doc-r rules", "rules show --tenant doc-r nosuch", "rules delete --tenant doc-r rules",
+		"bucket imports", "bucket undo-import --tenant doc-r 1", "settings set history=read --dry-run",
+		"tenant delete doc-r --now",
+	},
 }
 
 // transientFields matches the output fields that are present only if there is something to report.
@@ -83,7 +90,7 @@ func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer,
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	for name, text := range map[string]string{"tenants.yaml": tenantsFile, "hashrings.json": hashringsFile} {
+	for name, text := range map[string]string{"tenants.yaml": tenantsFile, "hashrings.json": hashringsFile, "rules.yaml": ruleFile} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			return nil, err
 		}
