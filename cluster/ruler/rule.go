@@ -114,11 +114,16 @@ func (e *evaluation) run(ctx context.Context, replay bool) (promql.Vector, error
 		r.adoptRestored(e.group, e.step.at, replay)
 		samples, err = e.eval(ctx, r.Rule, e.group.Spec.Limit)
 	}
-	clearedAlerts := err != nil && strings.HasPrefix(err.Error(), "exceeded limit")
-	if err == nil && !replay || clearedAlerts && !e.step.at.Before(e.last) {
+	clearedAlerts := isLimitError(err)
+	if (err == nil && !replay) || (clearedAlerts && !e.step.at.Before(e.last)) {
 		r.restored = nil
 	}
 	return samples, err
+}
+
+// isLimitError reports whether Rule.Eval failed because of the group's limit. Prometheus v0.316.0 has no type for this error.
+func isLimitError(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), "exceeded limit")
 }
 
 // eval calls Rule.Eval. A panic must not stop the node, because the next owner would panic too.
