@@ -11,7 +11,10 @@ import (
 func (n *Node) localBlocks() blocks.Node {
 	here := n.TSDB.Usage().Blocks()
 	b := blocks.Node{
-		LocalBlocks: here.Blocks, LocalBytes: here.Bytes, UploadedBlocks: here.Uploaded, UploadedBytes: here.UploadedBytes,
+		LocalBlocks:    here.Blocks,
+		LocalBytes:     here.Bytes,
+		UploadedBlocks: here.Uploaded,
+		UploadedBytes:  here.UploadedBytes,
 	}
 	if n.Shipper == nil {
 		return b

@@ -24,11 +24,15 @@ func (n *Node) newBucketReads() (err error) {
 			return nil
 		}
 		n.newBucketCache()
-		cfg.Cache, cfg.Timeout, component = n.bucketCache, bucket.RequestTimeout, "api"
+		cfg.Cache = n.bucketCache
+		cfg.Timeout = bucket.RequestTimeout
+		component = "api"
 	}
 	cfg.Catalogue = n.Catalogue
 	cfg.Busy = func() bool { return n.prom.HasQueue() }
-	cfg.Timing, cfg.Log, cfg.Reg = n.cfg.Timing, n.component(component), n.Reg
+	cfg.Timing = n.cfg.Timing
+	cfg.Log = n.component(component)
+	cfg.Reg = n.Reg
 	n.bucketReads, err = history.New(cfg)
 	return err
 }
@@ -39,8 +43,10 @@ const defaultCacheBytes = 10 << 30
 func (n *Node) newBucketCache() {
 	const maxFiles = 8192 // an eighth of Linux' default limit on memory maps
 	n.bucketCache = reader.New(reader.Config{
-		Bucket: n.bucket.Unmonitored(),
-		Dir:    n.cfg.DataDir, HasSpace: n.TSDB.Space().FitsTemporary, Reg: n.Reg,
+		Bucket:   n.bucket.Unmonitored(),
+		Dir:      n.cfg.DataDir,
+		HasSpace: n.TSDB.Space().FitsTemporary,
+		Reg:      n.Reg,
 		Limits: reader.Usage{
 			Disk:  cmp.Or(n.cfg.BucketCacheBytes, min(defaultCacheBytes, oslimit.DiskBytes(n.cfg.DataDir)/10)),
 			Heap:  cmp.Or(n.cfg.MemoryBudget, math.MaxInt64) / 16,

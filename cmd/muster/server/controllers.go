@@ -13,22 +13,52 @@ import (
 // newControllers builds the background loops that act on control state changes.
 func (n *Node) newControllers() {
 	n.evictor = evictmoved.New(evictmoved.Config{
-		Schedule: n.cfg.EvictMoved, Store: n.DataDir.StoreID, State: n.Cluster.State, Announced: n.ingest.Announced,
-		Replayed: n.Ready.replayed.Load, Data: n.TSDB, Timing: n.cfg.Timing, Log: n.component("evictmoved"),
+		Schedule:  n.cfg.EvictMoved,
+		Store:     n.DataDir.StoreID,
+		State:     n.Cluster.State,
+		Announced: n.ingest.Announced,
+		Replayed:  n.Ready.replayed.Load,
+		Data:      n.TSDB,
+		Timing:    n.cfg.Timing,
+		Log:       n.component("evictmoved"),
 	})
 	n.doubled = doubledseries.New(doubledseries.Config{
-		State: n.Cluster.State, Now: n.Cluster.Time, Data: n.TSDB, EndSeries: n.ingest.EndSeries, Timing: n.cfg.Timing, Log: n.log,
+		State:     n.Cluster.State,
+		Now:       n.Cluster.Time,
+		Data:      n.TSDB,
+		EndSeries: n.ingest.EndSeries,
+		Timing:    n.cfg.Timing,
+		Log:       n.log,
 	})
 	n.dropper = tenantdata.NewDropper(tenantdata.DropperConfig{
-		Node: n.cfg.Name, Cluster: n.Cluster, Space: n.TSDB.Space(), Record: n.dropRecord, HasBucket: n.bucket != nil,
-		Now: n.now, DeletionTime: n.deletionTime, MinInterval: n.cfg.Timing.MinInterval, Log: n.component("tsdb"),
+		Node:         n.cfg.Name,
+		Cluster:      n.Cluster,
+		Space:        n.TSDB.Space(),
+		Record:       n.dropRecord,
+		HasBucket:    n.bucket != nil,
+		Now:          n.now,
+		DeletionTime: n.deletionTime,
+		MinInterval:  n.cfg.Timing.MinInterval,
+		Log:          n.component("tsdb"),
 	})
 	purge := cleaner.Config{
-		Schedule: n.cfg.Purge, Node: n.cfg.Name, Cluster: n.Cluster, Confirmed: n.StateConfirmed.Load,
-		Catalogue: n.Catalogue, DeletionTime: n.deletionTime, Timing: n.cfg.Timing, Log: n.component("ship"), Reg: n.Reg,
+		Schedule:     n.cfg.Purge,
+		Node:         n.cfg.Name,
+		Cluster:      n.Cluster,
+		Confirmed:    n.StateConfirmed.Load,
+		Catalogue:    n.Catalogue,
+		DeletionTime: n.deletionTime,
+		Timing:       n.cfg.Timing,
+		Log:          n.component("ship"),
+		Reg:          n.Reg,
 	}
 	if n.bucket != nil {
-		purge.Marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}
+		purge.Marker = &ship.Purger{
+			Bucket:    n.bucket,
+			Uploads:   n.uploads,
+			Inventory: n.inventory,
+			Now:       n.now,
+		}
 		purge.ScratchDir = n.DataDir.Join("compaction")
 		purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().Spare, HeapBytes: n.cfg.MemoryBudget / 8}
 		n.compaction = n.newCompaction(purge.ScratchDir, purge.Limits)
@@ -36,16 +66,33 @@ func (n *Node) newControllers() {
 	}
 	n.Cleaner = cleaner.New(purge)
 	if n.bucket != nil {
-		n.bucketWatch = &bucketwatch.Watcher{Catalogue: n.Catalogue, Cleaner: n.Cleaner, Compaction: n.compaction, History: n.bucketReads, State: n.Cluster.State, Timing: n.cfg.Timing}
+		n.bucketWatch = &bucketwatch.Watcher{
+			Catalogue:  n.Catalogue,
+			Cleaner:    n.Cleaner,
+			Compaction: n.compaction,
+			History:    n.bucketReads,
+			State:      n.Cluster.State,
+			Timing:     n.cfg.Timing,
+		}
 		n.Reg.MustRegister(n.bucketWatch)
 	}
 }
 
 func (n *Node) newCompaction(dir string, limits ship.RewriteLimits) *compaction.Worker {
 	return compaction.New(compaction.Config{
-		Node: n.cfg.Name, Store: n.uploads.Store, Dir: dir, Limits: limits,
-		Cluster: n.Cluster, Bucket: n.bucket, Catalogue: n.Catalogue, ConfirmUpload: n.confirmUpload,
-		Replayed: n.Ready.replayed.Load, Now: n.now, DeletionTime: n.deletionTime,
-		Timing: n.cfg.Timing, Log: n.component("ship"), Reg: n.Reg,
+		Node:          n.cfg.Name,
+		Store:         n.uploads.Store,
+		Dir:           dir,
+		Limits:        limits,
+		Cluster:       n.Cluster,
+		Bucket:        n.bucket,
+		Catalogue:     n.Catalogue,
+		ConfirmUpload: n.confirmUpload,
+		Replayed:      n.Ready.replayed.Load,
+		Now:           n.now,
+		DeletionTime:  n.deletionTime,
+		Timing:        n.cfg.Timing,
+		Log:           n.component("ship"),
+		Reg:           n.Reg,
 	})
 }

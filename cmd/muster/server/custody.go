@@ -17,13 +17,27 @@ import (
 func (n *Node) newCustody() {
 	log := n.component("custody")
 	n.Custodian = decommission.NewCustodian(n.Adopted, decommission.CustodianConfig{
-		Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose, Current: n.StateConfirmed.Load, DiskFull: n.TSDB.DiskFull,
-		Health: n.Cluster.Health, Now: n.Cluster.EarliestTime, Every: n.cfg.Timing.Interval(10 * time.Second), Log: log,
+		Store:    n.DataDir.StoreID,
+		State:    n.Cluster.State,
+		Propose:  n.Cluster.Propose,
+		Current:  n.StateConfirmed.Load,
+		DiskFull: n.TSDB.DiskFull,
+		Health:   n.Cluster.Health,
+		Now:      n.Cluster.EarliestTime,
+		Every:    n.cfg.Timing.Interval(10 * time.Second),
+		Log:      log,
 	})
 	cfg := decommission.EvacuatorConfig{
-		Node: n.cfg.Name, Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose,
-		Announced: n.ingest.Announced, Current: n.StateConfirmed.Load, Data: n.TSDB, Adopted: n.Adopted,
-		Every: n.cfg.Timing.Round, Log: log,
+		Node:      n.cfg.Name,
+		Store:     n.DataDir.StoreID,
+		State:     n.Cluster.State,
+		Propose:   n.Cluster.Propose,
+		Announced: n.ingest.Announced,
+		Current:   n.StateConfirmed.Load,
+		Data:      n.TSDB,
+		Adopted:   n.Adopted,
+		Every:     n.cfg.Timing.Round,
+		Log:       log,
 	}
 	if n.Shipper != nil {
 		cfg.Bucket = shippedBlocks{n.Shipper, n.ledger}

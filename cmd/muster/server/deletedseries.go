@@ -14,7 +14,11 @@ import (
 
 func (n *Node) deletedSeriesConfig() deletedseries.Config {
 	return deletedseries.Config{
-		State: n.Cluster.State, Replayed: n.Ready.replayed.Load, DB: n.TSDB, Every: n.cfg.Timing.Interval(time.Second), Log: n.component("tsdb"),
+		State:    n.Cluster.State,
+		Replayed: n.Ready.replayed.Load,
+		DB:       n.TSDB,
+		Every:    n.cfg.Timing.Interval(time.Second),
+		Log:      n.component("tsdb"),
 	}
 }
 
@@ -25,11 +29,24 @@ func (n *Node) newSeriesEraser() *deletedseries.Eraser {
 		if bucket := n.bucket.ID(); !(blockdir.Block{BlockMeta: *meta}).ShippedTo(bucket) {
 			blockdir.MarkShipped(meta, bucket)
 		}
-		e := ship.Entry{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: meta.ULID, Merged: true, Verified: n.now().UTC()}
+		e := ship.Entry{
+			Tenant:      key.Tenant,
+			Incarnation: key.Incarnation,
+			Block:       meta.ULID,
+			Merged:      true,
+			Verified:    n.now().UTC(),
+		}
 		if !(ship.DelayedLedger{Ledger: n.ledger, Now: n.deletionTime}).Safe(key.Tenant, key.Incarnation, old) {
 			e.Fetched = true // starts the delay without counting as an upload
 		}
 		return n.ledger.Record(e)
 	}
-	return &deletedseries.Eraser{Config: n.deletedSeriesConfig(), Storage: tsdb.Eraser{DB: n.TSDB, MarkShipped: markShipped, Adopted: n.Adopted.Erase}}
+	return &deletedseries.Eraser{
+		Config: n.deletedSeriesConfig(),
+		Storage: tsdb.Eraser{
+			DB:          n.TSDB,
+			MarkShipped: markShipped,
+			Adopted:     n.Adopted.Erase,
+		},
+	}
 }

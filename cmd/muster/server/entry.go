@@ -36,7 +36,12 @@ func (n *Node) newEntry() error {
 	e := &autoEntry{cfg: n.cfg, log: n.log, member: n.Cluster}
 	n.entry = e
 	if n.cfg.Init {
-		e.initiator = &bootstrap.Initiator{Name: n.cfg.Name, Address: n.ports.Advertised("peer"), List: n.cfg.Join, Ask: door.IdentityAt}
+		e.initiator = &bootstrap.Initiator{
+			Name:    n.cfg.Name,
+			Address: n.ports.Advertised("peer"),
+			List:    n.cfg.Join,
+			Ask:     door.IdentityAt,
+		}
 		proof, err := e.initiator.Proof()
 		if err != nil {
 			return err
@@ -50,8 +55,14 @@ func (n *Node) newEntry() error {
 		return err
 	}
 	e.bootstrap = bootstrap.New(bootstrap.Config{
-		Name: n.cfg.Name, StoreID: n.DataDir.StoreID, Address: n.ports.Advertised("peer"), List: n.cfg.Join, Expect: n.cfg.Expect,
-		Member: n.Cluster, Meet: bootstrap.Dial(e.secrets), Log: n.component("bootstrap"),
+		Name:    n.cfg.Name,
+		StoreID: n.DataDir.StoreID,
+		Address: n.ports.Advertised("peer"),
+		List:    n.cfg.Join,
+		Expect:  n.cfg.Expect,
+		Member:  n.Cluster,
+		Meet:    bootstrap.Dial(e.secrets),
+		Log:     n.component("bootstrap"),
 	})
 	return n.Door.ServeSecret(e.secrets)
 }
@@ -102,7 +113,8 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 	}
 	req := entry.InitRequest{
 		JoinTokens: -1, // create no join tokens, since nobody would see them
-		Actor:      e.cfg.Name, Source: "--init",
+		Actor:      e.cfg.Name,
+		Source:     "--init",
 	}
 	if e.cfg.InitSingle {
 		req.Source = "--init-single"

@@ -31,10 +31,21 @@ func (n *Node) GRPCServers() (store, members *grpc.Server) { return n.ports.GRPC
 func (n *Node) newPorts() *ports.Ports {
 	c := n.cfg
 	return ports.New(ports.Config{
-		Node: c.Name, Advertise: c.Advertise, AdvertisePort: c.AdvertisePort,
-		Write: c.Write, HTTP: c.HTTP, GRPC: c.GRPC, Peer: c.Peer, OTLP: c.OTLP, Socket: n.DataDir.Join(SocketName),
-		WebConfig: c.WebConfig, StoreTLS: c.StoreTLS, State: func() *state.State { return n.Cluster.State() }, Now: n.now,
-		Log: n.log, Reg: n.Reg,
+		Node:          c.Name,
+		Advertise:     c.Advertise,
+		AdvertisePort: c.AdvertisePort,
+		Write:         c.Write,
+		HTTP:          c.HTTP,
+		GRPC:          c.GRPC,
+		Peer:          c.Peer,
+		OTLP:          c.OTLP,
+		Socket:        n.DataDir.Join(SocketName),
+		WebConfig:     c.WebConfig,
+		StoreTLS:      c.StoreTLS,
+		State:         func() *state.State { return n.Cluster.State() },
+		Now:           n.now,
+		Log:           n.log,
+		Reg:           n.Reg,
 	}, n.Door)
 }
 
@@ -42,7 +53,10 @@ func (n *Node) newPorts() *ports.Ports {
 func (n *Node) attachServices() {
 	senders := reports.NewSenders(n.members, n.Cluster.State, writeStats{n.ingest.Account})
 	n.ports.Attach(ports.Services{
-		Write: n.writeRoutes(senders), Operator: n.operatorRoutes(senders), Members: n.newMemberServer(), NewStore: n.newStoreServer,
+		Write:        n.writeRoutes(senders),
+		Operator:     n.operatorRoutes(senders),
+		Members:      n.newMemberServer(),
+		NewStore:     n.newStoreServer,
 		Uncompressed: ingest.WithDecodedBody,
 	})
 }

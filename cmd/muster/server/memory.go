@@ -18,7 +18,11 @@ func (n *Node) newThrottle() {
 		return
 	}
 	n.throttle = throttle.New(throttle.Config{
-		Node: n.cfg.Name, Budget: n.cfg.MemoryBudget, File: n.DataDir.Join("usual.json"), Arriving: n.quotas.Arriving, Log: n.component("ingest"),
+		Node:        n.cfg.Name,
+		Budget:      n.cfg.MemoryBudget,
+		File:        n.DataDir.Join("usual.json"),
+		Arriving:    n.quotas.Arriving,
+		Log:         n.component("ingest"),
 		Collections: n.cfg.Collections,
 		Reads: func() int64 {
 			bytes, _ := n.readMemory.Used()
@@ -31,8 +35,12 @@ func (n *Node) newThrottle() {
 // admitConfig returns the limits of the write path's memory.
 func (n *Node) admitConfig() admit.Config {
 	cfg := admit.Config{
-		MaxRequestBytes: n.cfg.MaxRequestBytes, MaxDecodedBytes: n.cfg.MaxDecodedBytes,
-		MemoryBudget: n.cfg.MemoryBudget, MemoryInUse: n.cfg.MemoryInUse, Heads: n.TSDB.Relief(), MinMemoryInterval: n.cfg.Timing.MinInterval,
+		MaxRequestBytes:   n.cfg.MaxRequestBytes,
+		MaxDecodedBytes:   n.cfg.MaxDecodedBytes,
+		MemoryBudget:      n.cfg.MemoryBudget,
+		MemoryInUse:       n.cfg.MemoryInUse,
+		Heads:             n.TSDB.Relief(),
+		MinMemoryInterval: n.cfg.Timing.MinInterval,
 	}
 	if n.throttle != nil {
 		cfg.Tenants = n.throttle
@@ -45,8 +53,14 @@ func (r *localReport) reportThrottled(out *clusterpb.Report) {
 	reports := r.throttle.Reports()
 	for _, t := range reports[:min(len(reports), maxReportedTenants)] {
 		one := &clusterpb.ThrottledTenant{
-			Tenant: t.Tenant, Cause: string(t.Cause), Stopped: t.Stopped, Metric: t.Metric, Label: t.Label,
-			Series: t.Size.Series, Bytes: t.Size.Bytes + t.Size.LateBytes, UsualBytes: t.UsualBytes,
+			Tenant:     t.Tenant,
+			Cause:      string(t.Cause),
+			Stopped:    t.Stopped,
+			Metric:     t.Metric,
+			Label:      t.Label,
+			Series:     t.Size.Series,
+			Bytes:      t.Size.Bytes + t.Size.LateBytes,
+			UsualBytes: t.UsualBytes,
 		}
 		if !t.IsCurrent() {
 			one.AgoMs = time.Since(t.At).Milliseconds()

@@ -24,6 +24,7 @@ func (n *Node) newLimits() {
 	gauge("muster_process_memory_maps", "Number of memory maps of this process.", func(u oslimit.Usage) int64 { return u.Maps })
 	gauge("muster_process_memory_maps_limit", "Maximum number of memory maps (vm.max_map_count).", func(u oslimit.Usage) int64 { return u.MaxMaps })
 	n.Reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_tsdb_open_old_blocks", Help: "Number of old blocks that are open because they are being read or were read recently.",
+		Name: "muster_tsdb_open_old_blocks",
+		Help: "Number of old blocks that are open because they are being read or were read recently.",
 	}, func() float64 { return float64(n.blocks.Open()) }))
 }

@@ -60,12 +60,28 @@ type localReport struct {
 // those components exist. It does not use the report until Open.
 func (n *Node) connectReport() {
 	*n.report = localReport{
-		state: n.Cluster.State, ready: n.Ready, ingest: n.ingest, tokens: &rate.Pool{}, bucketReads: n.bucketReads,
-		dir: n.DataDir, limits: n.processLimits, db: n.TSDB, adopted: n.Adopted, bucket: n.bucket, shipper: n.Shipper,
-		catalogue: n.bucketWatch, custodian: n.Custodian, evacuator: n.Evacuator,
-		missed: n.missed, healer: n.healer, backfiller: n.backfiller, watermarks: n.watermarks,
-		throttle: n.throttle, dropper: n.dropper,
-		shards: quota.NewShards(n.DataDir.StoreID, n.TSDB), eraser: n.newSeriesEraser(),
+		state:       n.Cluster.State,
+		ready:       n.Ready,
+		ingest:      n.ingest,
+		tokens:      &rate.Pool{},
+		bucketReads: n.bucketReads,
+		dir:         n.DataDir,
+		limits:      n.processLimits,
+		db:          n.TSDB,
+		adopted:     n.Adopted,
+		bucket:      n.bucket,
+		shipper:     n.Shipper,
+		catalogue:   n.bucketWatch,
+		custodian:   n.Custodian,
+		evacuator:   n.Evacuator,
+		missed:      n.missed,
+		healer:      n.healer,
+		backfiller:  n.backfiller,
+		watermarks:  n.watermarks,
+		throttle:    n.throttle,
+		dropper:     n.dropper,
+		shards:      quota.NewShards(n.DataDir.StoreID, n.TSDB),
+		eraser:      n.newSeriesEraser(),
 	}
 }
 
@@ -94,7 +110,10 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	out.TokenRequests = r.ingest.Rates.TokenRequests()
 	for _, t := range r.ingest.Account.RefusedTenants(maxReportedTenants) {
 		out.RefusedTenants = append(out.RefusedTenants, &clusterpb.RefusedTenant{
-			Tenant: t.Tenant, Reason: t.Reason, RefusedPerSecond: t.RefusedPerSecond, AcknowledgedPerSecond: t.SamplesPerSecond,
+			Tenant:                t.Tenant,
+			Reason:                t.Reason,
+			RefusedPerSecond:      t.RefusedPerSecond,
+			AcknowledgedPerSecond: t.SamplesPerSecond,
 		})
 	}
 	out.TenantLosses = r.ingest.Account.Losses(maxReportedTenants)

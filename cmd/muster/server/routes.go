@@ -52,7 +52,11 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 		mux.Handle(pattern, n.tenancy.Query(serve))
 	}
 	view := tenantview.API{
-		State: n.Cluster.State, Admit: n.prom.Admit, Usage: n.usage.ForTenant, Refusals: senders.Refusals, RuleGroups: n.prom.Rules.Summaries,
+		State:      n.Cluster.State,
+		Admit:      n.prom.Admit,
+		Usage:      n.usage.ForTenant,
+		Refusals:   senders.Refusals,
+		RuleGroups: n.prom.Rules.Summaries,
 	}
 	for pattern, serve := range view.Routes() {
 		mux.Handle(pattern, compressed(n.tenancy.Query(serve)))
@@ -108,8 +112,12 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 	mux.Handle("/-/ready", n.Ready)
 	t := n.cfg.Timing.WithDefaults()
 	mux.Handle("/api/v1/", compressed(admin.New(n.Cluster, admin.Config{
-		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Log: n.component("admin"),
-		Reports: n.newReports(senders), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
+		Name:             n.cfg.Name,
+		Version:          n.cfg.Version,
+		Waiting:          n.entry.waiting,
+		Log:              n.component("admin"),
+		Reports:          n.newReports(senders),
+		Expiring:         reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
 		ExpiringInBucket: reports.NewExpiringInBucket(n.members, n.expiringInBucket),
 		Bucket:           n.newBucketAdmin(),
 		TenantSeries:     n.usage.Series,
@@ -117,7 +125,8 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		RuleGroups:       n.prom.Rules.Summaries,
 		GuessesNames:     n.guessesNames,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
-		ReadTimeout:      t.Wait, ChangeTimeout: t.Ask + t.Wait,
+		ReadTimeout:      t.Wait,
+		ChangeTimeout:    t.Ask + t.Wait,
 	})))
 	mux.Handle("GET /{$}", console.Handler())
 	mux.Handle("GET /graph", console.Handler())
@@ -141,10 +150,14 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 func (n *Node) newReports(senders *reports.Senders) map[string]admin.Report {
 	current := n.Cluster.State
 	differences := reports.NewDifferences(reports.DifferencesConfig{
-		Store: n.DataDir.StoreID, State: current, Members: n.members, Compare: n.healer.Compare, Missed: n.missed,
+		Store:   n.DataDir.StoreID,
+		State:   current,
+		Members: n.members,
+		Compare: n.healer.Compare,
+		Missed:  n.missed,
 	})
 	return map[string]admin.Report{
-		"GET /api/v1/history":               reports.History(current, n.history),
+		"GET /api/v1/history":               reports.History(current, n.stats),
 		"GET /api/v1/usage":                 n.usage.List,
 		"GET /api/v1/tenants/{id}/usage":    n.usage.Tenant,
 		"GET /api/v1/queries":               reports.ListQueries(current, n.queries),
@@ -160,9 +173,18 @@ func (n *Node) newReports(senders *reports.Senders) map[string]admin.Report {
 // newBucketAdmin builds the handlers of imports and erasures.
 func (n *Node) newBucketAdmin() map[string]admin.Handler {
 	return bucketadmin.New(bucketadmin.Config{
-		Node: n.cfg.Name, Cluster: n.Cluster, Members: n.members, ReadTimeout: n.cfg.Timing.WithDefaults().Wait,
-		Bucket: n.bucket, Uploads: n.uploads, Catalogue: n.Catalogue, History: n.bucketReads, Cleaner: n.Cleaner,
-		ConfirmUpload: n.confirmUpload, Now: n.now, Log: n.component("ship"),
+		Node:          n.cfg.Name,
+		Cluster:       n.Cluster,
+		Members:       n.members,
+		ReadTimeout:   n.cfg.Timing.WithDefaults().Wait,
+		Bucket:        n.bucket,
+		Uploads:       n.uploads,
+		Catalogue:     n.Catalogue,
+		History:       n.bucketReads,
+		Cleaner:       n.Cleaner,
+		ConfirmUpload: n.confirmUpload,
+		Now:           n.now,
+		Log:           n.component("ship"),
 	})
 }
 

@@ -20,12 +20,28 @@ const minRuleConcurrency = 8
 // newRuler builds the components that evaluate rules and send their alerts.
 func (n *Node) newRuler() {
 	log := n.component("rules")
-	n.notifier = notify.New(notify.Config{Alertmanagers: n.cfg.Alertmanagers, State: n.Cluster.State, Timing: n.cfg.Timing, Log: log, Reg: n.Reg})
+	n.notifier = notify.New(notify.Config{
+		Alertmanagers: n.cfg.Alertmanagers,
+		State:         n.Cluster.State,
+		Timing:        n.cfg.Timing,
+		Log:           log,
+		Reg:           n.Reg,
+	})
 	gate := querylimit.NewGate(func() int { return max(int(n.Cluster.State().QuerySettings().Concurrency), minRuleConcurrency) })
 	n.Ruler = ruler.New(ruler.Config{
-		Node: n.cfg.Name, State: n.Cluster.State, Barrier: n.Cluster.Barrier, Now: n.now, Ready: n.Ready.Err,
-		Reader: prom.RuleReads{API: n.prom}, Write: n.ingest.WriteSamples, Notify: n.notifier.Send, Admit: gate.Start,
-		MemoryBytes: n.cfg.MemoryBudget / 8, Timing: n.cfg.Timing, Log: log, Reg: n.Reg,
+		Node:        n.cfg.Name,
+		State:       n.Cluster.State,
+		Barrier:     n.Cluster.Barrier,
+		Now:         n.now,
+		Ready:       n.Ready.Err,
+		Reader:      prom.RuleReads{API: n.prom},
+		Write:       n.ingest.WriteSamples,
+		Notify:      n.notifier.Send,
+		Admit:       gate.Start,
+		MemoryBytes: n.cfg.MemoryBudget / 8,
+		Timing:      n.cfg.Timing,
+		Log:         log,
+		Reg:         n.Reg,
 	})
 	n.Cluster.OnChange(func(consensus.Change) { n.Ruler.Wake() })
 	n.prom.Rules = rules.New(n.Cluster, n.Ruler, n.members)

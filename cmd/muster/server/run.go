@@ -100,8 +100,25 @@ func (n *Node) Run(ctx context.Context) error {
 
 // runComponents starts the background components in g.
 func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
-	components := []func(context.Context) error{n.Cluster.Run, n.TSDB.Run, n.ingest.Run, n.Custodian.Run, n.Evacuator.Run, n.healer.Run, n.backfiller.Run, n.evictor.Run, n.doubled.Run, n.Cleaner.Run, n.dropper.Run, n.history.Run, n.usage.Run}
-	components = append(components, deletedseries.Evictor{Config: n.deletedSeriesConfig()}.Run, n.report.eraser.Run, n.Ruler.Run, n.notifier.Run)
+	components := []func(context.Context) error{
+		n.Cluster.Run,
+		n.TSDB.Run,
+		n.ingest.Run,
+		n.Custodian.Run,
+		n.Evacuator.Run,
+		n.healer.Run,
+		n.backfiller.Run,
+		n.evictor.Run,
+		n.doubled.Run,
+		n.Cleaner.Run,
+		n.dropper.Run,
+		n.stats.Run,
+		n.usage.Run,
+		deletedseries.Evictor{Config: n.deletedSeriesConfig()}.Run,
+		n.report.eraser.Run,
+		n.Ruler.Run,
+		n.notifier.Run,
+	}
 	if n.Shipper != nil {
 		components = append(components, n.Shipper.Run, n.Catalogue.Run, n.bucketWatch.Run, n.compaction.Run, n.Cleaner.RunSweeps)
 		g.Go(func() error { n.bucket.Run(ctx, n.warnBucketFails); return nil })

@@ -15,18 +15,29 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-func (n *Node) newHistory() *stats.History {
-	meter := &historyMeter{state: n.Cluster.State, dir: n.DataDir, db: n.TSDB, account: n.ingest.Account, queries: n.prom}
+func (n *Node) newStats() *stats.History {
+	meter := &statsMeter{
+		state:   n.Cluster.State,
+		dir:     n.DataDir,
+		db:      n.TSDB,
+		account: n.ingest.Account,
+		queries: n.prom,
+	}
 	return stats.New(stats.Config{
-		Members: n.members, Now: n.Cluster.Time, Read: meter.read, WriteBounds: account.WriteBounds(),
-		MinInterval: n.cfg.Timing.MinInterval, File: n.DataDir.Join("history.json"), Log: n.component("history"),
+		Members:     n.members,
+		Now:         n.Cluster.Time,
+		Read:        meter.read,
+		WriteBounds: account.WriteBounds(),
+		MinInterval: n.cfg.Timing.MinInterval,
+		File:        n.DataDir.Join("history.json"),
+		Log:         n.component("history"),
 	})
 }
 
-// historyMeter collects this node's write, query and resource statistics for the cluster's history
+// statsMeter collects this node's write, query and resource statistics for the cluster's history
 // of recent activity. Iterating over all tenants is slow, so only the replicasPerSeries method may
 // do it.
-type historyMeter struct {
+type statsMeter struct {
 	state   func() *state.State
 	dir     *datadir.Dir
 	db      *tsdb.DB
@@ -37,13 +48,21 @@ type historyMeter struct {
 	weighted time.Time // when the cached average number of replicas per series was computed
 }
 
-func (m *historyMeter) read() stats.Reading {
+func (m *statsMeter) read() stats.Reading {
 	writes := m.account.Totals()
 	r := stats.Reading{
-		Acknowledged: float64(writes.Acknowledged), Refused: float64(writes.Refused), Deferred: float64(writes.Deferred), Writes: writes.Writes,
-		Late: float64(m.db.LateSamples()), Queries: float64(m.queries.Queries()),
-		Series: float64(m.db.HeadSeries()), Copies: m.replicasPerSeries(),
-		CPUSeconds: math.NaN(), MemoryBytes: math.NaN(), DiskUsedBytes: math.NaN(), DiskFreeBytes: math.NaN(),
+		Acknowledged:  float64(writes.Acknowledged),
+		Refused:       float64(writes.Refused),
+		Deferred:      float64(writes.Deferred),
+		Writes:        writes.Writes,
+		Late:          float64(m.db.LateSamples()),
+		Queries:       float64(m.queries.Queries()),
+		Series:        float64(m.db.HeadSeries()),
+		Copies:        m.replicasPerSeries(),
+		CPUSeconds:    math.NaN(),
+		MemoryBytes:   math.NaN(),
+		DiskUsedBytes: math.NaN(),
+		DiskFreeBytes: math.NaN(),
 	}
 	if self, err := procfs.Self(); err == nil {
 		if s, err := self.Stat(); err == nil {
@@ -57,7 +76,7 @@ func (m *historyMeter) read() stats.Reading {
 }
 
 // replicasPerSeries returns the average number of replicas of this node's series.
-func (m *historyMeter) replicasPerSeries() float64 {
+func (m *statsMeter) replicasPerSeries() float64 {
 	st := m.state()
 	byRing, least, most := map[uint64]float64{}, math.Inf(1), 0.0
 	for _, r := range st.Rings() {

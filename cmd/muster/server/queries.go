@@ -1,0 +1,86 @@
+package server
+
+import (
+	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/api/store"
+	"github.com/muster-metrics/muster/api/tenancy"
+	"github.com/muster-metrics/muster/api/tlsconfig"
+	"github.com/muster-metrics/muster/api/usage"
+	"github.com/muster-metrics/muster/cluster/fanout"
+	"github.com/muster-metrics/muster/cluster/read"
+	"github.com/muster-metrics/muster/ship/peers"
+	"github.com/muster-metrics/muster/tsdb/budget"
+)
+
+// newQueries builds the Prometheus and Thanos query APIs, the usage and history reports, and the
+// tenant authentication that queries and writes share.
+func (n *Node) newQueries() {
+	log := n.component("api")
+	n.members = fanout.New(fanout.Config{
+		Self:   n.cfg.Name,
+		State:  n.Cluster.State,
+		Health: n.Cluster.Health,
+		Dial:   n.Door.Dial,
+	})
+	n.usage = usage.New(usage.Config{
+		Self:        n.cfg.Name,
+		State:       n.Cluster.State,
+		Health:      n.Cluster.Health,
+		Members:     n.members,
+		Store:       n.TSDB,
+		Writes:      writeStats{n.ingest.Account},
+		BucketBytes: n.bucketBytes,
+	})
+	memory := n.readMemory
+	memory.SpillTo(budget.SpillConfig{Dir: n.cfg.DataDir, HasSpace: n.TSDB.Space().FitsTemporary})
+	n.reader = read.NewReader(n.DataDir.StoreID, n.Cluster.State, n.TSDB, log)
+	n.reader.LimitMemory(memory)
+	n.reader.ReadAdopted(n.Custodian)
+	n.reader.ReportWatermarks(n.watermarks.Answer)
+	n.reader.ReportShipped(n.shippedTo)
+	if n.Shipper != nil {
+		n.shipMembers.Connect(n.Shipper, n.members, n.reader, n.Door.Dial, n.Cluster.State)
+	} else {
+		peers.Abstain(n.members)
+	}
+	n.prom = prom.New(prom.Config{
+		Self:          n.cfg.Name,
+		Local:         n.reader,
+		State:         n.Cluster.State,
+		Dial:          n.Door.Dial,
+		ReadPoint:     n.Cluster.Barrier,
+		Timing:        n.cfg.Timing,
+		History:       n.bucketReads,
+		Now:           n.now,
+		Memory:        memory,
+		HeadSeries:    n.TSDB.Series,
+		Version:       n.cfg.Version,
+		Log:           log,
+		Reg:           n.Reg,
+		LogSlowerThan: n.cfg.SlowQuery,
+		Absent:        n.absentMembers(),
+	})
+	n.stats = n.newStats()
+	n.queries = prom.ShareQueries(n.prom, n.members)
+	storeConfig := store.Config{
+		Node:     n.cfg.Name,
+		State:    n.Cluster.State,
+		Ready:    n.Ready.refusesReads,
+		TenantOf: tlsconfig.CertificateTenant,
+		Adopted:  n.Custodian,
+		Memory:   memory,
+	}
+	if n.Shipper != nil {
+		storeConfig.HasMarks = n.bucketHasMarks
+	}
+	n.store = store.New(storeConfig, n.TSDB, log, n.Reg)
+	n.tenancy = tenancy.New(n.Cluster.State, tenancy.Config{
+		TenantHeader:      n.cfg.TenantHeader,
+		OnRefusal:         n.ingest.Account.Unauthenticated,
+		ReadPoint:         n.Cluster.Barrier,
+		Timing:            n.cfg.Timing,
+		MissesRevocations: n.Cluster.MissesRevocations,
+		Now:               n.now,
+		Reg:               n.Reg,
+	})
+}
