@@ -23,7 +23,8 @@ const (
 	// nor reads from other members, which hold three copies of one message at a time.
 	smallRead = 4 << 20
 
-	// Limits in 64ths of the node's budget. Writes are refused once the process uses 48.
+	// Limits in 64ths of the node's budget. All writes are refused once the process uses 48, or with several
+	// tenants 50, 56 or 74 (see package throttle). ARCHITECTURE.md lists all shares and thresholds.
 	perTenantParts  = 16 // the large reads of one tenant, and therefore also a single read
 	parametersParts = 8  // the parameters of all requests
 	smallParts      = 1  // always available to small reads, whatever the large reads hold
