@@ -13,6 +13,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -63,6 +64,7 @@ func hasSecret(t *testing.T, dir string) (found bool) {
 }
 
 func TestUploadsOmitFinalDeletions(t *testing.T) {
+	testkit.Long(t)
 	pending := compile(t, secretDeletion)
 	pending[0].Final = 0
 	for name, c := range map[string]struct {

@@ -14,6 +14,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -113,6 +114,7 @@ func TestAnErasureKeepsTheFormOfABlock(t *testing.T) {
 }
 
 func TestAnInterruptedImportUploadsEachFormOnce(t *testing.T) {
+	testkit.Long(t)
 	marked, split := newFormBed(t, exported.Marked, bothForms...), newFormBed(t, exported.Plain, bothForms...)
 	marked.sync(t)
 	split.sync(t)

@@ -4,9 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestABlockThatLostSamplesIsImportedAgainOnceTheDeletionIsForgotten(t *testing.T) {
+	testkit.Long(t)
 	x, y := secretImport(t, "x"), secretImport(t, "y")
 	unrelated := deletionOf(2, "job", "none", 0, 9*hour)
 	for _, loss := range []string{"import", "erasure", "compaction", "erasure after a compaction"} {
@@ -37,6 +40,7 @@ func TestABlockThatLostSamplesIsImportedAgainOnceTheDeletionIsForgotten(t *testi
 }
 
 func TestABlockIsImportedAgainIfOnlyOnePartLostSamples(t *testing.T) {
+	testkit.Long(t)
 	x := foreignBlock(t)
 	x.target.BlockForms = true
 	for _, name := range []string{"tenant_id", "exported_tenant_id"} {

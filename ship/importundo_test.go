@@ -11,6 +11,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
@@ -72,6 +73,7 @@ func (b undoBed) compact(all ...Deletion) {
 }
 
 func TestAnUndoRemovesOnlyItsImportAfterRewritesAndACrashAtAnyStep(t *testing.T) {
+	testkit.Long(t)
 	x, y, other := secretImport(t, "x"), secretImport(t, "y"), secretImport(t, "other")
 	for step, want := range []ImportState{ImportUndoable, ImportUndoing, ImportUndoing} { // the record and two marks
 		b := newUndoBed(t)
@@ -99,6 +101,7 @@ func TestAnUndoRemovesOnlyItsImportAfterRewritesAndACrashAtAnyStep(t *testing.T)
 }
 
 func TestABlockThatArrivesAfterAnUndoIsMarkedUnlessItHasOtherSamples(t *testing.T) {
+	testkit.Long(t)
 	x, y := secretImport(t, "x"), secretImport(t, "y")
 	for name, c := range map[string]struct {
 		second uint64

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
@@ -97,6 +98,7 @@ type fiveReplicas struct{ Members }
 func (fiveReplicas) CanOutvote(_ Window, absent []string) bool { return len(absent) > 2 }
 
 func TestAnUploadWaitsForReplicasThatCanReverseAVote(t *testing.T) {
+	testkit.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, mint := newCluster(t, t.TempDir(), 5), time.Now().UnixMilli()
 		time.Sleep(5 * time.Hour)

@@ -98,6 +98,7 @@ func (b *erasureBed) requireErased() {
 }
 
 func TestErasureLeavesNoLabelValueAndAllOtherSamples(t *testing.T) {
+	testkit.Long(t)
 	for name, writes := range map[string]func(*erasureBed){
 		"stopped":        func(*erasureBed) {},
 		"writing":        func(b *erasureBed) { b.scrape(0) },

@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // compactionStepLog calls its function for each log line that follows a step of a compaction.
@@ -64,6 +66,7 @@ func (b *evictionBed) imagesOfUpgrade() (images []string) {
 }
 
 func TestACrashDuringTheRestorationLosesNothing(t *testing.T) {
+	testkit.Long(t)
 	for name, fault := range map[string]func(*evictionBed){
 		"late tombstone": func(b *evictionBed) {
 			b.dropped.Store(new(func() { b.write(2000) }))

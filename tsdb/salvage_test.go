@@ -6,9 +6,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestACrashDuringASalvageRepeatsIt(t *testing.T) {
+	testkit.Long(t)
 	for name, boot := range map[string]string{"log repair": "one", "power cut": "two"} {
 		t.Run(name, func(t *testing.T) {
 			cfg := loseSeriesRecord(t, true, 10)

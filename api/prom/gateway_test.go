@@ -40,6 +40,7 @@ func listed(t *testing.T, m *member, tenant, path, selector string) string {
 const countAll = "sum(count_over_time(m[200d]))"
 
 func TestTheBucketAndTheMembersGiveEachSampleOnce(t *testing.T) {
+	testkit.Long(t)
 	for _, nodes := range []int{3, 5} {
 		inBothWays(t, func(t *testing.T, newCluster clusterFunc) {
 			c := chunkenc.NewHistogramChunk()

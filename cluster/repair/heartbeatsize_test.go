@@ -13,10 +13,12 @@ import (
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
 func TestGapsAndWatermarksOfManyTenantsFitIntoAHeartbeat(t *testing.T) {
+	testkit.Long(t)
 	const tenants, hour = 10_000, 3_600_000
 	c := statetest.New(t, time.Now, nil)
 	for i := range tenants {

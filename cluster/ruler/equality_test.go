@@ -186,6 +186,7 @@ func forSeeds(t *testing.T, seeds int, test func(*testing.T, *bed, *rand.Rand)) 
 }
 
 func TestResultsEqualThoseOfPrometheus(t *testing.T) {
+	testkit.Long(t)
 	forSeeds(t, testkit.Cases(1, 2), func(t *testing.T, b *bed, random *rand.Rand) {
 		want := newReference(b, random)
 		last := strings.NewReplacer("for: 1m", "for: 3m", "interval: 20s", "interval: 45s").Replace(comparedRules)
@@ -206,6 +207,7 @@ func TestResultsEqualThoseOfPrometheus(t *testing.T) {
 }
 
 func TestResultsEqualThoseOfPrometheusAcrossTakeovers(t *testing.T) {
+	testkit.Long(t)
 	forSeeds(t, testkit.Cases(1, 2), func(t *testing.T, b *bed, random *rand.Rand) {
 		want := newReference(b, random)
 		for i, text := range ruleVersions() {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestCriticalValuesMatchStudentsTable(t *testing.T) {
@@ -31,6 +33,7 @@ func TestNoiseThatAffectsBothClustersDoesNotWidenTheInterval(t *testing.T) {
 // TestIntervalContainsTheTrueRatioAsOftenAsItClaims simulates a machine whose speed varies by 25 %
 // between cycles, with garbage collections that fall into random cycles.
 func TestIntervalContainsTheTrueRatioAsOftenAsItClaims(t *testing.T) {
+	testkit.Long(t)
 	const experiments, cycles, ratio = 400, 12, 1.05
 	random, contained := rand.New(rand.NewPCG(1, 2)), 0
 	for range experiments {

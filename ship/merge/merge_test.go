@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
@@ -133,6 +134,7 @@ func mergedWith(t *testing.T, o Options, inputs ...Input) map[int64]string {
 // Each replica has a random subset of a series whose type changes, with counter resets, buckets that
 // come and go, and stale markers.
 func TestTheOutputIsTheWholeSeriesUnlessAllOfItIsShipped(t *testing.T) {
+	testkit.Long(t)
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		all, kind := make([]point, 400), 0

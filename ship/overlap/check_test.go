@@ -18,12 +18,14 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 var ten, rising, shifted = scrapes(0, 60, 10, 0), scrapes(0, 60, 0, 1), scrapes(20, 60, 0, 1)
 
 func TestCheckReportsWhatChangesQueries(t *testing.T) {
+	testkit.Long(t)
 	for name, c := range map[string]struct {
 		a, b   testBlock
 		given  string

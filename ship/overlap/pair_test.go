@@ -4,9 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestAPairHasOneServerPerTimeWhereverTheImportResumes(t *testing.T) {
+	testkit.Long(t)
 	const a, b = "cluster=eu replica=a", "cluster=eu replica=b"
 	ha := HA{ReplicaLabel: "replica", ClusterLabels: []string{"cluster"}, Omitted: true}
 	for name, c := range map[string]struct {

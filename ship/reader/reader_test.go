@@ -100,6 +100,7 @@ func TestExternalLabelsReplaceTheLabelsOfASeries(t *testing.T) {
 }
 
 func TestDamageNeverGivesAWrongResult(t *testing.T) {
+	testkit.Long(t)
 	dir, random := t.TempDir(), rand.New(rand.NewPCG(1, 0))
 	id, c := writeBlock(t, dir, 40), newTestCache(t, dir, ample)
 	paths := []string{filepath.Join(dir, id.String(), "index"), filepath.Join(dir, id.String(), "chunks/000001")}

@@ -34,7 +34,7 @@ func TestThreeProcessesKeepSamplesOverAKill(t *testing.T) {
 	b.nodes[0].cfg.Write = writeURL.Host
 	now := time.Now().Truncate(time.Second)
 	readBack := func(n *fleet.Node) {
-		var samples float64
+		var samples int64
 		testkit.Eventually(t, n.Name+" returns a complete result", func() (err error) {
 			samples, err = n.Sum(t.Context(), "a", "sum(count_over_time(m[1h]))", now)
 			return err

@@ -22,6 +22,7 @@ import (
 // TestGatewayContract expects the same responses from the mock and from `thanos store`, for each behavior
 // on which package gateway relies.
 func TestGatewayContract(t *testing.T) {
+	testkit.Long(t)
 	for name, start := range map[string]starter{"mock": startMock, "thanos": startThanos} {
 		t.Run(name, func(t *testing.T) {
 			if name == "thanos" {
