@@ -99,6 +99,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return setEvaluators(e, c.SetEvaluators)
 	case *clusterpb.Command_RecordImport:
 		return recordImport(e, c.RecordImport)
+	case *clusterpb.Command_ClaimBucket:
+		return claimBucket(e, c.ClaimBucket)
 	case *clusterpb.Command_RecordUploads:
 		return recordUploads(e, c.RecordUploads)
 	case *clusterpb.Command_DropBlocks:

@@ -113,6 +113,10 @@ const (
 	PromotedScopes Feature = 7
 	// ImportEvents gives each import an event and a number, by which it can be undone.
 	ImportEvents Feature = 7
+	// BucketClaims enables the record in the bucket that tells a cluster from its copies.
+	BucketClaims Feature = 8
+	// MissingBlocks lets an operator accept the loss of blocks in the bucket.
+	MissingBlocks Feature = 8
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -191,6 +195,9 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 		r.needs(RecoveredEpochs, "reporting a former state", true)
 	case *clusterpb.Command_AcceptLoss:
 		r.needs(AcceptedLosses, "accept-loss", true)
+		r.needs(MissingBlocks, "accepting the loss of blocks", c.AcceptLoss.GetBlocksMs() != 0)
+	case *clusterpb.Command_ClaimBucket:
+		r.needs(BucketClaims, "taking over the bucket", true)
 	case *clusterpb.Command_AssignTargets:
 		r.needs(Backfill, "targets", true)
 	case *clusterpb.Command_ConfirmFsync:

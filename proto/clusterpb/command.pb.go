@@ -78,7 +78,7 @@ func (x ChangeDeletion_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeDeletion_Action.Descriptor instead.
 func (ChangeDeletion_Action) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{54, 0}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{55, 0}
 }
 
 type Command struct {
@@ -155,6 +155,7 @@ type Command struct {
 	//	*Command_PutRules
 	//	*Command_SetEvaluators
 	//	*Command_RecordImport
+	//	*Command_ClaimBucket
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -732,6 +733,15 @@ func (x *Command) GetRecordImport() *RecordImport {
 	return nil
 }
 
+func (x *Command) GetClaimBucket() *ClaimBucket {
+	if x != nil {
+		if x, ok := x.Change.(*Command_ClaimBucket); ok {
+			return x.ClaimBucket
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -952,6 +962,10 @@ type Command_RecordImport struct {
 	RecordImport *RecordImport `protobuf:"bytes,142,opt,name=record_import,json=recordImport,proto3,oneof"`
 }
 
+type Command_ClaimBucket struct {
+	ClaimBucket *ClaimBucket `protobuf:"bytes,150,opt,name=claim_bucket,json=claimBucket,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -1059,6 +1073,8 @@ func (*Command_PutRules) isCommand_Change() {}
 func (*Command_SetEvaluators) isCommand_Change() {}
 
 func (*Command_RecordImport) isCommand_Change() {}
+
+func (*Command_ClaimBucket) isCommand_Change() {}
 
 // InitCluster creates the cluster with one active member and the ring `default`, which accepts
 // every tenant.
@@ -4220,8 +4236,10 @@ func (x *AcceptLate) GetForMs() int64 {
 
 // AcceptLoss records losses that an operator has accepted.
 type AcceptLoss struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Losses        []*AcceptedLoss        `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Losses []*AcceptedLoss        `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
+	// Sets Cluster.accepted_blocks_ms, unless it is 0. Requires cluster version 8.
+	BlocksMs      int64 `protobuf:"varint,2,opt,name=blocks_ms,json=blocksMs,proto3" json:"blocks_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4263,6 +4281,66 @@ func (x *AcceptLoss) GetLosses() []*AcceptedLoss {
 	return nil
 }
 
+func (x *AcceptLoss) GetBlocksMs() int64 {
+	if x != nil {
+		return x.BlocksMs
+	}
+	return 0
+}
+
+// ClaimBucket replaces the cluster's claim, unless that differs from the former claim. Requires cluster version 8.
+type ClaimBucket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Former        *BucketClaim           `protobuf:"bytes,1,opt,name=former,proto3" json:"former,omitempty"`
+	Next          *BucketClaim           `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimBucket) Reset() {
+	*x = ClaimBucket{}
+	mi := &file_clusterpb_command_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimBucket) ProtoMessage() {}
+
+func (x *ClaimBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimBucket.ProtoReflect.Descriptor instead.
+func (*ClaimBucket) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *ClaimBucket) GetFormer() *BucketClaim {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
+func (x *ClaimBucket) GetNext() *BucketClaim {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 // FitShards sets the number of shards of tenants with automatic or deferred shards. Requires cluster
 // version 5.
 type FitShards struct {
@@ -4274,7 +4352,7 @@ type FitShards struct {
 
 func (x *FitShards) Reset() {
 	*x = FitShards{}
-	mi := &file_clusterpb_command_proto_msgTypes[51]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4286,7 +4364,7 @@ func (x *FitShards) String() string {
 func (*FitShards) ProtoMessage() {}
 
 func (x *FitShards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[51]
+	mi := &file_clusterpb_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4299,7 +4377,7 @@ func (x *FitShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FitShards.ProtoReflect.Descriptor instead.
 func (*FitShards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FitShards) GetTenants() []*ShardCount {
@@ -4320,7 +4398,7 @@ type ConfirmFsync struct {
 
 func (x *ConfirmFsync) Reset() {
 	*x = ConfirmFsync{}
-	mi := &file_clusterpb_command_proto_msgTypes[52]
+	mi := &file_clusterpb_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4410,7 @@ func (x *ConfirmFsync) String() string {
 func (*ConfirmFsync) ProtoMessage() {}
 
 func (x *ConfirmFsync) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[52]
+	mi := &file_clusterpb_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4423,7 @@ func (x *ConfirmFsync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmFsync.ProtoReflect.Descriptor instead.
 func (*ConfirmFsync) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ConfirmFsync) GetThrough() uint64 {
@@ -4371,7 +4449,7 @@ type DeleteSeries struct {
 
 func (x *DeleteSeries) Reset() {
 	*x = DeleteSeries{}
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4461,7 @@ func (x *DeleteSeries) String() string {
 func (*DeleteSeries) ProtoMessage() {}
 
 func (x *DeleteSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[53]
+	mi := &file_clusterpb_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4474,7 @@ func (x *DeleteSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSeries.ProtoReflect.Descriptor instead.
 func (*DeleteSeries) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DeleteSeries) GetTenant() string {
@@ -4446,7 +4524,7 @@ type ChangeDeletion struct {
 
 func (x *ChangeDeletion) Reset() {
 	*x = ChangeDeletion{}
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4536,7 @@ func (x *ChangeDeletion) String() string {
 func (*ChangeDeletion) ProtoMessage() {}
 
 func (x *ChangeDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[54]
+	mi := &file_clusterpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4549,7 @@ func (x *ChangeDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDeletion.ProtoReflect.Descriptor instead.
 func (*ChangeDeletion) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ChangeDeletion) GetTenant() string {
@@ -4507,7 +4585,7 @@ type RecordUploads struct {
 
 func (x *RecordUploads) Reset() {
 	*x = RecordUploads{}
-	mi := &file_clusterpb_command_proto_msgTypes[55]
+	mi := &file_clusterpb_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4519,7 +4597,7 @@ func (x *RecordUploads) String() string {
 func (*RecordUploads) ProtoMessage() {}
 
 func (x *RecordUploads) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[55]
+	mi := &file_clusterpb_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4532,7 +4610,7 @@ func (x *RecordUploads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordUploads.ProtoReflect.Descriptor instead.
 func (*RecordUploads) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RecordUploads) GetProgress() *UploadProgress {
@@ -4561,7 +4639,7 @@ type TenantBucketLosses struct {
 
 func (x *TenantBucketLosses) Reset() {
 	*x = TenantBucketLosses{}
-	mi := &file_clusterpb_command_proto_msgTypes[56]
+	mi := &file_clusterpb_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4573,7 +4651,7 @@ func (x *TenantBucketLosses) String() string {
 func (*TenantBucketLosses) ProtoMessage() {}
 
 func (x *TenantBucketLosses) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[56]
+	mi := &file_clusterpb_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4586,7 +4664,7 @@ func (x *TenantBucketLosses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantBucketLosses.ProtoReflect.Descriptor instead.
 func (*TenantBucketLosses) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TenantBucketLosses) GetTenant() string {
@@ -4621,7 +4699,7 @@ type DropBlocks struct {
 
 func (x *DropBlocks) Reset() {
 	*x = DropBlocks{}
-	mi := &file_clusterpb_command_proto_msgTypes[57]
+	mi := &file_clusterpb_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4633,7 +4711,7 @@ func (x *DropBlocks) String() string {
 func (*DropBlocks) ProtoMessage() {}
 
 func (x *DropBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[57]
+	mi := &file_clusterpb_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4646,7 +4724,7 @@ func (x *DropBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropBlocks.ProtoReflect.Descriptor instead.
 func (*DropBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DropBlocks) GetTenants() []*TenantDrops {
@@ -4668,7 +4746,7 @@ type TenantDrops struct {
 
 func (x *TenantDrops) Reset() {
 	*x = TenantDrops{}
-	mi := &file_clusterpb_command_proto_msgTypes[58]
+	mi := &file_clusterpb_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4680,7 +4758,7 @@ func (x *TenantDrops) String() string {
 func (*TenantDrops) ProtoMessage() {}
 
 func (x *TenantDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[58]
+	mi := &file_clusterpb_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4693,7 +4771,7 @@ func (x *TenantDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDrops.ProtoReflect.Descriptor instead.
 func (*TenantDrops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TenantDrops) GetTenant() string {
@@ -4730,7 +4808,7 @@ type ShardCount struct {
 
 func (x *ShardCount) Reset() {
 	*x = ShardCount{}
-	mi := &file_clusterpb_command_proto_msgTypes[59]
+	mi := &file_clusterpb_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +4820,7 @@ func (x *ShardCount) String() string {
 func (*ShardCount) ProtoMessage() {}
 
 func (x *ShardCount) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[59]
+	mi := &file_clusterpb_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +4833,7 @@ func (x *ShardCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardCount.ProtoReflect.Descriptor instead.
 func (*ShardCount) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ShardCount) GetTenant() string {
@@ -4790,7 +4868,7 @@ type AssignTargets struct {
 
 func (x *AssignTargets) Reset() {
 	*x = AssignTargets{}
-	mi := &file_clusterpb_command_proto_msgTypes[60]
+	mi := &file_clusterpb_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4802,7 +4880,7 @@ func (x *AssignTargets) String() string {
 func (*AssignTargets) ProtoMessage() {}
 
 func (x *AssignTargets) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[60]
+	mi := &file_clusterpb_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4815,7 +4893,7 @@ func (x *AssignTargets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignTargets.ProtoReflect.Descriptor instead.
 func (*AssignTargets) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{60}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *AssignTargets) GetRing() uint64 {
@@ -4844,7 +4922,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_clusterpb_command_proto_msgTypes[61]
+	mi := &file_clusterpb_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4856,7 +4934,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[61]
+	mi := &file_clusterpb_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4869,7 +4947,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{61}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Assignment) GetSlot() uint32 {
@@ -4912,7 +4990,7 @@ type PutRules struct {
 
 func (x *PutRules) Reset() {
 	*x = PutRules{}
-	mi := &file_clusterpb_command_proto_msgTypes[62]
+	mi := &file_clusterpb_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4924,7 +5002,7 @@ func (x *PutRules) String() string {
 func (*PutRules) ProtoMessage() {}
 
 func (x *PutRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[62]
+	mi := &file_clusterpb_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4937,7 +5015,7 @@ func (x *PutRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRules.ProtoReflect.Descriptor instead.
 func (*PutRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{62}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PutRules) GetTenant() string {
@@ -4985,7 +5063,7 @@ type SetEvaluators struct {
 
 func (x *SetEvaluators) Reset() {
 	*x = SetEvaluators{}
-	mi := &file_clusterpb_command_proto_msgTypes[63]
+	mi := &file_clusterpb_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4997,7 +5075,7 @@ func (x *SetEvaluators) String() string {
 func (*SetEvaluators) ProtoMessage() {}
 
 func (x *SetEvaluators) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[63]
+	mi := &file_clusterpb_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5010,7 +5088,7 @@ func (x *SetEvaluators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetEvaluators.ProtoReflect.Descriptor instead.
 func (*SetEvaluators) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{63}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetEvaluators) GetNodes() []string {
@@ -5034,7 +5112,7 @@ type RecordImport struct {
 
 func (x *RecordImport) Reset() {
 	*x = RecordImport{}
-	mi := &file_clusterpb_command_proto_msgTypes[64]
+	mi := &file_clusterpb_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5046,7 +5124,7 @@ func (x *RecordImport) String() string {
 func (*RecordImport) ProtoMessage() {}
 
 func (x *RecordImport) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[64]
+	mi := &file_clusterpb_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5059,7 +5137,7 @@ func (x *RecordImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordImport.ProtoReflect.Descriptor instead.
 func (*RecordImport) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{64}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RecordImport) GetTenant() string {
@@ -5087,7 +5165,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xe6\x1f\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xac \n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -5164,7 +5242,8 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x0fchange_deletion\x18\x83\x01 \x01(\v2!.muster.cluster.v1.ChangeDeletionH\x00R\x0echangeDeletion\x12;\n" +
 	"\tput_rules\x18\x8c\x01 \x01(\v2\x1b.muster.cluster.v1.PutRulesH\x00R\bputRules\x12J\n" +
 	"\x0eset_evaluators\x18\x8d\x01 \x01(\v2 .muster.cluster.v1.SetEvaluatorsH\x00R\rsetEvaluators\x12G\n" +
-	"\rrecord_import\x18\x8e\x01 \x01(\v2\x1f.muster.cluster.v1.RecordImportH\x00R\frecordImportB\b\n" +
+	"\rrecord_import\x18\x8e\x01 \x01(\v2\x1f.muster.cluster.v1.RecordImportH\x00R\frecordImport\x12D\n" +
+	"\fclaim_bucket\x18\x96\x01 \x01(\v2\x1e.muster.cluster.v1.ClaimBucketH\x00R\vclaimBucketB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\xa2\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -5393,10 +5472,14 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"AcceptLate\x12\x1f\n" +
 	"\vlateness_ms\x18\x01 \x01(\x03R\n" +
 	"latenessMs\x12\x15\n" +
-	"\x06for_ms\x18\x02 \x01(\x03R\x05forMs\"E\n" +
+	"\x06for_ms\x18\x02 \x01(\x03R\x05forMs\"b\n" +
 	"\n" +
 	"AcceptLoss\x127\n" +
-	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06losses\"D\n" +
+	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06losses\x12\x1b\n" +
+	"\tblocks_ms\x18\x02 \x01(\x03R\bblocksMs\"y\n" +
+	"\vClaimBucket\x126\n" +
+	"\x06former\x18\x01 \x01(\v2\x1e.muster.cluster.v1.BucketClaimR\x06former\x122\n" +
+	"\x04next\x18\x02 \x01(\v2\x1e.muster.cluster.v1.BucketClaimR\x04next\"D\n" +
 	"\tFitShards\x127\n" +
 	"\atenants\x18\x01 \x03(\v2\x1d.muster.cluster.v1.ShardCountR\atenants\"(\n" +
 	"\fConfirmFsync\x12\x18\n" +
@@ -5471,7 +5554,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_clusterpb_command_proto_goTypes = []any{
 	(ChangeDeletion_Action)(0), // 0: muster.cluster.v1.ChangeDeletion.Action
 	(*Command)(nil),            // 1: muster.cluster.v1.Command
@@ -5525,145 +5608,150 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*SenderChoice)(nil),       // 49: muster.cluster.v1.SenderChoice
 	(*AcceptLate)(nil),         // 50: muster.cluster.v1.AcceptLate
 	(*AcceptLoss)(nil),         // 51: muster.cluster.v1.AcceptLoss
-	(*FitShards)(nil),          // 52: muster.cluster.v1.FitShards
-	(*ConfirmFsync)(nil),       // 53: muster.cluster.v1.ConfirmFsync
-	(*DeleteSeries)(nil),       // 54: muster.cluster.v1.DeleteSeries
-	(*ChangeDeletion)(nil),     // 55: muster.cluster.v1.ChangeDeletion
-	(*RecordUploads)(nil),      // 56: muster.cluster.v1.RecordUploads
-	(*TenantBucketLosses)(nil), // 57: muster.cluster.v1.TenantBucketLosses
-	(*DropBlocks)(nil),         // 58: muster.cluster.v1.DropBlocks
-	(*TenantDrops)(nil),        // 59: muster.cluster.v1.TenantDrops
-	(*ShardCount)(nil),         // 60: muster.cluster.v1.ShardCount
-	(*AssignTargets)(nil),      // 61: muster.cluster.v1.AssignTargets
-	(*Assignment)(nil),         // 62: muster.cluster.v1.Assignment
-	(*PutRules)(nil),           // 63: muster.cluster.v1.PutRules
-	(*SetEvaluators)(nil),      // 64: muster.cluster.v1.SetEvaluators
-	(*RecordImport)(nil),       // 65: muster.cluster.v1.RecordImport
-	(*Member)(nil),             // 66: muster.cluster.v1.Member
-	(*Settings)(nil),           // 67: muster.cluster.v1.Settings
-	(*Token)(nil),              // 68: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil),  // 69: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),           // 70: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),             // 71: muster.cluster.v1.MoveCause
-	(TenantState)(0),           // 72: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),         // 73: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),        // 74: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),        // 75: muster.cluster.v1.TenantToken
-	(*Store)(nil),              // 76: muster.cluster.v1.Store
-	(*Tenant)(nil),             // 77: muster.cluster.v1.Tenant
-	(ChoiceReason)(0),          // 78: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),       // 79: muster.cluster.v1.AcceptedLoss
-	(*SeriesSelector)(nil),     // 80: muster.cluster.v1.SeriesSelector
-	(*UploadProgress)(nil),     // 81: muster.cluster.v1.UploadProgress
-	(*BucketLoss)(nil),         // 82: muster.cluster.v1.BucketLoss
-	(*Drops)(nil),              // 83: muster.cluster.v1.Drops
-	(*RuleFile)(nil),           // 84: muster.cluster.v1.RuleFile
+	(*ClaimBucket)(nil),        // 52: muster.cluster.v1.ClaimBucket
+	(*FitShards)(nil),          // 53: muster.cluster.v1.FitShards
+	(*ConfirmFsync)(nil),       // 54: muster.cluster.v1.ConfirmFsync
+	(*DeleteSeries)(nil),       // 55: muster.cluster.v1.DeleteSeries
+	(*ChangeDeletion)(nil),     // 56: muster.cluster.v1.ChangeDeletion
+	(*RecordUploads)(nil),      // 57: muster.cluster.v1.RecordUploads
+	(*TenantBucketLosses)(nil), // 58: muster.cluster.v1.TenantBucketLosses
+	(*DropBlocks)(nil),         // 59: muster.cluster.v1.DropBlocks
+	(*TenantDrops)(nil),        // 60: muster.cluster.v1.TenantDrops
+	(*ShardCount)(nil),         // 61: muster.cluster.v1.ShardCount
+	(*AssignTargets)(nil),      // 62: muster.cluster.v1.AssignTargets
+	(*Assignment)(nil),         // 63: muster.cluster.v1.Assignment
+	(*PutRules)(nil),           // 64: muster.cluster.v1.PutRules
+	(*SetEvaluators)(nil),      // 65: muster.cluster.v1.SetEvaluators
+	(*RecordImport)(nil),       // 66: muster.cluster.v1.RecordImport
+	(*Member)(nil),             // 67: muster.cluster.v1.Member
+	(*Settings)(nil),           // 68: muster.cluster.v1.Settings
+	(*Token)(nil),              // 69: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil),  // 70: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),           // 71: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),             // 72: muster.cluster.v1.MoveCause
+	(TenantState)(0),           // 73: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),         // 74: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),        // 75: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),        // 76: muster.cluster.v1.TenantToken
+	(*Store)(nil),              // 77: muster.cluster.v1.Store
+	(*Tenant)(nil),             // 78: muster.cluster.v1.Tenant
+	(ChoiceReason)(0),          // 79: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),       // 80: muster.cluster.v1.AcceptedLoss
+	(*BucketClaim)(nil),        // 81: muster.cluster.v1.BucketClaim
+	(*SeriesSelector)(nil),     // 82: muster.cluster.v1.SeriesSelector
+	(*UploadProgress)(nil),     // 83: muster.cluster.v1.UploadProgress
+	(*BucketLoss)(nil),         // 84: muster.cluster.v1.BucketLoss
+	(*Drops)(nil),              // 85: muster.cluster.v1.Drops
+	(*RuleFile)(nil),           // 86: muster.cluster.v1.RuleFile
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
-	2,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
-	3,  // 1: muster.cluster.v1.Command.add_member:type_name -> muster.cluster.v1.AddMember
-	4,  // 2: muster.cluster.v1.Command.activate_member:type_name -> muster.cluster.v1.ActivateMember
-	5,  // 3: muster.cluster.v1.Command.update_member:type_name -> muster.cluster.v1.UpdateMember
-	6,  // 4: muster.cluster.v1.Command.remove_member:type_name -> muster.cluster.v1.RemoveMember
-	7,  // 5: muster.cluster.v1.Command.drain_member:type_name -> muster.cluster.v1.DrainMember
-	8,  // 6: muster.cluster.v1.Command.begin_removal:type_name -> muster.cluster.v1.BeginRemoval
-	26, // 7: muster.cluster.v1.Command.close_routes:type_name -> muster.cluster.v1.CloseRoutes
-	9,  // 8: muster.cluster.v1.Command.create_token:type_name -> muster.cluster.v1.CreateToken
-	10, // 9: muster.cluster.v1.Command.bind_token:type_name -> muster.cluster.v1.BindToken
-	11, // 10: muster.cluster.v1.Command.revoke_token:type_name -> muster.cluster.v1.RevokeToken
-	12, // 11: muster.cluster.v1.Command.rotate_ca:type_name -> muster.cluster.v1.RotateCA
-	13, // 12: muster.cluster.v1.Command.retire_ca:type_name -> muster.cluster.v1.RetireCA
-	14, // 13: muster.cluster.v1.Command.issue_certificate:type_name -> muster.cluster.v1.IssueCertificate
-	15, // 14: muster.cluster.v1.Command.revoke_certificate:type_name -> muster.cluster.v1.RevokeCertificate
-	16, // 15: muster.cluster.v1.Command.put_ring:type_name -> muster.cluster.v1.PutRing
-	17, // 16: muster.cluster.v1.Command.delete_ring:type_name -> muster.cluster.v1.DeleteRing
-	20, // 17: muster.cluster.v1.Command.move_slots:type_name -> muster.cluster.v1.MoveSlots
-	25, // 18: muster.cluster.v1.Command.close_epochs:type_name -> muster.cluster.v1.CloseEpochs
-	28, // 19: muster.cluster.v1.Command.expire:type_name -> muster.cluster.v1.Expire
-	37, // 20: muster.cluster.v1.Command.set_custodians:type_name -> muster.cluster.v1.SetCustodians
-	38, // 21: muster.cluster.v1.Command.empty_store:type_name -> muster.cluster.v1.EmptyStore
-	29, // 22: muster.cluster.v1.Command.put_tenant:type_name -> muster.cluster.v1.PutTenant
-	30, // 23: muster.cluster.v1.Command.delete_tenant:type_name -> muster.cluster.v1.DeleteTenant
-	34, // 24: muster.cluster.v1.Command.create_tenant_token:type_name -> muster.cluster.v1.CreateTenantToken
-	35, // 25: muster.cluster.v1.Command.revoke_tenant_token:type_name -> muster.cluster.v1.RevokeTenantToken
-	36, // 26: muster.cluster.v1.Command.put_settings:type_name -> muster.cluster.v1.PutSettings
-	39, // 27: muster.cluster.v1.Command.restore_state:type_name -> muster.cluster.v1.RestoreState
-	42, // 28: muster.cluster.v1.Command.recover_cluster:type_name -> muster.cluster.v1.RecoverCluster
-	44, // 29: muster.cluster.v1.Command.report_former_state:type_name -> muster.cluster.v1.ReportFormerState
-	43, // 30: muster.cluster.v1.Command.refound_cluster:type_name -> muster.cluster.v1.RefoundCluster
-	46, // 31: muster.cluster.v1.Command.check_state:type_name -> muster.cluster.v1.CheckState
-	47, // 32: muster.cluster.v1.Command.raise_version:type_name -> muster.cluster.v1.RaiseVersion
-	21, // 33: muster.cluster.v1.Command.rebalance_ring:type_name -> muster.cluster.v1.RebalanceRing
-	22, // 34: muster.cluster.v1.Command.begin_move:type_name -> muster.cluster.v1.BeginMove
-	23, // 35: muster.cluster.v1.Command.end_move:type_name -> muster.cluster.v1.EndMove
-	18, // 36: muster.cluster.v1.Command.move_tenant:type_name -> muster.cluster.v1.MoveTenant
-	19, // 37: muster.cluster.v1.Command.put_rings:type_name -> muster.cluster.v1.PutRings
-	50, // 38: muster.cluster.v1.Command.accept_late:type_name -> muster.cluster.v1.AcceptLate
-	31, // 39: muster.cluster.v1.Command.undelete_tenant:type_name -> muster.cluster.v1.UndeleteTenant
-	32, // 40: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
-	33, // 41: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
-	48, // 42: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
-	53, // 43: muster.cluster.v1.Command.confirm_fsync:type_name -> muster.cluster.v1.ConfirmFsync
-	51, // 44: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
-	61, // 45: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
-	52, // 46: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
-	58, // 47: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
-	56, // 48: muster.cluster.v1.Command.record_uploads:type_name -> muster.cluster.v1.RecordUploads
-	54, // 49: muster.cluster.v1.Command.delete_series:type_name -> muster.cluster.v1.DeleteSeries
-	55, // 50: muster.cluster.v1.Command.change_deletion:type_name -> muster.cluster.v1.ChangeDeletion
-	63, // 51: muster.cluster.v1.Command.put_rules:type_name -> muster.cluster.v1.PutRules
-	64, // 52: muster.cluster.v1.Command.set_evaluators:type_name -> muster.cluster.v1.SetEvaluators
-	65, // 53: muster.cluster.v1.Command.record_import:type_name -> muster.cluster.v1.RecordImport
-	66, // 54: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	67, // 55: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	68, // 56: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	66, // 57: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	68, // 58: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	69, // 59: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	70, // 60: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	24, // 61: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	40, // 62: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	24, // 63: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	71, // 64: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	27, // 65: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	72, // 66: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	73, // 67: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	74, // 68: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	75, // 69: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	67, // 70: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	67, // 71: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	40, // 72: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	41, // 73: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	68, // 74: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	16, // 75: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	72, // 76: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	73, // 77: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	75, // 78: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	63, // 79: muster.cluster.v1.RestoredTenant.rules:type_name -> muster.cluster.v1.PutRules
-	66, // 80: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	68, // 81: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	76, // 82: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
-	76, // 83: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
-	45, // 84: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
-	77, // 85: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
-	49, // 86: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	78, // 87: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	79, // 88: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	60, // 89: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
-	80, // 90: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
-	0,  // 91: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
-	81, // 92: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
-	57, // 93: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
-	82, // 94: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
-	59, // 95: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
-	83, // 96: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
-	62, // 97: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
-	84, // 98: muster.cluster.v1.PutRules.files:type_name -> muster.cluster.v1.RuleFile
-	99, // [99:99] is the sub-list for method output_type
-	99, // [99:99] is the sub-list for method input_type
-	99, // [99:99] is the sub-list for extension type_name
-	99, // [99:99] is the sub-list for extension extendee
-	0,  // [0:99] is the sub-list for field type_name
+	2,   // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
+	3,   // 1: muster.cluster.v1.Command.add_member:type_name -> muster.cluster.v1.AddMember
+	4,   // 2: muster.cluster.v1.Command.activate_member:type_name -> muster.cluster.v1.ActivateMember
+	5,   // 3: muster.cluster.v1.Command.update_member:type_name -> muster.cluster.v1.UpdateMember
+	6,   // 4: muster.cluster.v1.Command.remove_member:type_name -> muster.cluster.v1.RemoveMember
+	7,   // 5: muster.cluster.v1.Command.drain_member:type_name -> muster.cluster.v1.DrainMember
+	8,   // 6: muster.cluster.v1.Command.begin_removal:type_name -> muster.cluster.v1.BeginRemoval
+	26,  // 7: muster.cluster.v1.Command.close_routes:type_name -> muster.cluster.v1.CloseRoutes
+	9,   // 8: muster.cluster.v1.Command.create_token:type_name -> muster.cluster.v1.CreateToken
+	10,  // 9: muster.cluster.v1.Command.bind_token:type_name -> muster.cluster.v1.BindToken
+	11,  // 10: muster.cluster.v1.Command.revoke_token:type_name -> muster.cluster.v1.RevokeToken
+	12,  // 11: muster.cluster.v1.Command.rotate_ca:type_name -> muster.cluster.v1.RotateCA
+	13,  // 12: muster.cluster.v1.Command.retire_ca:type_name -> muster.cluster.v1.RetireCA
+	14,  // 13: muster.cluster.v1.Command.issue_certificate:type_name -> muster.cluster.v1.IssueCertificate
+	15,  // 14: muster.cluster.v1.Command.revoke_certificate:type_name -> muster.cluster.v1.RevokeCertificate
+	16,  // 15: muster.cluster.v1.Command.put_ring:type_name -> muster.cluster.v1.PutRing
+	17,  // 16: muster.cluster.v1.Command.delete_ring:type_name -> muster.cluster.v1.DeleteRing
+	20,  // 17: muster.cluster.v1.Command.move_slots:type_name -> muster.cluster.v1.MoveSlots
+	25,  // 18: muster.cluster.v1.Command.close_epochs:type_name -> muster.cluster.v1.CloseEpochs
+	28,  // 19: muster.cluster.v1.Command.expire:type_name -> muster.cluster.v1.Expire
+	37,  // 20: muster.cluster.v1.Command.set_custodians:type_name -> muster.cluster.v1.SetCustodians
+	38,  // 21: muster.cluster.v1.Command.empty_store:type_name -> muster.cluster.v1.EmptyStore
+	29,  // 22: muster.cluster.v1.Command.put_tenant:type_name -> muster.cluster.v1.PutTenant
+	30,  // 23: muster.cluster.v1.Command.delete_tenant:type_name -> muster.cluster.v1.DeleteTenant
+	34,  // 24: muster.cluster.v1.Command.create_tenant_token:type_name -> muster.cluster.v1.CreateTenantToken
+	35,  // 25: muster.cluster.v1.Command.revoke_tenant_token:type_name -> muster.cluster.v1.RevokeTenantToken
+	36,  // 26: muster.cluster.v1.Command.put_settings:type_name -> muster.cluster.v1.PutSettings
+	39,  // 27: muster.cluster.v1.Command.restore_state:type_name -> muster.cluster.v1.RestoreState
+	42,  // 28: muster.cluster.v1.Command.recover_cluster:type_name -> muster.cluster.v1.RecoverCluster
+	44,  // 29: muster.cluster.v1.Command.report_former_state:type_name -> muster.cluster.v1.ReportFormerState
+	43,  // 30: muster.cluster.v1.Command.refound_cluster:type_name -> muster.cluster.v1.RefoundCluster
+	46,  // 31: muster.cluster.v1.Command.check_state:type_name -> muster.cluster.v1.CheckState
+	47,  // 32: muster.cluster.v1.Command.raise_version:type_name -> muster.cluster.v1.RaiseVersion
+	21,  // 33: muster.cluster.v1.Command.rebalance_ring:type_name -> muster.cluster.v1.RebalanceRing
+	22,  // 34: muster.cluster.v1.Command.begin_move:type_name -> muster.cluster.v1.BeginMove
+	23,  // 35: muster.cluster.v1.Command.end_move:type_name -> muster.cluster.v1.EndMove
+	18,  // 36: muster.cluster.v1.Command.move_tenant:type_name -> muster.cluster.v1.MoveTenant
+	19,  // 37: muster.cluster.v1.Command.put_rings:type_name -> muster.cluster.v1.PutRings
+	50,  // 38: muster.cluster.v1.Command.accept_late:type_name -> muster.cluster.v1.AcceptLate
+	31,  // 39: muster.cluster.v1.Command.undelete_tenant:type_name -> muster.cluster.v1.UndeleteTenant
+	32,  // 40: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
+	33,  // 41: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
+	48,  // 42: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
+	54,  // 43: muster.cluster.v1.Command.confirm_fsync:type_name -> muster.cluster.v1.ConfirmFsync
+	51,  // 44: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
+	62,  // 45: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
+	53,  // 46: muster.cluster.v1.Command.fit_shards:type_name -> muster.cluster.v1.FitShards
+	59,  // 47: muster.cluster.v1.Command.drop_blocks:type_name -> muster.cluster.v1.DropBlocks
+	57,  // 48: muster.cluster.v1.Command.record_uploads:type_name -> muster.cluster.v1.RecordUploads
+	55,  // 49: muster.cluster.v1.Command.delete_series:type_name -> muster.cluster.v1.DeleteSeries
+	56,  // 50: muster.cluster.v1.Command.change_deletion:type_name -> muster.cluster.v1.ChangeDeletion
+	64,  // 51: muster.cluster.v1.Command.put_rules:type_name -> muster.cluster.v1.PutRules
+	65,  // 52: muster.cluster.v1.Command.set_evaluators:type_name -> muster.cluster.v1.SetEvaluators
+	66,  // 53: muster.cluster.v1.Command.record_import:type_name -> muster.cluster.v1.RecordImport
+	52,  // 54: muster.cluster.v1.Command.claim_bucket:type_name -> muster.cluster.v1.ClaimBucket
+	67,  // 55: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	68,  // 56: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	69,  // 57: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	67,  // 58: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	69,  // 59: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	70,  // 60: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	71,  // 61: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	24,  // 62: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	40,  // 63: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	24,  // 64: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	72,  // 65: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	27,  // 66: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	73,  // 67: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	74,  // 68: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	75,  // 69: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	76,  // 70: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	68,  // 71: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	68,  // 72: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	40,  // 73: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	41,  // 74: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	69,  // 75: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	16,  // 76: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	73,  // 77: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	74,  // 78: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	76,  // 79: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	64,  // 80: muster.cluster.v1.RestoredTenant.rules:type_name -> muster.cluster.v1.PutRules
+	67,  // 81: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	69,  // 82: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	77,  // 83: muster.cluster.v1.ReportFormerState.members:type_name -> muster.cluster.v1.Store
+	77,  // 84: muster.cluster.v1.ReportFormerState.departed:type_name -> muster.cluster.v1.Store
+	45,  // 85: muster.cluster.v1.ReportFormerState.tenants:type_name -> muster.cluster.v1.FormerTenant
+	78,  // 86: muster.cluster.v1.FormerTenant.tenant:type_name -> muster.cluster.v1.Tenant
+	49,  // 87: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	79,  // 88: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	80,  // 89: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	81,  // 90: muster.cluster.v1.ClaimBucket.former:type_name -> muster.cluster.v1.BucketClaim
+	81,  // 91: muster.cluster.v1.ClaimBucket.next:type_name -> muster.cluster.v1.BucketClaim
+	61,  // 92: muster.cluster.v1.FitShards.tenants:type_name -> muster.cluster.v1.ShardCount
+	82,  // 93: muster.cluster.v1.DeleteSeries.selectors:type_name -> muster.cluster.v1.SeriesSelector
+	0,   // 94: muster.cluster.v1.ChangeDeletion.action:type_name -> muster.cluster.v1.ChangeDeletion.Action
+	83,  // 95: muster.cluster.v1.RecordUploads.progress:type_name -> muster.cluster.v1.UploadProgress
+	58,  // 96: muster.cluster.v1.RecordUploads.tenants:type_name -> muster.cluster.v1.TenantBucketLosses
+	84,  // 97: muster.cluster.v1.TenantBucketLosses.losses:type_name -> muster.cluster.v1.BucketLoss
+	60,  // 98: muster.cluster.v1.DropBlocks.tenants:type_name -> muster.cluster.v1.TenantDrops
+	85,  // 99: muster.cluster.v1.TenantDrops.drops:type_name -> muster.cluster.v1.Drops
+	63,  // 100: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	86,  // 101: muster.cluster.v1.PutRules.files:type_name -> muster.cluster.v1.RuleFile
+	102, // [102:102] is the sub-list for method output_type
+	102, // [102:102] is the sub-list for method input_type
+	102, // [102:102] is the sub-list for extension type_name
+	102, // [102:102] is the sub-list for extension extendee
+	0,   // [0:102] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -5727,6 +5815,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_PutRules)(nil),
 		(*Command_SetEvaluators)(nil),
 		(*Command_RecordImport)(nil),
+		(*Command_ClaimBucket)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -5736,7 +5825,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   65,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -145,7 +145,7 @@ func (x TenantLoss_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantLoss_Kind.Descriptor instead.
 func (TenantLoss_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{21, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{22, 0}
 }
 
 type Dismissal_Kind int32
@@ -208,7 +208,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{58, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{59, 0}
 }
 
 type ProposeRequest struct {
@@ -1782,7 +1782,8 @@ type CatalogueStatus struct {
 	// Absent unless the node reads the bucket without a Store Gateway.
 	DirectReads *DirectReads `protobuf:"bytes,5,opt,name=direct_reads,json=directReads,proto3" json:"direct_reads,omitempty"`
 	// Absent unless the setting history is manage.
-	Compaction    *Compaction `protobuf:"bytes,6,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	Compaction    *Compaction  `protobuf:"bytes,6,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	Claim         *ClaimStatus `protobuf:"bytes,7,opt,name=claim,proto3" json:"claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1859,6 +1860,95 @@ func (x *CatalogueStatus) GetCompaction() *Compaction {
 	return nil
 }
 
+func (x *CatalogueStatus) GetClaim() *ClaimStatus {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
+// ClaimStatus is the result of a node's last read of the cluster's claim in the bucket.
+type ClaimStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The counter in the bucket, if the claim there is the cluster's own.
+	Counter uint64 `protobuf:"varint,1,opt,name=counter,proto3" json:"counter,omitempty"`
+	// A hash of the settings that locate the node's bucket.
+	Location string `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"`
+	// A member that has read a renewal which this node's bucket lacks.
+	Behind string `protobuf:"bytes,3,opt,name=behind,proto3" json:"behind,omitempty"`
+	// Why the node may not change the bucket, or not mark, rewrite and delete blocks.
+	Refusal string `protobuf:"bytes,4,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// The refusal ends only with an operator's command.
+	Contested     bool `protobuf:"varint,5,opt,name=contested,proto3" json:"contested,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimStatus) Reset() {
+	*x = ClaimStatus{}
+	mi := &file_clusterpb_control_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimStatus) ProtoMessage() {}
+
+func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimStatus.ProtoReflect.Descriptor instead.
+func (*ClaimStatus) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ClaimStatus) GetCounter() uint64 {
+	if x != nil {
+		return x.Counter
+	}
+	return 0
+}
+
+func (x *ClaimStatus) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *ClaimStatus) GetBehind() string {
+	if x != nil {
+		return x.Behind
+	}
+	return ""
+}
+
+func (x *ClaimStatus) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *ClaimStatus) GetContested() bool {
+	if x != nil {
+		return x.Contested
+	}
+	return false
+}
+
 // Compaction describes a node's compaction, erasure and deletion of blocks in the bucket. The examples of
 // SomeBlocks are error messages.
 type Compaction struct {
@@ -1875,14 +1965,16 @@ type Compaction struct {
 	// Superseded blocks that are kept because their replacement is damaged.
 	Kept *SomeBlocks `protobuf:"bytes,6,opt,name=kept,proto3" json:"kept,omitempty"`
 	// Blocks with deleted series that need an operator. The example is a tenant.
-	Unerased      *SomeBlocks `protobuf:"bytes,7,opt,name=unerased,proto3" json:"unerased,omitempty"`
+	Unerased *SomeBlocks `protobuf:"bytes,7,opt,name=unerased,proto3" json:"unerased,omitempty"`
+	// The first of these blocks, and its obstacle.
+	UnerasedBlock string `protobuf:"bytes,8,opt,name=unerased_block,json=unerasedBlock,proto3" json:"unerased_block,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1894,7 +1986,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1907,7 +1999,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Compaction) GetReady() bool {
@@ -1959,6 +2051,13 @@ func (x *Compaction) GetUnerased() *SomeBlocks {
 	return nil
 }
 
+func (x *Compaction) GetUnerasedBlock() string {
+	if x != nil {
+		return x.UnerasedBlock
+	}
+	return ""
+}
+
 // DirectReads describes a node's own reads of the bucket.
 type DirectReads struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -1972,7 +2071,7 @@ type DirectReads struct {
 
 func (x *DirectReads) Reset() {
 	*x = DirectReads{}
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1984,7 +2083,7 @@ func (x *DirectReads) String() string {
 func (*DirectReads) ProtoMessage() {}
 
 func (x *DirectReads) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1997,7 +2096,7 @@ func (x *DirectReads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReads.ProtoReflect.Descriptor instead.
 func (*DirectReads) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DirectReads) GetCacheBytes() int64 {
@@ -2035,6 +2134,19 @@ type BucketSummary struct {
 	Damaged *SomeBlocks `protobuf:"bytes,6,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	// Whether the gateways could be checked.
 	Audited bool `protobuf:"varint,7,opt,name=audited,proto3" json:"audited,omitempty"`
+	// Missing or damaged blocks: whose samples the nodes may still upload again, and whose loss is final but not accepted.
+	Restoring *SomeBlocks `protobuf:"bytes,8,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	Lost      *SomeBlocks `protobuf:"bytes,9,opt,name=lost,proto3" json:"lost,omitempty"`
+	// When the last of these losses became final, and the first few of their tenants.
+	LostMs      int64    `protobuf:"varint,10,opt,name=lost_ms,json=lostMs,proto3" json:"lost_ms,omitempty"`
+	LostTenants []string `protobuf:"bytes,11,rep,name=lost_tenants,json=lostTenants,proto3" json:"lost_tenants,omitempty"`
+	// Blocks that a copy of the cluster has marked, or has written from other blocks.
+	MarkedByCopy  *SomeBlocks `protobuf:"bytes,12,opt,name=marked_by_copy,json=markedByCopy,proto3" json:"marked_by_copy,omitempty"`
+	WrittenByCopy *SomeBlocks `protobuf:"bytes,13,opt,name=written_by_copy,json=writtenByCopy,proto3" json:"written_by_copy,omitempty"`
+	// Marked blocks whose replacement is lost, and whose marks the cluster does not withdraw.
+	Orphaned *SomeBlocks `protobuf:"bytes,14,opt,name=orphaned,proto3" json:"orphaned,omitempty"`
+	// Blocks of an unknown tenant whose meta.json the bucket does not return.
+	Unreadable *SomeBlocks `protobuf:"bytes,15,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
 	// The first few tenants to whose series the blocks of other systems add external labels.
 	AddedLabels   []*AddedLabels `protobuf:"bytes,20,rep,name=added_labels,json=addedLabels,proto3" json:"added_labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2043,7 +2155,7 @@ type BucketSummary struct {
 
 func (x *BucketSummary) Reset() {
 	*x = BucketSummary{}
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2167,7 @@ func (x *BucketSummary) String() string {
 func (*BucketSummary) ProtoMessage() {}
 
 func (x *BucketSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2180,7 @@ func (x *BucketSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketSummary.ProtoReflect.Descriptor instead.
 func (*BucketSummary) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BucketSummary) GetBlocks() int64 {
@@ -2120,6 +2232,62 @@ func (x *BucketSummary) GetAudited() bool {
 	return false
 }
 
+func (x *BucketSummary) GetRestoring() *SomeBlocks {
+	if x != nil {
+		return x.Restoring
+	}
+	return nil
+}
+
+func (x *BucketSummary) GetLost() *SomeBlocks {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *BucketSummary) GetLostMs() int64 {
+	if x != nil {
+		return x.LostMs
+	}
+	return 0
+}
+
+func (x *BucketSummary) GetLostTenants() []string {
+	if x != nil {
+		return x.LostTenants
+	}
+	return nil
+}
+
+func (x *BucketSummary) GetMarkedByCopy() *SomeBlocks {
+	if x != nil {
+		return x.MarkedByCopy
+	}
+	return nil
+}
+
+func (x *BucketSummary) GetWrittenByCopy() *SomeBlocks {
+	if x != nil {
+		return x.WrittenByCopy
+	}
+	return nil
+}
+
+func (x *BucketSummary) GetOrphaned() *SomeBlocks {
+	if x != nil {
+		return x.Orphaned
+	}
+	return nil
+}
+
+func (x *BucketSummary) GetUnreadable() *SomeBlocks {
+	if x != nil {
+		return x.Unreadable
+	}
+	return nil
+}
+
 func (x *BucketSummary) GetAddedLabels() []*AddedLabels {
 	if x != nil {
 		return x.AddedLabels
@@ -2138,7 +2306,7 @@ type AddedLabels struct {
 
 func (x *AddedLabels) Reset() {
 	*x = AddedLabels{}
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2318,7 @@ func (x *AddedLabels) String() string {
 func (*AddedLabels) ProtoMessage() {}
 
 func (x *AddedLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2331,7 @@ func (x *AddedLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddedLabels.ProtoReflect.Descriptor instead.
 func (*AddedLabels) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddedLabels) GetTenant() string {
@@ -2190,7 +2358,7 @@ type SomeBlocks struct {
 
 func (x *SomeBlocks) Reset() {
 	*x = SomeBlocks{}
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2202,7 +2370,7 @@ func (x *SomeBlocks) String() string {
 func (*SomeBlocks) ProtoMessage() {}
 
 func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2215,7 +2383,7 @@ func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SomeBlocks.ProtoReflect.Descriptor instead.
 func (*SomeBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SomeBlocks) GetCount() int64 {
@@ -2247,7 +2415,7 @@ type StoreGateway struct {
 
 func (x *StoreGateway) Reset() {
 	*x = StoreGateway{}
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2427,7 @@ func (x *StoreGateway) String() string {
 func (*StoreGateway) ProtoMessage() {}
 
 func (x *StoreGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2440,7 @@ func (x *StoreGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreGateway.ProtoReflect.Descriptor instead.
 func (*StoreGateway) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StoreGateway) GetAddress() string {
@@ -2317,7 +2485,7 @@ type TenantLoss struct {
 
 func (x *TenantLoss) Reset() {
 	*x = TenantLoss{}
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2497,7 @@ func (x *TenantLoss) String() string {
 func (*TenantLoss) ProtoMessage() {}
 
 func (x *TenantLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2510,7 @@ func (x *TenantLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantLoss.ProtoReflect.Descriptor instead.
 func (*TenantLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TenantLoss) GetTenant() string {
@@ -2386,7 +2554,7 @@ type UnpromotedAttributes struct {
 
 func (x *UnpromotedAttributes) Reset() {
 	*x = UnpromotedAttributes{}
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2398,7 +2566,7 @@ func (x *UnpromotedAttributes) String() string {
 func (*UnpromotedAttributes) ProtoMessage() {}
 
 func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2411,7 +2579,7 @@ func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpromotedAttributes.ProtoReflect.Descriptor instead.
 func (*UnpromotedAttributes) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UnpromotedAttributes) GetTenant() string {
@@ -2440,7 +2608,7 @@ type TenantMetric struct {
 
 func (x *TenantMetric) Reset() {
 	*x = TenantMetric{}
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2620,7 @@ func (x *TenantMetric) String() string {
 func (*TenantMetric) ProtoMessage() {}
 
 func (x *TenantMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2633,7 @@ func (x *TenantMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantMetric.ProtoReflect.Descriptor instead.
 func (*TenantMetric) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TenantMetric) GetTenant() string {
@@ -2497,7 +2665,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2677,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2690,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -2576,7 +2744,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2756,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2769,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -2683,7 +2851,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2863,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2876,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -2797,7 +2965,7 @@ type Watermark struct {
 
 func (x *Watermark) Reset() {
 	*x = Watermark{}
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2809,7 +2977,7 @@ func (x *Watermark) String() string {
 func (*Watermark) ProtoMessage() {}
 
 func (x *Watermark) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2822,7 +2990,7 @@ func (x *Watermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
 func (*Watermark) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Watermark) GetRevision() uint64 {
@@ -2859,7 +3027,7 @@ type MissedStore struct {
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +3039,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +3052,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -2915,7 +3083,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +3095,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +3108,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -2982,7 +3150,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2994,7 +3162,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3007,7 +3175,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -3050,7 +3218,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3230,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3243,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -3156,7 +3324,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3168,7 +3336,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3181,7 +3349,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -3248,7 +3416,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3428,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3441,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -3338,7 +3506,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3350,7 +3518,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3363,7 +3531,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -3404,7 +3572,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3584,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3597,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -3498,7 +3666,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +3678,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +3691,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -3553,7 +3721,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3565,7 +3733,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3578,7 +3746,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -3603,7 +3771,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3615,7 +3783,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3628,7 +3796,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 type LogResponse struct {
@@ -3651,7 +3819,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3831,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3844,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -3748,7 +3916,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +3928,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +3941,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -3828,7 +3996,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +4008,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +4021,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -3961,7 +4129,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4141,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4154,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Health) GetReport() *Report {
@@ -4048,7 +4216,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4228,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4241,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -4102,7 +4270,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4114,7 +4282,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4127,7 +4295,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -4167,7 +4335,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4179,7 +4347,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4192,7 +4360,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -4210,7 +4378,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4390,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4403,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 type HandLeadershipRequest struct {
@@ -4250,7 +4418,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4430,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4443,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -4302,7 +4470,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4314,7 +4482,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4327,7 +4495,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -4357,7 +4525,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4369,7 +4537,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4382,7 +4550,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -4415,7 +4583,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4427,7 +4595,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4440,7 +4608,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -4462,7 +4630,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4474,7 +4642,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4487,7 +4655,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -4515,7 +4683,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4527,7 +4695,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4540,7 +4708,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -4594,7 +4762,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4774,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4787,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -4766,7 +4934,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4778,7 +4946,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4791,7 +4959,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -4864,7 +5032,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4876,7 +5044,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4889,7 +5057,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Announcement) GetNode() string {
@@ -4933,7 +5101,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4945,7 +5113,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4958,7 +5126,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -5003,7 +5171,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5183,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5196,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -5078,7 +5246,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5090,7 +5258,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5103,7 +5271,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -5337,7 +5505,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x11UnfinishedErasure\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x89\x03\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xbf\x03\n" +
 	"\x0fCatalogueStatus\x12\x1b\n" +
 	"\tlisted_ms\x18\x01 \x01(\x03R\blistedMs\x12I\n" +
 	"\aimports\x18\x02 \x03(\v2/.muster.cluster.v1.CatalogueStatus.ImportsEntryR\aimports\x12\x14\n" +
@@ -5346,10 +5514,17 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\fdirect_reads\x18\x05 \x01(\v2\x1e.muster.cluster.v1.DirectReadsR\vdirectReads\x12=\n" +
 	"\n" +
 	"compaction\x18\x06 \x01(\v2\x1d.muster.cluster.v1.CompactionR\n" +
-	"compaction\x1a:\n" +
+	"compaction\x124\n" +
+	"\x05claim\x18\a \x01(\v2\x1e.muster.cluster.v1.ClaimStatusR\x05claim\x1a:\n" +
 	"\fImportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x99\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x93\x01\n" +
+	"\vClaimStatus\x12\x18\n" +
+	"\acounter\x18\x01 \x01(\x04R\acounter\x12\x1a\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\x12\x16\n" +
+	"\x06behind\x18\x03 \x01(\tR\x06behind\x12\x18\n" +
+	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1c\n" +
+	"\tcontested\x18\x05 \x01(\bR\tcontested\"\xc0\x02\n" +
 	"\n" +
 	"Compaction\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x16\n" +
@@ -5358,14 +5533,15 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x06due_ms\x18\x04 \x01(\x03R\x05dueMs\x125\n" +
 	"\x06failed\x18\x05 \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\x06failed\x121\n" +
 	"\x04kept\x18\x06 \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\x04kept\x129\n" +
-	"\bunerased\x18\a \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\bunerased\"\x99\x01\n" +
+	"\bunerased\x18\a \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\bunerased\x12%\n" +
+	"\x0eunerased_block\x18\b \x01(\tR\runerasedBlock\"\x99\x01\n" +
 	"\vDirectReads\x12\x1f\n" +
 	"\vcache_bytes\x18\x01 \x01(\x03R\n" +
 	"cacheBytes\x12*\n" +
 	"\x11cache_limit_bytes\x18\x02 \x01(\x03R\x0fcacheLimitBytes\x12=\n" +
 	"\n" +
 	"unreadable\x18\x03 \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\n" +
-	"unreadable\"\xdf\x03\n" +
+	"unreadable\"\x91\a\n" +
 	"\rBucketSummary\x12\x16\n" +
 	"\x06blocks\x18\x01 \x01(\x03R\x06blocks\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12T\n" +
@@ -5373,7 +5549,18 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\bunserved\x18\x04 \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\bunserved\x129\n" +
 	"\bunloaded\x18\x05 \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\bunloaded\x127\n" +
 	"\adamaged\x18\x06 \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\adamaged\x12\x18\n" +
-	"\aaudited\x18\a \x01(\bR\aaudited\x12A\n" +
+	"\aaudited\x18\a \x01(\bR\aaudited\x12;\n" +
+	"\trestoring\x18\b \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\trestoring\x121\n" +
+	"\x04lost\x18\t \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\x04lost\x12\x17\n" +
+	"\alost_ms\x18\n" +
+	" \x01(\x03R\x06lostMs\x12!\n" +
+	"\flost_tenants\x18\v \x03(\tR\vlostTenants\x12C\n" +
+	"\x0emarked_by_copy\x18\f \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\fmarkedByCopy\x12E\n" +
+	"\x0fwritten_by_copy\x18\r \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\rwrittenByCopy\x129\n" +
+	"\borphaned\x18\x0e \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\borphaned\x12=\n" +
+	"\n" +
+	"unreadable\x18\x0f \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\n" +
+	"unreadable\x12A\n" +
 	"\fadded_labels\x18\x14 \x03(\v2\x1e.muster.cluster.v1.AddedLabelsR\vaddedLabels\x1a>\n" +
 	"\x10TenantBytesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -5660,7 +5847,7 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_clusterpb_control_proto_goTypes = []any{
 	(Refusal_Kind)(0),              // 0: muster.cluster.v1.Refusal.Kind
 	(TenantLoss_Kind)(0),           // 1: muster.cluster.v1.TenantLoss.Kind
@@ -5680,78 +5867,79 @@ var file_clusterpb_control_proto_goTypes = []any{
 	(*Erasure)(nil),                // 15: muster.cluster.v1.Erasure
 	(*UnfinishedErasure)(nil),      // 16: muster.cluster.v1.UnfinishedErasure
 	(*CatalogueStatus)(nil),        // 17: muster.cluster.v1.CatalogueStatus
-	(*Compaction)(nil),             // 18: muster.cluster.v1.Compaction
-	(*DirectReads)(nil),            // 19: muster.cluster.v1.DirectReads
-	(*BucketSummary)(nil),          // 20: muster.cluster.v1.BucketSummary
-	(*AddedLabels)(nil),            // 21: muster.cluster.v1.AddedLabels
-	(*SomeBlocks)(nil),             // 22: muster.cluster.v1.SomeBlocks
-	(*StoreGateway)(nil),           // 23: muster.cluster.v1.StoreGateway
-	(*TenantLoss)(nil),             // 24: muster.cluster.v1.TenantLoss
-	(*UnpromotedAttributes)(nil),   // 25: muster.cluster.v1.UnpromotedAttributes
-	(*TenantMetric)(nil),           // 26: muster.cluster.v1.TenantMetric
-	(*RefusedTenant)(nil),          // 27: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                 // 28: muster.cluster.v1.Repair
-	(*Gap)(nil),                    // 29: muster.cluster.v1.Gap
-	(*Watermark)(nil),              // 30: muster.cluster.v1.Watermark
-	(*MissedStore)(nil),            // 31: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),           // 32: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),           // 33: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),        // 34: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),              // 35: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),           // 36: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),             // 37: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                 // 38: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),      // 39: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),     // 40: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),             // 41: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),            // 42: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),       // 43: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 44: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                 // 45: muster.cluster.v1.Health
-	(*PingRequest)(nil),            // 46: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),           // 47: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),        // 48: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),       // 49: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),  // 50: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil), // 51: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),           // 52: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),          // 53: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),       // 54: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),      // 55: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),            // 56: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),           // 57: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),           // 58: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),           // 59: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),          // 60: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),              // 61: muster.cluster.v1.Dismissal
-	nil,                            // 62: muster.cluster.v1.CatalogueStatus.ImportsEntry
-	nil,                            // 63: muster.cluster.v1.BucketSummary.TenantBytesEntry
-	(*Command)(nil),                // 64: muster.cluster.v1.Command
-	(*UploadProgress)(nil),         // 65: muster.cluster.v1.UploadProgress
-	(*ShardCount)(nil),             // 66: muster.cluster.v1.ShardCount
-	(*Member)(nil),                 // 67: muster.cluster.v1.Member
+	(*ClaimStatus)(nil),            // 18: muster.cluster.v1.ClaimStatus
+	(*Compaction)(nil),             // 19: muster.cluster.v1.Compaction
+	(*DirectReads)(nil),            // 20: muster.cluster.v1.DirectReads
+	(*BucketSummary)(nil),          // 21: muster.cluster.v1.BucketSummary
+	(*AddedLabels)(nil),            // 22: muster.cluster.v1.AddedLabels
+	(*SomeBlocks)(nil),             // 23: muster.cluster.v1.SomeBlocks
+	(*StoreGateway)(nil),           // 24: muster.cluster.v1.StoreGateway
+	(*TenantLoss)(nil),             // 25: muster.cluster.v1.TenantLoss
+	(*UnpromotedAttributes)(nil),   // 26: muster.cluster.v1.UnpromotedAttributes
+	(*TenantMetric)(nil),           // 27: muster.cluster.v1.TenantMetric
+	(*RefusedTenant)(nil),          // 28: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                 // 29: muster.cluster.v1.Repair
+	(*Gap)(nil),                    // 30: muster.cluster.v1.Gap
+	(*Watermark)(nil),              // 31: muster.cluster.v1.Watermark
+	(*MissedStore)(nil),            // 32: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),           // 33: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),           // 34: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),        // 35: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),              // 36: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),           // 37: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),             // 38: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                 // 39: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),      // 40: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),     // 41: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),             // 42: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),            // 43: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),       // 44: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 45: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                 // 46: muster.cluster.v1.Health
+	(*PingRequest)(nil),            // 47: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),           // 48: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),        // 49: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),       // 50: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),  // 51: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil), // 52: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),           // 53: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),          // 54: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),       // 55: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),      // 56: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),            // 57: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),           // 58: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),           // 59: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),           // 60: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),          // 61: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),              // 62: muster.cluster.v1.Dismissal
+	nil,                            // 63: muster.cluster.v1.CatalogueStatus.ImportsEntry
+	nil,                            // 64: muster.cluster.v1.BucketSummary.TenantBytesEntry
+	(*Command)(nil),                // 65: muster.cluster.v1.Command
+	(*UploadProgress)(nil),         // 66: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),             // 67: muster.cluster.v1.ShardCount
+	(*Member)(nil),                 // 68: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	64, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	65, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
 	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	38, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	36, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	32, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	33, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	65, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
-	35, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	28, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	31, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	29, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	30, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	27, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	24, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	25, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	26, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
-	26, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
-	23, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	66, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	39, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	37, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	33, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	34, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	66, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	36, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	29, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	32, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	30, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	31, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	28, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	25, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	26, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
+	27, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
+	27, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
+	24, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	67, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
 	17, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
 	15, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
 	12, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
@@ -5762,71 +5950,78 @@ var file_clusterpb_control_proto_depIdxs = []int32{
 	10, // 27: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
 	11, // 28: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
 	16, // 29: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
-	62, // 30: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	20, // 31: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	19, // 32: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
-	18, // 33: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
-	22, // 34: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
-	22, // 35: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
-	22, // 36: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
-	22, // 37: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	63, // 38: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	22, // 39: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	22, // 40: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	22, // 41: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	21, // 42: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
-	1,  // 43: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	29, // 44: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	29, // 45: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 46: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	34, // 47: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	45, // 48: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	61, // 49: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	37, // 50: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	34, // 51: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 52: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	5,  // 53: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 54: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	67, // 55: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	67, // 56: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 57: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	58, // 58: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	58, // 59: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	58, // 60: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	58, // 61: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	61, // 62: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 63: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 64: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 65: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 66: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	43, // 67: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	46, // 68: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	48, // 69: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	50, // 70: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	52, // 71: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	41, // 72: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	39, // 73: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	56, // 74: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	59, // 75: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	54, // 76: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 77: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 78: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 79: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	44, // 80: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	47, // 81: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	49, // 82: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	51, // 83: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	53, // 84: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	42, // 85: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	40, // 86: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	57, // 87: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	60, // 88: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	55, // 89: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	77, // [77:90] is the sub-list for method output_type
-	64, // [64:77] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	63, // 30: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	21, // 31: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	20, // 32: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
+	19, // 33: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
+	18, // 34: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
+	23, // 35: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 36: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 37: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 38: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	64, // 39: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	23, // 40: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 41: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 42: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 43: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 44: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 45: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 46: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 47: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
+	23, // 48: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	22, // 49: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
+	1,  // 50: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	30, // 51: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	30, // 52: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 53: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	35, // 54: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	46, // 55: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	62, // 56: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	38, // 57: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	35, // 58: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 59: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	5,  // 60: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 61: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	68, // 62: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	68, // 63: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 64: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	59, // 65: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	59, // 66: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	59, // 67: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	59, // 68: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	62, // 69: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 70: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 71: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 72: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 73: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	44, // 74: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	47, // 75: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	49, // 76: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	51, // 77: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	53, // 78: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	42, // 79: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	40, // 80: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	57, // 81: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	60, // 82: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	55, // 83: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 84: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 85: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 86: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	45, // 87: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	48, // 88: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	50, // 89: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	52, // 90: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	54, // 91: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	43, // 92: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	41, // 93: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	58, // 94: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	61, // 95: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	56, // 96: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	84, // [84:97] is the sub-list for method output_type
+	71, // [71:84] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -5836,14 +6031,14 @@ func file_clusterpb_control_proto_init() {
 	}
 	file_clusterpb_state_proto_init()
 	file_clusterpb_command_proto_init()
-	file_clusterpb_control_proto_msgTypes[27].OneofWrappers = []any{}
+	file_clusterpb_control_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   61,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

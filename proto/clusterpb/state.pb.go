@@ -4822,9 +4822,13 @@ type Cluster struct {
 	// The history of the default windows, oldest first. Requires cluster version 6.
 	Windows []*WindowPeriod `protobuf:"bytes,120,rep,name=windows,proto3" json:"windows,omitempty"`
 	// Sorted names of the members that evaluate rules. Requires cluster version 7.
-	Evaluators    []string `protobuf:"bytes,130,rep,name=evaluators,proto3" json:"evaluators,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Evaluators []string `protobuf:"bytes,130,rep,name=evaluators,proto3" json:"evaluators,omitempty"`
+	// This field and the next require cluster version 8.
+	BucketClaim *BucketClaim `protobuf:"bytes,140,opt,name=bucket_claim,json=bucketClaim,proto3" json:"bucket_claim,omitempty"`
+	// An operator has accepted the losses of blocks in the bucket that were final at this time.
+	AcceptedBlocksMs int64 `protobuf:"varint,141,opt,name=accepted_blocks_ms,json=acceptedBlocksMs,proto3" json:"accepted_blocks_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -4990,6 +4994,200 @@ func (x *Cluster) GetEvaluators() []string {
 	return nil
 }
 
+func (x *Cluster) GetBucketClaim() *BucketClaim {
+	if x != nil {
+		return x.BucketClaim
+	}
+	return nil
+}
+
+func (x *Cluster) GetAcceptedBlocksMs() int64 {
+	if x != nil {
+		return x.AcceptedBlocksMs
+	}
+	return 0
+}
+
+// BucketClaim is the cluster's side of the record in the bucket that tells it from its copies. See package ship/claim.
+type BucketClaim struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time at which this instance of the cluster began. It is higher than that of its predecessors.
+	Instance int64 `protobuf:"varint,1,opt,name=instance,proto3" json:"instance,omitempty"`
+	// The number of the last renewal, and a random text that is new in each.
+	Counter uint64 `protobuf:"varint,2,opt,name=counter,proto3" json:"counter,omitempty"`
+	Nonce   string `protobuf:"bytes,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The cluster's incarnation, and the inode number of a single node's data directory, or 0. If either changes, the
+	// control state has been restored or copied.
+	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Directory   uint64 `protobuf:"varint,5,opt,name=directory,proto3" json:"directory,omitempty"`
+	// Set while the cluster only reads the bucket.
+	Other *OtherInstance `protobuf:"bytes,6,opt,name=other,proto3" json:"other,omitempty"`
+	// The last renewal by another instance that this instance may overwrite.
+	Replaces string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	// When the cluster took over by itself; 0 after an operator's command.
+	ResumedMs int64 `protobuf:"varint,8,opt,name=resumed_ms,json=resumedMs,proto3" json:"resumed_ms,omitempty"`
+	// When an operator took over. The marks of copies that began earlier are removed.
+	TakenMs       int64 `protobuf:"varint,9,opt,name=taken_ms,json=takenMs,proto3" json:"taken_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BucketClaim) Reset() {
+	*x = BucketClaim{}
+	mi := &file_clusterpb_state_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BucketClaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BucketClaim) ProtoMessage() {}
+
+func (x *BucketClaim) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BucketClaim.ProtoReflect.Descriptor instead.
+func (*BucketClaim) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *BucketClaim) GetInstance() int64 {
+	if x != nil {
+		return x.Instance
+	}
+	return 0
+}
+
+func (x *BucketClaim) GetCounter() uint64 {
+	if x != nil {
+		return x.Counter
+	}
+	return 0
+}
+
+func (x *BucketClaim) GetNonce() string {
+	if x != nil {
+		return x.Nonce
+	}
+	return ""
+}
+
+func (x *BucketClaim) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *BucketClaim) GetDirectory() uint64 {
+	if x != nil {
+		return x.Directory
+	}
+	return 0
+}
+
+func (x *BucketClaim) GetOther() *OtherInstance {
+	if x != nil {
+		return x.Other
+	}
+	return nil
+}
+
+func (x *BucketClaim) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
+}
+
+func (x *BucketClaim) GetResumedMs() int64 {
+	if x != nil {
+		return x.ResumedMs
+	}
+	return 0
+}
+
+func (x *BucketClaim) GetTakenMs() int64 {
+	if x != nil {
+		return x.TakenMs
+	}
+	return 0
+}
+
+// OtherInstance is another instance of the same cluster that uses the bucket.
+type OtherInstance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Describes its last renewal, which this cluster first read at seen_ms.
+	Renewal string `protobuf:"bytes,1,opt,name=renewal,proto3" json:"renewal,omitempty"`
+	SeenMs  int64  `protobuf:"varint,2,opt,name=seen_ms,json=seenMs,proto3" json:"seen_ms,omitempty"`
+	// This cluster has seen more than one renewal.
+	Alive         bool `protobuf:"varint,3,opt,name=alive,proto3" json:"alive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OtherInstance) Reset() {
+	*x = OtherInstance{}
+	mi := &file_clusterpb_state_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OtherInstance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OtherInstance) ProtoMessage() {}
+
+func (x *OtherInstance) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OtherInstance.ProtoReflect.Descriptor instead.
+func (*OtherInstance) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *OtherInstance) GetRenewal() string {
+	if x != nil {
+		return x.Renewal
+	}
+	return ""
+}
+
+func (x *OtherInstance) GetSeenMs() int64 {
+	if x != nil {
+		return x.SeenMs
+	}
+	return 0
+}
+
+func (x *OtherInstance) GetAlive() bool {
+	if x != nil {
+		return x.Alive
+	}
+	return false
+}
+
 // RetentionRaise records an increase of the default retention, for the tenants that used it.
 type RetentionRaise struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -5002,7 +5200,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5014,7 +5212,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5027,7 +5225,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -5066,7 +5264,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5078,7 +5276,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5091,7 +5289,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -5157,7 +5355,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5367,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5380,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -5228,7 +5426,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5240,7 +5438,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5253,7 +5451,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -5319,7 +5517,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +5529,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +5542,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -5379,7 +5577,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5391,7 +5589,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5404,7 +5602,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LostTenant) GetId() string {
@@ -5435,7 +5633,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5447,7 +5645,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5460,7 +5658,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -5508,7 +5706,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +5718,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +5731,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -5627,7 +5825,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5639,7 +5837,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5652,7 +5850,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -5902,7 +6100,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5914,7 +6112,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5927,7 +6125,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5955,7 +6153,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5967,7 +6165,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5980,7 +6178,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -6442,7 +6640,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\xf1\x06\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\xe4\a\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -6468,7 +6666,24 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\awindows\x18x \x03(\v2\x1f.muster.cluster.v1.WindowPeriodR\awindows\x12\x1f\n" +
 	"\n" +
 	"evaluators\x18\x82\x01 \x03(\tR\n" +
-	"evaluators\"X\n" +
+	"evaluators\x12B\n" +
+	"\fbucket_claim\x18\x8c\x01 \x01(\v2\x1e.muster.cluster.v1.BucketClaimR\vbucketClaim\x12-\n" +
+	"\x12accepted_blocks_ms\x18\x8d\x01 \x01(\x03R\x10acceptedBlocksMs\"\xa7\x02\n" +
+	"\vBucketClaim\x12\x1a\n" +
+	"\binstance\x18\x01 \x01(\x03R\binstance\x12\x18\n" +
+	"\acounter\x18\x02 \x01(\x04R\acounter\x12\x14\n" +
+	"\x05nonce\x18\x03 \x01(\tR\x05nonce\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x1c\n" +
+	"\tdirectory\x18\x05 \x01(\x04R\tdirectory\x126\n" +
+	"\x05other\x18\x06 \x01(\v2 .muster.cluster.v1.OtherInstanceR\x05other\x12\x1a\n" +
+	"\breplaces\x18\a \x01(\tR\breplaces\x12\x1d\n" +
+	"\n" +
+	"resumed_ms\x18\b \x01(\x03R\tresumedMs\x12\x19\n" +
+	"\btaken_ms\x18\t \x01(\x03R\atakenMs\"X\n" +
+	"\rOtherInstance\x12\x18\n" +
+	"\arenewal\x18\x01 \x01(\tR\arenewal\x12\x17\n" +
+	"\aseen_ms\x18\x02 \x01(\x03R\x06seenMs\x12\x14\n" +
+	"\x05alive\x18\x03 \x01(\bR\x05alive\"X\n" +
 	"\x0eRetentionRaise\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
 	"\x11expired_before_ms\x18\x02 \x01(\x03R\x0fexpiredBeforeMs\"\xbd\x01\n" +
@@ -6607,7 +6822,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -6664,17 +6879,19 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*FieldChange)(nil),       // 52: muster.cluster.v1.FieldChange
 	(*Request)(nil),           // 53: muster.cluster.v1.Request
 	(*Cluster)(nil),           // 54: muster.cluster.v1.Cluster
-	(*RetentionRaise)(nil),    // 55: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 56: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 57: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 58: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),       // 59: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),        // 60: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),        // 61: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 62: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 63: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 64: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 65: muster.cluster.v1.SnapshotFooter
+	(*BucketClaim)(nil),       // 55: muster.cluster.v1.BucketClaim
+	(*OtherInstance)(nil),     // 56: muster.cluster.v1.OtherInstance
+	(*RetentionRaise)(nil),    // 57: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 58: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 59: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 60: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),       // 61: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),        // 62: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),        // 63: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 64: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 65: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 66: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 67: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -6724,36 +6941,38 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	8,  // 44: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
 	50, // 45: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
 	52, // 46: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	58, // 47: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	61, // 48: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	62, // 49: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	57, // 50: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	56, // 51: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	60, // 47: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	63, // 48: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	64, // 49: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	59, // 50: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	58, // 51: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
 	25, // 52: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	55, // 53: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	57, // 53: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
 	26, // 54: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	59, // 55: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	60, // 56: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	64, // 57: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	54, // 58: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	47, // 59: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	10, // 60: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	12, // 61: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	13, // 62: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	14, // 63: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	19, // 64: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	44, // 65: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	49, // 66: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	51, // 67: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	53, // 68: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	65, // 69: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	45, // 70: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	34, // 71: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
-	72, // [72:72] is the sub-list for method output_type
-	72, // [72:72] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	55, // 55: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
+	56, // 56: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
+	61, // 57: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	62, // 58: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	66, // 59: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	54, // 60: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	47, // 61: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 62: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 63: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 64: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 65: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 66: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	44, // 67: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	49, // 68: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	51, // 69: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	53, // 70: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	67, // 71: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	45, // 72: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	34, // 73: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
+	74, // [74:74] is the sub-list for method output_type
+	74, // [74:74] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -6769,7 +6988,7 @@ func file_clusterpb_state_proto_init() {
 	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[31].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[37].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[53].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[55].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -6792,7 +7011,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   56,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
