@@ -186,7 +186,7 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 		}
 	}
 	add(s.cfg.Node, s.Holding(j.Window))
-	return inputs, busy
+	return withoutShipped(inputs), busy
 }
 
 // mergeReadable merges the inputs. If one cannot be read to its end, the merge starts again without
@@ -396,7 +396,7 @@ func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Par
 	}
 	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", want.ULID.String(), "inputs", inputs,
 		"samples", b.Stats.NumSamples, "mint", b.MinTime, "maxt", b.MaxTime)
-	return nil
+	return s.expectUpload(src, want)
 }
 
 // notifyTimeout limits how long a member may take to record its shipped blocks.

@@ -74,7 +74,11 @@ func (c *Compactor) MarkSuperseded(ctx context.Context, of Erasure, blocks []cat
 
 func (t *tenantRewriter) retireAll(ctx context.Context, blocks []catalogue.Block, replacement *catalogue.Block) error {
 	for _, b := range blocks {
-		if _, err := t.retire(ctx, &b, replacement); err != nil {
+		reason := catalogue.Merged
+		if replacement == nil || t.of.Deletions.mayRemainIn(&b) {
+			reason = catalogue.Erased
+		}
+		if _, err := t.retire(ctx, &b, replacement, reason); err != nil {
 			return fmt.Errorf("mark block %s: %w", b.ID, err)
 		}
 	}

@@ -7,7 +7,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/deleted"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
@@ -21,6 +23,16 @@ type Deletion struct {
 	Final          uint64      `json:"final"`
 	NodesErasedMs  int64       `json:"nodes_erased_ms"`
 	BucketErasedMs int64       `json:"bucket_erased_ms"`
+}
+
+// CheckLosses returns an error if a missing block may return with samples of the deletion.
+func (d Deletion) CheckLosses(st *state.State, losses []catalogue.Loss) error {
+	for _, l := range losses {
+		if l.Damage == "" && !l.IsAccepted(st.Cluster()) && (Deletions{d}).mayRemainIn(&l.Block) {
+			return fmt.Errorf("the missing block %s may have samples of deletion %d: restore the block, or accept its loss", l.ID, d.ID)
+		}
+	}
+	return nil
 }
 
 // Matcher is a label matcher that is not compiled.
@@ -61,6 +73,13 @@ func (all Deletions) HasSameFinal(other Deletions) bool {
 	a := slices.DeleteFunc(slices.Clone(all), isPending)
 	b := slices.DeleteFunc(slices.Clone(other), isPending)
 	return slices.EqualFunc(a, b, func(x, y Deletion) bool { return x.ID == y.ID && x.Final == y.Final })
+}
+
+// mayRemainIn reports whether a block may have samples of a final deletion.
+func (all Deletions) mayRemainIn(b *catalogue.Block) bool {
+	return slices.ContainsFunc(all, func(d Deletion) bool {
+		return d.Final != 0 && d.BucketErasedMs == 0 && d.StartMs < b.MaxTime && b.MinTime <= d.EndMs
+	})
 }
 
 // Final compiles the deletions that cannot be undone.

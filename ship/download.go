@@ -21,6 +21,8 @@ import (
 var (
 	errUnreadable  = errors.New("unreadable")
 	errMissingFile = fmt.Errorf("%w: a file is missing", errUnreadable)
+	// errWithheld indicates that the bucket has an object, which may be intact, but does not return it.
+	errWithheld = errors.New("not readable in the bucket")
 )
 
 // download is the local copy of a block in the bucket. Its files are fetched when they are needed.
@@ -58,6 +60,8 @@ func (d *download) fetch(ctx context.Context, name string) error {
 	}
 	if d.bucket.IsObjNotFoundErr(err) {
 		err = errMissingFile
+	} else if bucket.IsUnreadable(err) {
+		err = fmt.Errorf("%w: %w", errWithheld, err)
 	}
 	return fmt.Errorf("%w (%s)", err, name)
 }

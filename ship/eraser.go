@@ -68,6 +68,8 @@ type Erasure struct {
 	Target ImportTarget `json:"target"`
 	// Bucket is the ID of the nodes' bucket.
 	Bucket string `json:"bucket"`
+	// Instance is the author of the marks and rewrites, or 0 before cluster version 8.
+	Instance int64 `json:"instance,omitempty"`
 	// NotBeforeMs is the tenant's creation time if a deleted tenant had the same name, and otherwise 0.
 	NotBeforeMs int64     `json:"not_before_ms"`
 	Deletions   Deletions `json:"deletions"`
@@ -76,6 +78,7 @@ type Erasure struct {
 // ErasureOf returns a tenant's Erasure. The last argument is the ID of the nodes' bucket.
 func ErasureOf(st *state.State, t *clusterpb.Tenant, bucketID string) Erasure {
 	out := Erasure{Target: ImportTargetOf(st, t), Bucket: bucketID, Deletions: DeletionsOf(t)}
+	out.Instance = st.Cluster().GetBucketClaim().GetInstance()
 	if st.IsNameReused(t) {
 		out.NotBeforeMs = t.GetCreatedMs()
 	}
@@ -154,7 +157,8 @@ func (e *Eraser) Erase(ctx context.Context, of Erasure) (Erased, error) {
 	if err != nil || len(r.records) == 0 {
 		return t.out, err
 	}
-	e.inventory.Bucket, e.inventory.Header.Labels = e.Bucket, of.Target.Labels
+	e.inventory.Bucket = e.Bucket
+	e.inventory.Header = catalogue.Header{Cluster: of.Target.Cluster, Instance: of.Instance, Labels: of.Target.Labels}
 	e.inventory.Uploads = r.uploads
 	for range maxErasePasses {
 		if err = t.pass(ctx); !errors.Is(err, ErrRelist) && (err != nil || !t.changed) {
@@ -202,7 +206,8 @@ func (t *tenantEraser) isOverdue(ctx context.Context, id ulid.ULID, reason Obsta
 // times do not matter, because a block of any time can have the label strings of an out-of-order sample.
 func (t *tenantEraser) candidates() []catalogue.Block {
 	blocks := slices.DeleteFunc(slices.Clone(t.inventory.Catalogue().Of(t.of.Target.Tenant)), func(b catalogue.Block) bool {
-		return b.Owner != 0 && b.Owner != t.of.Target.Incarnation
+		// After a restore, queries also read the blocks of an incarnation that the backup lacks.
+		return b.Owner != 0 && b.Owner < t.of.Target.Incarnation && t.of.NotBeforeMs != 0
 	})
 	slices.SortStableFunc(blocks, func(a, b catalogue.Block) int { return a.CoveredBy.Compare(b.CoveredBy) })
 	for _, id := range slices.SortedFunc(maps.Keys(t.inventory.listed), ulid.ULID.Compare) {
@@ -269,7 +274,8 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 		t.Notef("block %s is %v\n", b.ID, err)
 		return cmp.Or(t.obstacle(b), BlockOversized), ids, nil
 	}
-	if !errors.Is(err, errUnreadable) || ctx.Err() != nil {
+	unreadable := errors.Is(err, errUnreadable) || errors.Is(err, errWithheld)
+	if !unreadable || ctx.Err() != nil {
 		return reason, ids, cmp.Or(ctx.Err(), err)
 	}
 	exists, existsErr := t.Bucket.Exists(ctx, b.ID.String()+"/"+metaName)
@@ -307,7 +313,7 @@ func (t *tenantEraser) replace(ctx context.Context, b *download) (_ Obstacle, er
 	if err != nil {
 		return "", err
 	}
-	fresh, err := t.retire(ctx, &b.Block, replacement)
+	fresh, err := t.retire(ctx, &b.Block, replacement, catalogue.Erased)
 	t.changed = true
 	if fresh {
 		t.out.Marked++

@@ -196,7 +196,7 @@ func (h importHeader) metaFor(tenant string, now time.Time) (Meta, error) {
 		h.Form = exported.Marked
 	}
 	id = catalogue.WithForm(id, h.Form)
-	m := Meta{h.Meta.BlockMeta, Thanos{Labels: h.Target.Source().labelsFor(catalogue.FormOf(id)).Map(), Source: "receive", Files: h.Meta.Thanos.Files}}
+	m := Meta{BlockMeta: h.Meta.BlockMeta, Thanos: Thanos{Labels: h.Target.Source().labelsFor(catalogue.FormOf(id)).Map(), Source: "receive", Files: h.Meta.Thanos.Files}}
 	m.ULID, m.Version, m.Compaction = id, 1, promtsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}
 	var names []string
 	for i := range max(len(m.Thanos.Files)-2, 1) {

@@ -153,7 +153,7 @@ func (im *Importer) Undo(ctx context.Context, of ImportTarget, one *Import) erro
 	if err := im.uploads.tagged(tagUndo, one.Number).Note(ctx, of.Source(), one.sources, nil); err != nil {
 		return err
 	}
-	marker := newMarker(im.uploads.Bucket, im.uploads.Cluster(), im.now)
+	marker := newMarker(im.uploads.Bucket, &im.uploads, im.now)
 	return each(ctx, one.own, func(ctx context.Context, b catalogue.Block) error { return marker.markUndone(ctx, &b) })
 }
 

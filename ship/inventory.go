@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"math"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -15,8 +16,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
@@ -30,6 +31,8 @@ type Inventory struct {
 	Marker *Purger
 	// Header describes the next listing. Only its labels are required.
 	Header catalogue.Header
+	// Audit compares the last listing with the blocks that should exist. It may be nil.
+	Audit *Audit
 
 	header catalogue.Header // of the last listing
 
@@ -37,6 +40,7 @@ type Inventory struct {
 	listed   map[ulid.ULID]listedBlock
 	blocks   map[ulid.ULID]catalogue.Block
 	examined map[ulid.ULID]bool // blocks that were looked up in the upload records
+	failures map[ulid.ULID]int  // failed reads of meta.json in a row
 
 	counted atomic.Pointer[count] // nil before the first Count
 }
@@ -53,7 +57,28 @@ type listedBlock struct {
 	modifiedMs      int64 // of meta.json
 	hasMeta, marked bool
 	noCompact       bool
-	read, damaged   bool // whether meta.json needs no further read, and whether it is corrupt
+	read, damaged   bool // whether meta.json needs no further read, and whether it is corrupt or unreadable
+	unreadable      bool
+	markMs          int64 // see catalogue.Mark.ModifiedMs
+	// files is the number of the index and chunk files, and filesMs their newest modification time.
+	files   int
+	filesMs int64
+}
+
+func (l *listedBlock) add(file string, modifiedMs int64) {
+	switch {
+	case file == deletionMark:
+		l.marked = true
+		l.markMs = max(modifiedMs, 1)
+	case file == noCompactMark:
+		l.noCompact = true
+	case file == metaName:
+		l.hasMeta = true
+		l.modifiedMs = modifiedMs
+	case file == indexName, path.Dir(file) == chunksName:
+		l.files++
+		l.filesMs = max(l.filesMs, modifiedMs)
+	}
 }
 
 // inventoryReaders is the number of bucket objects that are read concurrently.
@@ -81,11 +106,7 @@ func (n *Inventory) List(ctx context.Context) error {
 		dir, file, _ := strings.Cut(name, objstore.DirDelim)
 		if id, err := ulid.ParseStrict(dir); err == nil && isFile(name) {
 			l := files[id]
-			l.marked = l.marked || file == deletionMark
-			l.noCompact = l.noCompact || file == noCompactMark
-			if file == metaName {
-				l.hasMeta, l.modifiedMs = true, modifiedMs
-			}
+			l.add(file, modifiedMs)
 			files[id] = l
 		}
 	})
@@ -105,7 +126,8 @@ func (n *Inventory) List(ctx context.Context) error {
 	for id, l := range listed {
 		if b, ok := n.blocks[id]; ok && n.header.Labels == n.Header.Labels {
 			// A deleted block's directory can outlast its mark.
-			b.Marked, l.read = l.marked || b.Marked && !l.hasMeta, l.modifiedMs == b.ModifiedMs
+			b.Marked = l.marked || (b.Marked && !l.hasMeta)
+			l.read = l.hasMeta && l.modifiedMs == b.ModifiedMs && b.Digest != 0 // the entries of release 0.6.0 lack fields
 			b.NoCompact = l.noCompact
 			blocks[id], listed[id] = b, l
 			if n.examined[id] && l.read && n.Header.ListedMs-b.UploadedMs > maxUploadAge.Milliseconds() { // a young block's record may be late
@@ -113,6 +135,7 @@ func (n *Inventory) List(ctx context.Context) error {
 			}
 		}
 	}
+	maps.DeleteFunc(n.failures, func(id ulid.ULID, _ int) bool { return !listed[id].hasMeta })
 	n.header, n.listed, n.blocks, n.examined = n.Header, listed, blocks, examined
 	return nil
 }
@@ -147,9 +170,34 @@ func (n *Inventory) eachObject(ctx context.Context, f func(name string, modified
 	}, objstore.WithRecursiveIter(), objstore.WithUpdatedAt())
 }
 
-// read reads a block's meta.json. The result has no sources if the file is missing or corrupt.
+// read reads a block's meta.json. The result has no sources if the file is missing, corrupt or unreadable.
 func (n *Inventory) read(ctx context.Context, id ulid.ULID) (catalogue.Meta, error) {
-	return readMetaOrNone(ctx, n.Bucket, id, n.header.Labels)
+	m, err := readMetaOrNone(ctx, n.Bucket, id, n.header.Labels)
+	if n.isUnreadable(ctx, id, err) {
+		return m, nil
+	}
+	return m, err
+}
+
+// maxReadFailures is the number of failed reads of a meta.json after which listings continue without it.
+const maxReadFailures = 3
+
+// isUnreadable notes the result of a read of meta.json, and reports whether its error is lasting.
+func (n *Inventory) isUnreadable(ctx context.Context, id ulid.ULID, err error) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err == nil || errors.Is(err, catalogue.ErrNoMeta) || errors.Is(err, catalogue.ErrBadMeta) {
+		delete(n.failures, id)
+		return false
+	}
+	if n.failures == nil {
+		n.failures = map[ulid.ULID]int{}
+	}
+	n.failures[id]++
+	return bucket.IsUnreadable(err) || n.failures[id] > maxReadFailures
 }
 
 func readMetaOrNone(ctx context.Context, b objstore.Bucket, id ulid.ULID, names catalogue.Labels) (catalogue.Meta, error) {
@@ -167,13 +215,23 @@ var ErrRelist = errors.New("the bucket has changed since it was listed")
 // former entry, so that queries still miss it.
 func (n *Inventory) add(ctx context.Context, id ulid.ULID) error {
 	m, err := catalogue.ReadMeta(ctx, n.Bucket, id, n.header.Labels)
+	unreadable := n.isUnreadable(ctx, id, err)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.listed[id]
 	switch {
 	case err == nil:
 		m.Marked, m.NoCompact, m.ModifiedMs = l.marked, l.noCompact, l.modifiedMs
+		if former := n.blocks[id]; former.Stream == m.Stream && former.ModifiedMs == m.ModifiedMs {
+			m.Owner = former.Owner
+			m.Imported = former.Imported
+		}
 		n.blocks[id] = m.Block
+		l.hasMeta = true
+	case unreadable:
+		l.hasMeta = true
+		l.damaged = true
+		l.unreadable = true
 	case errors.Is(err, catalogue.ErrBadMeta):
 		l.damaged = true
 	case !errors.Is(err, catalogue.ErrNoMeta):
@@ -184,6 +242,58 @@ func (n *Inventory) add(ctx context.Context, id ulid.ULID) error {
 	l.read = true
 	n.listed[id] = l
 	return nil
+}
+
+// readMarks updates the entries' marks. It reads each mark once, and does not follow the marks of a copy.
+func (n *Inventory) readMarks(ctx context.Context, blocks []catalogue.Block) error {
+	var unread []*catalogue.Block
+	for i, b := range blocks {
+		if l := n.listed[b.ID]; l.markMs != b.Mark.ModifiedMs {
+			blocks[i].Mark = catalogue.Mark{}
+			if l.marked && n.header.Instance != 0 {
+				unread = append(unread, &blocks[i])
+			}
+		}
+	}
+	err := each(ctx, unread, func(ctx context.Context, b *catalogue.Block) error {
+		mark, err := readMark(ctx, n.Bucket, b.ID, deletionMark)
+		switch {
+		case err == nil:
+			b.Mark = mark.entry(n.header.Cluster, n.listed[b.ID].markMs)
+		case n.Bucket.IsObjNotFoundErr(err):
+			b.Marked, err = n.isBeingDeleted(ctx, b.ID)
+		case n.isUnreadable(ctx, b.ID, err):
+			return nil
+		}
+		return err
+	})
+	for i, b := range blocks {
+		blocks[i].Marked = b.Marked && !n.header.IsCopy(b.Mark.Author)
+	}
+	return err
+}
+
+// isBeingDeleted tells a deletion from a withdrawal, if a mark has disappeared since the listing.
+func (n *Inventory) isBeingDeleted(ctx context.Context, id ulid.ULID) (bool, error) {
+	exists, err := n.Bucket.Exists(ctx, path.Join(id.String(), metaName))
+	return !exists, err
+}
+
+// describe completes the entries of a catalogue.
+func (n *Inventory) describe(ctx context.Context, c *catalogue.Catalogue, tenants []string) error {
+	if err := n.readMarks(ctx, c.Blocks); err != nil {
+		return err
+	}
+	err := each(ctx, tenants, func(ctx context.Context, tenant string) error { return n.attribute(ctx, c.Of(tenant)) })
+	if err != nil {
+		return err
+	}
+	if n.Audit != nil {
+		if err := n.Audit.run(ctx, n, c); err != nil {
+			return err
+		}
+	}
+	return each(ctx, tenants, func(ctx context.Context, tenant string) error { return n.findCovers(ctx, c.Of(tenant)) })
 }
 
 // Count builds the catalogue of the last listing. After an error, the next call resumes.
@@ -198,9 +308,7 @@ func (n *Inventory) Count(ctx context.Context) error {
 			tenants = append(tenants, b.Tenant)
 		}
 	}
-	err := each(ctx, tenants, func(ctx context.Context, tenant string) error {
-		return errors.Join(n.attribute(ctx, c.Of(tenant)), n.findCovers(ctx, c.Of(tenant)))
-	})
+	err := n.describe(ctx, c, tenants)
 	for _, b := range c.Blocks {
 		n.blocks[b.ID] = b
 	}
@@ -218,6 +326,7 @@ func (n *Inventory) Count(ctx context.Context) error {
 		}
 	}
 	slices.SortFunc(c.Damaged, ulid.ULID.Compare)
+	c.Unreadable = slices.DeleteFunc(slices.Clone(c.Damaged), func(id ulid.ULID) bool { return !n.listed[id].unreadable })
 	n.counted.Store(&count{c, unfinished})
 	return nil
 }
@@ -252,19 +361,4 @@ func (n *Inventory) EndingBy(limits map[string]int64) (blocks, bytes int64, coun
 		blocks, bytes = blocks+more, bytes+size
 	}
 	return blocks, bytes, c != nil
-}
-
-// each calls f for every element, several at a time, until one call fails.
-func each[T any](ctx context.Context, all []T, f func(context.Context, T) error) error {
-	work, ctx := errgroup.WithContext(ctx)
-	work.SetLimit(inventoryReaders)
-	for _, one := range all {
-		work.Go(func() error {
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			return f(ctx, one)
-		})
-	}
-	return work.Wait()
 }

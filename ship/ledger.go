@@ -10,12 +10,14 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
@@ -42,6 +44,7 @@ type Ledger struct {
 	newest  time.Time // time of the most recent upload
 
 	doubted atomic.Bool   // true until the configured bucket is confirmed to hold the uploaded blocks
+	held    atomic.Bool   // true while the retention must wait; see Config.Catalogue
 	clears  atomic.Uint64 // number of times that the ledger was cleared
 }
 
@@ -61,6 +64,13 @@ type Entry struct {
 	Merged bool `json:"merged,omitempty"`
 	// Verified is when the entry was recorded.
 	Verified time.Time `json:"verified"`
+	// Lost is true if the block is waiting again, because the bucket has lost samples of its time. Losses counts how
+	// often that has happened, and LossMs is when the last loss was noticed.
+	Lost   bool  `json:"lost,omitempty"`
+	Losses int   `json:"losses,omitempty"`
+	LossMs int64 `json:"loss_ms,omitempty"`
+	// Upload is set if the entry describes a block in the bucket instead of a local block; see Shipper.Expect.
+	Upload *catalogue.Block `json:"upload,omitempty"`
 }
 
 type blockKey struct {
@@ -146,10 +156,31 @@ func (l *Ledger) rewrite() error {
 
 // Safe reports whether a block is shipped, and may be deleted from this disk.
 func (l *Ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
+	e, recorded := l.entry(tenant, incarnation, block)
+	return recorded && !e.Lost
+}
+
+// entry returns a block's entry. If there is none, the result only identifies the block.
+func (l *Ledger) entry(tenant string, incarnation uint64, block ulid.ULID) (_ Entry, recorded bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, ok := l.entries[blockKey{tenant, incarnation, block}]
-	return ok
+	if e, ok := l.entries[blockKey{tenant, incarnation, block}]; ok {
+		return e, true
+	}
+	return Entry{Tenant: tenant, Incarnation: incarnation, Block: block}, false
+}
+
+// uploadsSince returns the entries of this node's uploads from a time on, oldest first.
+func (l *Ledger) uploadsSince(since time.Time) (found []Entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.entries {
+		if e.Upload != nil && !e.Verified.Before(since) {
+			found = append(found, e)
+		}
+	}
+	slices.SortFunc(found, func(a, b Entry) int { return a.Verified.Compare(b.Verified) })
+	return found
 }
 
 // merged reports whether a block was shipped as part of blocks with other IDs.
@@ -231,7 +262,7 @@ func (l *Ledger) Forget(gone func(Entry) bool) error {
 	return nil
 }
 
-// clear removes all entries from memory and disk, because the node now uses a different bucket.
+// clear removes the entries of local blocks from memory and disk, because the node now uses a different bucket.
 func (l *Ledger) clear() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -239,7 +270,7 @@ func (l *Ledger) clear() error {
 		return errors.New("clear ledger: it is closed")
 	}
 	l.mu.Lock()
-	clear(l.entries)
+	maps.DeleteFunc(l.entries, func(_ blockKey, e Entry) bool { return e.Upload == nil })
 	l.newest = time.Time{}
 	l.mu.Unlock()
 	l.clears.Add(1)

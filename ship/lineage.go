@@ -11,7 +11,9 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 )
 
 // A block's sources show who uploaded its samples, and which other blocks have the same samples.
@@ -48,6 +50,10 @@ func (n *Inventory) attribute(ctx context.Context, blocks []catalogue.Block) err
 			m, err := n.sourcesOf(ctx, b)
 			if err == nil && n.Marker != nil && !b.Marked && known.areUndone(m.SourceIDs...) {
 				err = n.Marker.marker().markUndone(ctx, b)
+				if claim.IsRefusal(err) || bucket.IsFull(err) {
+					b.Marked = true // the block stays without an owner, so the next listing tries again
+					continue
+				}
 			}
 			if err != nil {
 				return err
@@ -72,7 +78,7 @@ func (n *Inventory) findCovers(ctx context.Context, blocks []catalogue.Block) er
 	var order, spanning, raw, downsampled []*catalogue.Block
 	for i := range blocks {
 		switch b := &blocks[i]; {
-		case b.Marked:
+		case b.Marked, n.header.IsCopy(b.Author):
 		case b.Resolution > 0:
 			downsampled = append(downsampled, b)
 		default:

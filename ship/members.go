@@ -76,6 +76,7 @@ type HeldBlock struct {
 	Bytes   int64     `json:"bytes"` // size of the chunk files
 	Shipped bool      `json:"shipped"`
 	Fetched bool      `json:"fetched,omitempty"` // see blockdir.Fetched
+	Lost    bool      `json:"lost,omitempty"`    // see Entry.Lost
 }
 
 // Notice reports to a node that the bucket has all samples of some of its blocks.
@@ -134,11 +135,12 @@ func (s *Shipper) Holding(w Window) Holding {
 	slices.SortStableFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(b.Stats.NumSamples, a.Stats.NumSamples) })
 	listed := map[bool]int{}
 	for _, b := range blocks {
-		shipped := s.cfg.Ledger.Safe(w.Tenant, w.Incarnation, b.ULID) || s.shippedBySources(b)
+		shipped := s.cfg.Ledger.Safe(w.Tenant, w.Incarnation, b.ULID) || s.shippedBySources(src, b)
 		wanted := shipped || b.Compaction.Level <= 1 && w.MinTime <= b.MinTime && b.MaxTime <= w.MaxTime
 		if wanted && b.Stats.NumSamples > 0 && listed[shipped] < maxHeld {
 			listed[shipped]++
-			out.Blocks = append(out.Blocks, HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta)})
+			e, _ := s.cfg.Ledger.entry(w.Tenant, w.Incarnation, b.ULID)
+			out.Blocks = append(out.Blocks, HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), e.Lost})
 		}
 	}
 	return out
@@ -220,7 +222,12 @@ func (s *Shipper) MarkShipped(n Notice) error {
 	}
 	now := s.cfg.Now().UTC()
 	for _, id := range n.Blocks {
-		if err := s.cfg.Ledger.Record(Entry{Tenant: n.Window.Tenant, Incarnation: n.Window.Incarnation, Block: id, Merged: true, Uploaded: now, Verified: now}); err != nil {
+		e, _ := s.cfg.Ledger.entry(n.Window.Tenant, n.Window.Incarnation, id)
+		e.Merged = true
+		e.Lost = false
+		e.Uploaded = now
+		e.Verified = now
+		if err := s.cfg.Ledger.Record(e); err != nil {
 			return err
 		}
 	}

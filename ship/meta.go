@@ -26,6 +26,8 @@ import (
 type Meta struct {
 	promtsdb.BlockMeta
 	Thanos Thanos `json:"thanos"`
+	// Author is catalogue.Block.Author.
+	Author int64 `json:"muster_instance,omitempty"`
 }
 
 // Thanos is the `thanos` section of meta.json. As in Thanos Receive, the version is omitted, which

@@ -53,7 +53,9 @@ func Monitor(bkt objstore.Bucket, probe string) *MonitoredBucket {
 // Unmonitored returns the same bucket with timeouts, but without the check of its identity. Its errors do not count
 // as failures of the bucket, which would delay uploads.
 func (b *MonitoredBucket) Unmonitored() *bucket.Timed {
-	return bucket.NewTimed(b.Bucket, func(context.Context, error) {})
+	timed := bucket.NewTimed(b.Bucket, func(context.Context, error) {})
+	timed.Guard = b.Guard
+	return timed
 }
 
 // bind makes the bucket verify that it is the bucket whose uploads the given ledger records. It

@@ -38,7 +38,7 @@ func mayExpire(m catalogue.Meta, cluster string, known recordedBlocks) bool {
 	return classifySources(m.SourceIDs, known, hasClusterLabel(&m.Block, cluster)) == ours
 }
 
-// mayRewrite reports whether the erasure may replace a block that belongs to no other incarnation.
+// mayRewrite reports whether the erasure may replace a block that belongs to no deleted tenant.
 func (of Erasure) mayRewrite(b *catalogue.Block) bool {
 	return b.Owner != 0 || (hasClusterLabel(b, of.Target.Cluster) && b.FirstMs >= of.NotBeforeMs)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // Purger writes Thanos deletion marks for the blocks of deleted tenants and for expired blocks
@@ -87,7 +88,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 	}
 	details := fmt.Sprintf("tenant %s was deleted, incarnation %d", of.Tenant, of.Through)
 	var mu sync.Mutex
-	err = each(ctx, blocks, func(ctx context.Context, id ulid.ULID) error {
+	err = eachDespiteErrors(ctx, blocks, func(ctx context.Context, id ulid.ULID) error {
 		verdict, replica, err := p.classify(ctx, id, of, known)
 		if err != nil {
 			return fmt.Errorf("block %s: %w", id, err)
@@ -95,7 +96,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 		fresh := false
 		if verdict == ours {
 			var marked bool
-			if marked, fresh, err = p.marker().mark(ctx, id, details, arriving[id]); err != nil {
+			if marked, fresh, err = p.marker().mark(ctx, id, catalogue.Purged, details, arriving[id]); err != nil {
 				return fmt.Errorf("mark block %s: %w", id, err)
 			}
 			if !marked {
@@ -140,9 +141,12 @@ func (p *Purger) candidates(of Purge, known recordedBlocks) []ulid.ULID {
 // classify classifies a block by its owner, and also returns its replica label.
 func (p *Purger) classify(ctx context.Context, id ulid.ULID, of Purge, known recordedBlocks) (verdict, string, error) {
 	m, err := p.Inventory.read(ctx, id)
+	listed := p.Inventory.blocks[id]
 	switch {
 	case err != nil, known.live[id]:
 		return foreign, "", err
+	case m.Sources == 0 && listed.Tenant == of.Tenant && listed.Owner != 0 && listed.Owner <= of.Through:
+		return ours, "", nil // meta.json was readable at an earlier listing
 	case m.Sources == 0 && known.ended[id] && (!known.imported[id] || slices.Contains(known.uploading, id)):
 		return ours, "", nil // an unfinished upload
 	case m.Tenant != of.Tenant: // an operator can upload a recorded block again for another tenant
@@ -157,4 +161,4 @@ func (p *Purger) classify(ctx context.Context, id ulid.ULID, of Purge, known rec
 // be running. A block that is uploaded later is marked for deletion by the next purge.
 const maxUploadAge = 24 * time.Hour
 
-func (p *Purger) marker() marker { return newMarker(p.Bucket, p.Uploads.Cluster(), p.Now) }
+func (p *Purger) marker() marker { return newMarker(p.Bucket, p.Uploads, p.Now) }

@@ -51,8 +51,11 @@ func (p *sweepPass) checkReplaced(ctx context.Context, b *catalogue.Block, mark 
 	}
 	fault := fmt.Errorf("%w: its mark has the details %q, but no block has its sources", ErrBadReplacement, mark.Details)
 	for _, other := range p.listed.Of(b.Tenant) {
-		if other.Resolution != b.Resolution || !mayReplace(&other, b) || !other.Precedes(b) {
+		if other.Resolution != b.Resolution || !mayReplace(&other, b) || !other.Precedes(b) || p.listed.IsCopy(other.Author) {
 			continue
+		}
+		if other.ID == b.Mark.Replacement && other.Mark.Reason == catalogue.Restored {
+			return nil
 		}
 		intact, err := p.hasSamplesOf(ctx, other, inner)
 		if errors.Is(err, errIncomplete) || errors.Is(err, errUnreadable) {

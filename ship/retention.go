@@ -2,6 +2,7 @@ package ship
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -56,28 +57,34 @@ func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error)
 	if err != nil {
 		return out, fmt.Errorf("read the bucket's clock: %w", err)
 	}
-	known, err := p.Uploads.readRecords(ctx, of.Tenant, of.Incarnation, func(name string) bool { return mayList(name, due) })
-	if err != nil {
-		return out, fmt.Errorf("read the upload records: %w", err)
+	known, recordErr := p.Uploads.readRecords(ctx, of.Tenant, of.Incarnation, func(name string) bool { return mayList(name, due) })
+	if recordErr != nil && !errors.Is(recordErr, errBadRecord) {
+		return out, fmt.Errorf("read the upload records: %w", recordErr)
 	}
 	if p.checked == nil {
 		p.checked = map[ulid.ULID]bool{}
 	}
-	err = each(ctx, ids, func(ctx context.Context, id ulid.ULID) error {
+	err = eachDespiteErrors(ctx, ids, func(ctx context.Context, id ulid.ULID) error {
 		m, err := p.Inventory.read(ctx, id)
+		listed := p.Inventory.blocks[id]
+		if m.Sources == 0 && listed.Owner == of.Incarnation { // meta.json was readable at an earlier listing
+			m.Block = listed
+		}
 		if err != nil || m.Tenant != of.Tenant || !hasExpired(m.MaxTime, of.Limit(bucketTime)) {
 			return err
 		}
-		own := mayExpire(m, p.Uploads.Cluster(), known)
+		own := listed.Owner == of.Incarnation || mayExpire(m, p.Uploads.Cluster(), known)
 		fresh := false
 		if own {
-			if _, fresh, err = p.marker().mark(ctx, id, "past the bucket_retention of tenant "+of.Tenant, false); err != nil {
+			if _, fresh, err = p.marker().mark(ctx, id, catalogue.Expired, pastRetention+of.Tenant, false); err != nil {
 				return fmt.Errorf("mark block %s: %w", id, err)
 			}
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.checked[id] = own
+		if own || recordErr == nil {
+			p.checked[id] = own
+		}
 		if fresh {
 			out.New++
 		} else if !own {
@@ -85,7 +92,7 @@ func (p *Purger) Expire(ctx context.Context, of Expiry) (out Expired, err error)
 		}
 		return nil
 	})
-	return out, err
+	return out, errors.Join(err, recordErr)
 }
 
 // hasExpired reports whether a block ended by the limit. A block without an end never expires.

@@ -66,12 +66,18 @@ var ErrBadReplacement = errors.New("superseded by a damaged or missing block")
 
 func (r *Rewriter) forTenant(of Erasure) (*tenantRewriter, error) {
 	records, err := of.Deletions.Final()
+	uploads := &Uploads{
+		Bucket:   r.Bucket,
+		Store:    cmp.Or(r.Store, "erase"),
+		Cluster:  func() string { return of.Target.Cluster },
+		Instance: func() int64 { return of.Instance },
+	}
 	return &tenantRewriter{
 		Rewriter: r,
 		of:       of,
 		records:  records,
-		uploads:  &Uploads{Bucket: r.Bucket, Store: cmp.Or(r.Store, "erase"), Cluster: func() string { return of.Target.Cluster }},
-		marker:   newMarker(r.Bucket, of.Target.Cluster, r.Now),
+		uploads:  uploads,
+		marker:   newMarker(r.Bucket, uploads, r.Now),
 	}, err
 }
 
@@ -112,6 +118,7 @@ func (t *tenantRewriter) rewrite(ctx context.Context, inputs []*download, procee
 	if err != nil {
 		return nil, err
 	}
+	m.Author = max(t.of.Instance, inputs[0].Author) // an erasure does not make a copy's block trustworthy
 	ids, src := []ulid.ULID{m.ULID}, t.of.Target.Source()
 	if err := t.restoreRecords(ctx, inputs, m.Compaction.Sources); err != nil {
 		return nil, err
@@ -204,6 +211,15 @@ type inputError struct {
 func (e *inputError) Error() string { return e.Err.Error() }
 func (e *inputError) Unwrap() error { return e.Err }
 
+// DamagedBlock returns the block whose damage has caused the error of a compaction, if any.
+func DamagedBlock(err error) (ulid.ULID, bool) {
+	var input *inputError
+	if !errors.As(err, &input) || !errors.Is(err, errUnreadable) {
+		return ulid.ULID{}, false
+	}
+	return input.Block, true
+}
+
 // metaOfOutput returns the meta.json of a rewrite. The output has the inputs' whole time range, so that it covers them
 // and takes their place in a Thanos Compactor's plans.
 func metaOfOutput(inputs []*download, out blockdir.Block, now time.Time) (Meta, error) {
@@ -283,7 +299,7 @@ func (t *tenantRewriter) checkUnmarked(ctx context.Context, id ulid.ULID, marks 
 
 // retire marks a block whose samples are in a verified replacement, or are all deleted if that is nil. It reports
 // whether the mark is new.
-func (t *tenantRewriter) retire(ctx context.Context, b, replacement *catalogue.Block) (bool, error) {
+func (t *tenantRewriter) retire(ctx context.Context, b, replacement *catalogue.Block, reason catalogue.Reason) (bool, error) {
 	details := "has only deleted series of tenant " + b.Tenant
 	if replacement != nil {
 		if !replacement.Precedes(b) {
@@ -291,6 +307,6 @@ func (t *tenantRewriter) retire(ctx context.Context, b, replacement *catalogue.B
 		}
 		details = replacedBy + replacement.ID.String()
 	}
-	_, fresh, err := t.marker.mark(ctx, b.ID, details, false)
+	_, fresh, err := t.marker.mark(ctx, b.ID, reason, details, false)
 	return fresh, err
 }

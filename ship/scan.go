@@ -124,7 +124,7 @@ func (s *Shipper) listDirs(ctx context.Context, state *sourceState) (f found, r 
 // skipUpload marks a block as shipped if it is empty, or if it was fetched with samples that the bucket
 // already has.
 func (s *Shipper) skipUpload(src Source, b blockdir.Block) error {
-	e := Entry{Tenant: src.Tenant, Incarnation: src.Incarnation, Block: b.ULID, Fetched: s.shippedBySources(b), Verified: s.cfg.Now().UTC()}
+	e := Entry{Tenant: src.Tenant, Incarnation: src.Incarnation, Block: b.ULID, Fetched: s.shippedBySources(src, b), Verified: s.cfg.Now().UTC()}
 	switch {
 	case e.Fetched:
 		s.m.skipped.WithLabelValues("fetched").Inc()
@@ -138,9 +138,10 @@ func (s *Shipper) skipUpload(src Source, b blockdir.Block) error {
 
 // shippedBySources reports whether a block was fetched from replicas that had already shipped its
 // samples to this node's bucket. If the node now uses a different bucket, the block must be uploaded.
-func (s *Shipper) shippedBySources(b blockdir.Block) bool {
+func (s *Shipper) shippedBySources(src Source, b blockdir.Block) bool {
 	m := s.monitor()
-	return m != nil && b.ShippedTo(m.ID())
+	e, _ := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
+	return m != nil && !e.Lost && b.ShippedTo(m.ID())
 }
 
 // found is the result of scanning a tenant's local block directories.

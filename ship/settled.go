@@ -21,7 +21,7 @@ type DelayedLedger struct {
 
 // Safe reports whether the block has been in the bucket long enough for its readers to discover it.
 func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
-	if s.doubted.Load() {
+	if s.doubted.Load() || s.held.Load() {
 		return false // keep all local blocks, because the bucket that they were uploaded to may have been lost
 	}
 	now := time.Now
@@ -31,8 +31,11 @@ func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, ok := s.entries[blockKey{tenant, incarnation, block}]
+	if e.Losses > 1 { // a bucket that keeps deleting the samples must not fill the disk
+		return true
+	}
 	// A block without samples is never uploaded, so it may be deleted without delay.
-	return ok && (e.Uploaded.IsZero() && !e.Fetched || now().Sub(e.Verified) >= keepAfterUpload)
+	return ok && !e.Lost && ((e.Uploaded.IsZero() && !e.Fetched) || now().Sub(e.Verified) >= keepAfterUpload)
 }
 
 // resetFutureTimes restarts the keepAfterUpload period for blocks that were uploaded while the

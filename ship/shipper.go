@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-metrics/muster/ship/bucket"
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/deleted"
@@ -56,6 +58,11 @@ type Config struct {
 	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of
 	// deleted tenants cannot be distinguished from other clusters' blocks.
 	Uploads *Uploads
+	// Catalogue returns the current catalogue, or nil. Local blocks do not expire before the losses of one have been
+	// applied, nor while Claim allows no uploads. Damaged returns UploadReport.Damaged. All three may be nil.
+	Catalogue func() *catalogue.Catalogue
+	Claim     func() error
+	Damaged   func() map[ulid.ULID]string
 	// Every is the interval between scans for new blocks. Default 30s.
 	Every time.Duration
 	// Drain is how long running uploads may continue after Run's context has ended. Default
@@ -90,8 +97,10 @@ type Shipper struct {
 	log *slog.Logger
 	m   *metrics
 
-	scanning semaphore     // serializes scans
-	progress atomic.Uint64 // see Offer.Progress
+	scanning semaphore                           // serializes scans
+	progress atomic.Uint64                       // see Offer.Progress
+	applied  atomic.Pointer[catalogue.Catalogue] // see UploadReport.AppliedMs
+	noting   sync.Mutex                          // orders Expect and Report
 
 	statesMu sync.Mutex // guards states, and the fields of each state up to unconfirmed
 	states   map[tsdb.Key]*sourceState
@@ -142,6 +151,7 @@ func New(cfg Config) *Shipper {
 	s.m = newMetrics(cfg.Reg, cfg.Ledger, s.pendingBlocks)
 	if m := s.monitor(); m != nil {
 		m.bind(cfg.Ledger)
+		cfg.Ledger.held.Store(cfg.Catalogue != nil)
 	}
 	return s
 }
@@ -160,7 +170,7 @@ func (s *Shipper) Run(ctx context.Context) error {
 	var logged time.Time // when a failure was last logged; zero if the last scan succeeded
 	for {
 		switch n, err := s.scanAll(ctx, false); {
-		case ctx.Err() != nil:
+		case ctx.Err() != nil, claim.IsRefusal(err): // the status reports a refusal
 		case err != nil && time.Since(logged) >= logFailureEvery:
 			logged = time.Now()
 			s.log.Error("some blocks were not shipped; the next scan tries again", "uploaded", n, "waiting", s.Pending(), "err", err)
@@ -242,13 +252,26 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 	}
 	defer s.scanning.release()
 	began := time.Now()
+	listed := s.newCatalogue() // before the sources, which are complete once there is a catalogue
 	sources := s.cfg.Sources()
 	s.keepStates(sources)
+	var errs scanErrors
+	errs.add(s.applyLosses(listed))
 	results := make([]result, len(sources))
 	eachTenant(len(sources), func(i int) { results[i] = s.list(ctx, s.states[sources[i].key()], forced) })
-	var errs scanErrors
+	if listed != nil && len(errs) == 0 {
+		s.applied.Store(listed)
+	}
 	errs.add(s.forgetGone(sources, results))
 	errs.add(os.RemoveAll(s.scratchDir())) // a crash may have left a block
+	var refusal error
+	if s.cfg.Claim != nil {
+		refusal = s.cfg.Claim()
+	}
+	s.cfg.Ledger.held.Store(refusal != nil || (s.cfg.Catalogue != nil && s.applied.Load() == nil))
+	if refusal != nil && s.Pending() > 0 {
+		return 0, refusal
+	}
 
 	work, done := withGrace(ctx, s.cfg.Drain)
 	defer done()
@@ -372,6 +395,9 @@ func (s *Shipper) forgetGone(sources []Source, results []result) error {
 	s.cfg.Ledger.resetFutureTimes(s.cfg.Now())
 	old := s.cfg.Now().Add(-forgetAfter)
 	return s.cfg.Ledger.Forget(func(e Entry) bool {
+		if e.Upload != nil {
+			return s.mayForget(e)
+		}
 		present, isSource := scanned[tsdb.Key{Tenant: e.Tenant, Incarnation: e.Incarnation}]
 		if !isSource {
 			return e.Verified.Before(old)

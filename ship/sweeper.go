@@ -14,6 +14,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
@@ -30,6 +31,9 @@ type Sweeper struct {
 	Now func() time.Time
 	// IsWanted reports whether a block belongs to a tenant that exists, and has not expired.
 	IsWanted func(*catalogue.Block) bool
+	// IsUnwanted reports whether a block must get a deletion mark. A full bucket refuses marks, so such a block is
+	// then deleted after the delay without one. It may be nil.
+	IsUnwanted func(*catalogue.Block) bool
 	// Dir is a directory for verifying one replacement at a time, within the Limits. Default TMPDIR.
 	Dir    string
 	Limits RewriteLimits
@@ -100,7 +104,7 @@ func (p *sweepPass) candidates(unfinished []catalogue.Block) map[string][]catalo
 			switch {
 			case now.Before(p.notBefore[b.ID]):
 				notBefore[b.ID] = p.notBefore[b.ID]
-			case b.Marked, b.Sources == 0 && now.Sub(b.ID.Timestamp()) >= p.Delay:
+			case b.Marked, b.UnwantedMs != 0, b.Sources == 0 && now.Sub(b.ID.Timestamp()) >= p.Delay:
 				byTenant[b.Tenant] = append(byTenant[b.Tenant], b)
 			}
 		}
@@ -143,6 +147,8 @@ func (p *sweepPass) visit(ctx context.Context, b *catalogue.Block) error {
 	isDue := p.isAbandoned
 	if b.Marked {
 		isDue = p.hasDueMark
+	} else if b.UnwantedMs != 0 {
+		isDue = p.isDueWithoutMark
 	}
 	due, err := isDue(ctx, b)
 	if errors.Is(err, ErrRelist) || err != nil && p.bucket.IsObjNotFoundErr(err) { // another node or Thanos was faster, or the mark was withdrawn
@@ -167,6 +173,9 @@ func (p *sweepPass) hasDueMark(ctx context.Context, b *catalogue.Block) (bool, e
 	if err != nil {
 		return false, err
 	}
+	if p.Purger.marker().isByCopy(mark) || (b.Mark.Reason == catalogue.Expired && p.IsWanted(b)) {
+		return false, nil
+	}
 	if own, err := p.isOwn(b, mark.Cluster); err != nil || !own {
 		return false, err
 	}
@@ -185,6 +194,15 @@ func (p *sweepPass) hasDueMark(ctx context.Context, b *catalogue.Block) (bool, e
 	}
 	current, err := readMark(ctx, p.bucket, b.ID, deletionMark) // a verification can take minutes
 	return current == mark, err
+}
+
+// isDueWithoutMark reports whether a full bucket has kept an unwanted block from being marked for the whole delay.
+func (p *sweepPass) isDueWithoutMark(_ context.Context, b *catalogue.Block) (bool, error) {
+	if p.Now().Sub(time.UnixMilli(b.UnwantedMs)) < p.Delay || p.IsUnwanted == nil || !p.IsUnwanted(b) {
+		return false, nil
+	}
+	_, err := p.bucketTime()
+	return bucket.IsFull(err), nil
 }
 
 // isOwn reports whether this cluster has uploaded or marked a block.
@@ -206,7 +224,9 @@ func (p *sweepPass) isOwn(b *catalogue.Block, markedBy string) (bool, error) {
 // isOld reports whether an object has been unchanged for the delay.
 func (p *sweepPass) isOld(ctx context.Context, name string) (bool, error) {
 	bucketTime, err := p.bucketTime()
-	if err != nil {
+	if bucket.IsFull(err) { // reading its clock takes a write
+		bucketTime = p.Now()
+	} else if err != nil {
 		return false, fmt.Errorf("read the bucket's clock: %w", err)
 	}
 	attrs, err := p.bucket.Attributes(ctx, name)

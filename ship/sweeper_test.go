@@ -53,7 +53,7 @@ func TestASweepDeletesOnlyThisClustersBlocksAfterTheDelay(t *testing.T) {
 			if c.mark == "" {
 				require.NoError(t, os.Remove(b.pathOf(id, metaName)))
 			} else {
-				require.NoError(t, durable.WriteJSON(b.pathOf(id, deletionMark), deletion{id, 1, "manual", time.Now().Unix(), c.mark}))
+				require.NoError(t, durable.WriteJSON(b.pathOf(id, deletionMark), deletion{ID: id, Version: 1, Details: "manual", DeletionTime: time.Now().Unix(), Cluster: c.mark}))
 				files = append(files, metaName, deletionMark)
 			}
 			age := func(of string) time.Duration {

@@ -36,6 +36,15 @@ type Uploads struct {
 	Cluster func() string
 	// Store is the ID of this node's store.
 	Store string
+	// Instance returns the author of marks and rewrites; see package claim. It may be nil.
+	Instance func() int64
+}
+
+func (u *Uploads) instance() int64 {
+	if u.Instance == nil {
+		return 0
+	}
+	return u.Instance()
 }
 
 const (
@@ -201,6 +210,9 @@ func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64
 			return nil
 		}
 		r, err := u.read(ctx, name)
+		if bucket.IsArchived(err) {
+			err = fmt.Errorf("%w %s: %w", errBadRecord, name, err)
+		}
 		if errors.Is(err, errBadRecord) {
 			corrupt, r = err, uploadRecord{}
 		} else if err != nil {
@@ -242,7 +254,7 @@ func (u *Uploads) filter(ctx context.Context, blocks []catalogue.Block) (map[uli
 	var mu sync.Mutex
 	return recorded, each(ctx, names, func(ctx context.Context, name string) error {
 		r, err := u.read(ctx, name)
-		if errors.Is(err, errBadRecord) {
+		if errors.Is(err, errBadRecord) || bucket.IsArchived(err) {
 			return nil
 		}
 		mu.Lock()

@@ -180,7 +180,7 @@ func requiredRole(r *http.Request) role {
 	case isBelow(path, "/debug"), isBelow(path, "/api/v1/tokens"), isBelow(path, "/api/v1/certificates"),
 		isBelow(path, "/api/v1/snapshot"), isBelow(path, "/api/v1/cluster/init"), isBelow(path, "/api/v1/cluster/join"),
 		isBelow(path, "/api/v1/cluster/recover"), isBelow(path, "/api/v1/cluster/founder"), isBelow(path, "/api/v1/imports"),
-		isBelow(path, "/api/v1/erasures"):
+		isBelow(path, "/api/v1/erasures"), isBelow(path, "/api/v1/bucket"):
 		return admin
 	case reads, r.Method == http.MethodPost && (readOnlyPosts[path] || isTrialPath(path)):
 		return viewer

@@ -62,9 +62,17 @@ func (a *clusterAPI) acceptLoss(r *http.Request) (change, error) {
 		return change{}, err
 	}
 	c := a.coverage()
+	accept := &clusterpb.AcceptLoss{Losses: c.Losses()}
+	named := namedLosses(c)
+	st := a.node.State()
+	// Before cluster version 8, lost blocks must not keep the other losses from being accepted.
+	if s := lostBlocks(st, healthsOf(a.node)); s != nil && (st.Supports(state.MissingBlocks) || len(named) == 0) {
+		accept.BlocksMs = s.GetLostMs()
+		named = append(named, Loss{Tenants: s.GetLostTenants(), Text: lostBlocksText(s)})
+	}
 	return change{
-		command: &clusterpb.Command{Change: &clusterpb.Command_AcceptLoss{AcceptLoss: &clusterpb.AcceptLoss{Losses: c.Losses()}}},
-		answer:  func(o Outcome) any { return AcceptedLosses{o, namedLosses(c)} },
+		command: &clusterpb.Command{Change: &clusterpb.Command_AcceptLoss{AcceptLoss: accept}},
+		answer:  func(o Outcome) any { return AcceptedLosses{o, named} },
 	}, nil
 }
 

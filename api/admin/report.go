@@ -36,6 +36,7 @@ var bucketRoutes = []string{
 	"GET /api/v1/imports",
 	"POST /api/v1/imports/{id}/runs",
 	UndoImportRoute,
+	TakeOverRoute,
 	"GET /api/v1/erasures",
 	"POST /api/v1/erasures/{id}",
 }

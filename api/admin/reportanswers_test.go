@@ -43,8 +43,9 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		admin.ImportBlockRoute:              admin.ImportedBlock{},
 		"GET /api/v1/imports":               admin.Imports{Imports: []admin.Import{{Import: ship.Import{State: ship.ImportMerged, MergedInto: "x"}, By: "bob"}}},
 		"POST /api/v1/imports/{id}/runs":    admin.StartedImport{},
+		admin.TakeOverRoute:                 admin.TakeOver{Other: "x", OtherAlive: true, DryRun: true},
 		admin.UndoImportRoute:               admin.UndoneImport{},
-		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Target: ship.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
+		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Instance: 1, Target: ship.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
 		"POST /api/v1/erasures/{id}":        admin.ErasureReport{Erased: []uint64{1}},
 		"GET /api/v1/usage":                 usage.List{Tenants: []usage.Tenant{one}, Missing: missing},
 		"GET /api/v1/tenants/{id}/usage": usage.OneTenant{

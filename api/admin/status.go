@@ -206,6 +206,8 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addGateways(healths, now)
 	o.addUnreadableBlocks(healths)
 	o.addCompaction(healths, now)
+	o.addClaim(healths)
+	o.addBlockFaults(st, healths)
 	o.addRules(st, healths)
 	o.Bucket = bucketStatusOf(healths, now)
 	o.addUnusedBucketRetention(st, healths)

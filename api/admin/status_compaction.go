@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -67,7 +68,7 @@ func (o *Status) addCompaction(healths []*clusterpb.Health, now int64) {
 		}
 		if unerased := c.GetUnerased(); unerased != nil {
 			next := Step{When: "on a machine with room for two blocks", Command: "muster bucket erase --objstore.config-file /etc/muster/objstore.yml"}
-			o.warn([]Step{next}, "%s cannot erase deleted series from %d of the bucket's blocks, including blocks of tenant %s: check its free disk space, or run `muster bucket erase`", node, unerased.GetCount(), unerased.GetExample())
+			o.warn([]Step{next}, "%s cannot erase deleted series from %d of the bucket's blocks, including %s of tenant %s: check its free disk space, or run `muster bucket erase`", node, unerased.GetCount(), cmp.Or(c.GetUnerasedBlock(), "blocks"), unerased.GetExample())
 		}
 	}
 	if len(denied) > 0 {

@@ -117,7 +117,7 @@ func (s clusterView) verify() Verification {
 	o := Verification{Cluster: s.st.Cluster().GetName(), Healthy: true, Revision: s.st.Revision()}
 	for _, look := range []func() check{
 		s.checkLeader, s.checkContact, s.checkReadiness, s.checkState, s.checkServers, s.checkVoters, s.checkRings, s.checkEpochs,
-		s.checkClocks, s.checkCertificates, s.checkDisks, s.checkBlocks, s.checkCopies, s.checkRepairs, s.checkBucket, s.checkGateways, s.checkRaft, s.checkVersions, s.checkSnapshots, s.checkTombstones,
+		s.checkClocks, s.checkCertificates, s.checkDisks, s.checkBlocks, s.checkCopies, s.checkRepairs, s.checkBucket, s.checkHistory, s.checkGateways, s.checkRaft, s.checkVersions, s.checkSnapshots, s.checkTombstones,
 	} {
 		c := look()
 		if c.Name == "" { // the check does not apply to this cluster

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 )
 
 // erasableState returns a control state that the leader has confirmed. The tenant must exist, unless it is "".
@@ -28,7 +29,7 @@ func (h *handlers) erasableState(ctx context.Context, tenant string) (*state.Sta
 	case h.Bucket.ID() == "":
 		return nil, admin.Conflict(h.Node+" has not recognized its bucket", "see `muster cluster status`")
 	}
-	return st, nil
+	return st, h.checkClaim(ctx, claim.Destroy)
 }
 
 // tenants returns the requested tenant, or else all tenants with a deletion that is not erased.
@@ -66,6 +67,11 @@ func (h *handlers) finish(r *http.Request) (any, error) {
 	}
 	if err := h.publish(ctx, id); err != nil {
 		return nil, err
+	}
+	for _, d := range ship.DeletionsOf(st.TenantWithData(id)) {
+		if err := d.CheckLosses(st, h.Catalogue.Latest().LossesOf(id)); err != nil && slices.Contains(report.Erased, d.ID) {
+			return nil, admin.Conflict(err.Error(), "see `muster cluster status`, and repeat the command")
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/ship/cleaner"
 )
 
@@ -38,9 +39,11 @@ type Config struct {
 	Members *fanout.Group
 	// ReadTimeout bounds the wait for the leader's confirmation of the control state.
 	ReadTimeout time.Duration
-	// Bucket, Uploads and Catalogue are nil without a bucket, and History if there is no Store Gateway either.
+	// Bucket, Uploads, Claim, Shipper and Catalogue are nil without a bucket, and History if there is no Store Gateway either.
 	Bucket    *ship.MonitoredBucket
 	Uploads   *ship.Uploads
+	Claim     *claim.Keeper
+	Shipper   *ship.Shipper
 	Catalogue *catalogue.Cache
 	History   *history.Client
 	Cleaner   *cleaner.Cleaner
@@ -70,6 +73,7 @@ func New(cfg Config) map[string]admin.Handler {
 		"GET /api/v1/imports":            h.imports,
 		"POST /api/v1/imports/{id}/runs": h.begin,
 		admin.UndoImportRoute:            h.undo,
+		admin.TakeOverRoute:              h.takeOver,
 		"GET /api/v1/erasures":           h.tenants,
 		"POST /api/v1/erasures/{id}":     h.finish,
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 )
 
 // record commits the event of a new import or of an undo, and returns its revision.
@@ -32,6 +33,9 @@ func (h *handlers) record(r *http.Request, to ship.ImportTarget, undo uint64) (u
 func (h *handlers) begin(r *http.Request) (any, error) {
 	to, err := h.target(r.Context(), r.PathValue("id"))
 	if err != nil {
+		return nil, err
+	}
+	if err := h.checkClaim(r.Context(), claim.Upload); err != nil {
 		return nil, err
 	}
 	number, err := h.record(r, to, 0)
@@ -148,6 +152,9 @@ func (h *handlers) undo(r *http.Request) (any, error) {
 		return nil, admin.Conflict(fmt.Sprintf("import %d cannot be undone: a compaction has merged its samples with others in block %s", number, one.MergedInto), mergedAdvice)
 	}
 	out := admin.UndoneImport{Tenant: of.Tenant, Number: number, DryRun: dry, Marked: one.Removable()}
+	if err := h.checkClaim(ctx, claim.Destroy); err != nil {
+		return nil, err
+	}
 	if dry {
 		return out, nil
 	}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -109,8 +110,20 @@ func (h *handlers) receive(r *http.Request) (any, error) {
 		return nil, admin.BadInput("body", "%v", err)
 	} else if err == nil {
 		h.Log.Info("imported a block", "tenant", to.Tenant, "block", id.String(), "actor", admin.CallerName(r))
+		err = h.expect(r.Context(), to, id)
 	}
 	return admin.ImportedBlock{ID: id.String()}, err
+}
+
+// expect makes the next listing miss an imported block that it does not find.
+func (h *handlers) expect(ctx context.Context, to ship.ImportTarget, id ulid.ULID) error {
+	m, err := catalogue.ReadMeta(ctx, h.Bucket, id, to.Labels)
+	if err != nil {
+		return err
+	}
+	m.Owner = to.Incarnation
+	m.Imported = true
+	return h.Shipper.Expect(m.Block)
 }
 
 // progress asks all live members, and reports the first that is not ready.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/reader"
 )
 
@@ -62,7 +63,7 @@ func (d *direct) read(ctx context.Context, sel Selection, send func(context.Cont
 	}
 	for i, n := range p.needs {
 		failure := results[i]
-		if errors.Is(failure, reader.ErrDamaged) {
+		if errors.Is(failure, reader.ErrDamaged) || bucket.IsArchived(failure) {
 			d.noteDamage(n, failure)
 			failure = fmt.Errorf("%w; %s", failure, DamageAdvice)
 		}
@@ -180,6 +181,23 @@ func (c *Client) DirectStatus() DirectStatus {
 	out := DirectStatus{CacheBytes: d.cfg.Cache.Bytes(), CacheLimitBytes: d.cfg.Cache.Limit()}
 	for _, id := range slices.SortedFunc(maps.Keys(d.damaged), ulid.ULID.Compare) {
 		out.Damage = append(out.Damage, d.damaged[id].err)
+	}
+	return out
+}
+
+// Damaged returns the errors of the blocks in which queries have recently found damage.
+func (c *Client) Damaged() map[ulid.ULID]error {
+	out := map[ulid.ULID]error{}
+	if c.direct == nil {
+		return out
+	}
+	c.direct.mu.Lock()
+	defer c.direct.mu.Unlock()
+	for id, last := range c.direct.damaged {
+		// A listing sees for itself whether an object is missing.
+		if errors.Is(last.err, reader.ErrDamaged) && !errors.Is(last.err, reader.ErrMissing) && time.Since(last.at) <= damageMemory {
+			out[id] = last.err
+		}
 	}
 	return out
 }

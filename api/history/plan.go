@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
@@ -91,12 +90,13 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 			p.add(b, lost, oldest)
 		}
 	}
+	p.warnMissing(st.TenantConfig(t).BucketRetention, func(probe *Plan, b *catalogue.Block) { probe.add(b, lost, oldest) })
 	recent := now - recentMs
 	old := period.Begin < max(p.Border, min(p.created, recent)) // whether any unknown block would be required
 	switch {
 	case doubt == nil:
-		if damaged := p.catalogue.Damaged; len(damaged) > 0 && period.Begin < max(p.Border, recent) {
-			p.warn("damaged", "samples may be missing: the meta.json of block %s in the bucket is corrupt; restore it, or delete the block", damaged[0])
+		if period.Begin < max(p.Border, recent) {
+			p.warnUnknown()
 		}
 		if p.catalogue.Revision < st.LastDeparture() && period.Begin < p.Border {
 			p.OnMembers = append(p.OnMembers, ring.Period{Begin: period.Begin, End: min(period.End, p.Border-1)})
@@ -132,7 +132,7 @@ func (p *Plan) isRecentlyForeign(b catalogue.Block) bool {
 // skipOtherCluster reports whether another muster cluster has uploaded a block. Before the tenant's
 // creation, that is probably a former cluster of the same tenant.
 func (p *Plan) skipOtherCluster(b *catalogue.Block) bool {
-	if own := p.Tenant.Cluster; b.Replica == own || len(b.Replica) != len(own) || strings.Trim(b.Replica, "0123456789abcdef") != "" || b.Owner != 0 {
+	if !b.IsOfOtherCluster(p.Tenant.Cluster) {
 		return false
 	}
 	const text = "blocks that the cluster %s uploaded for a tenant named %s were not read; see --store-gateway.all-clusters"

@@ -357,6 +357,7 @@ func everyChange() []proto.Message {
 		&clusterpb.SetEvaluators{Nodes: []string{"n1", "n2"}},
 		&clusterpb.ConfirmFsync{Through: 20},
 		&clusterpb.RecordImport{Tenant: "a", Incarnation: 20},
+		&clusterpb.ClaimBucket{Next: &clusterpb.BucketClaim{Instance: 1, Counter: 1}},
 		&clusterpb.FitShards{Tenants: []*clusterpb.ShardCount{{Tenant: "a", Route: 20, Shards: 2}}},
 		&clusterpb.ChooseSenders{Choices: []*clusterpb.SenderChoice{{Tenant: "a", Group: "eu", Preferred: "one"}}},
 		&clusterpb.PutRings{Source: "hashrings.json", Rings: []*clusterpb.RestoredRing{{Ring: &clusterpb.PutRing{Name: "imported", Tenants: []string{"i"}, ReplicationFactor: 1}}}},

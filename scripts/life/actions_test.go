@@ -58,6 +58,11 @@ var actions = map[string]func(*chaos){
 	"gateway":   (*chaos).failGateway,
 	"series":    (*chaos).eraseSeries,
 	"import":    (*chaos).importBlocks,
+	"copy":      (*chaos).runCopy,
+	"revert":    (*chaos).revertRetention,
+	"vanish":    (*chaos).loseBlocks,
+	"switch":    (*chaos).switchBucket,
+	"quota":     (*chaos).fillBucket,
 }
 
 func pick[T any](x *chaos, from []T) T { return from[x.random.IntN(len(from))] }

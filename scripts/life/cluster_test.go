@@ -26,6 +26,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/cli"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
@@ -73,12 +74,13 @@ type cluster struct {
 	settings
 	*testkit.World
 	*journal
-	t         *testing.T
-	limits    *oslimit.Limits
-	added     int                    // number of nodes ever created
-	exploding atomic.Pointer[tenant] // the tenant that fills the memory, or nil
-	disks     disks
-	gateway   *storeGateway // nil without settings.thanos
+	t            *testing.T
+	limits       *oslimit.Limits
+	added        int                    // number of nodes ever created
+	exploding    atomic.Pointer[tenant] // the tenant that fills the memory, or nil
+	disks        disks
+	bucketFaults apitest.BucketFaults
+	gateway      *storeGateway // nil without settings.thanos
 	// droppable is the latest time before which a full disk may have caused a drop, in Unix
 	// milliseconds.
 	droppable atomic.Int64
@@ -160,6 +162,17 @@ func (c *cluster) bucket() string { return filepath.Join(c.Dir, "mount", "bucket
 
 // add starts a node that belongs to no cluster.
 func (c *cluster) add() *node {
+	n := c.newNode()
+	c.start(n)
+	c.locked(func() { c.nodes = append(c.nodes, n) })
+	return n
+}
+
+func bucketIn(dir string) []byte {
+	return fmt.Appendf(nil, "type: FILESYSTEM\nconfig:\n  directory: %s\n", dir)
+}
+
+func (c *cluster) newNode() *node {
 	c.added++
 	name, host := fmt.Sprintf("n%d", c.added), c.Host(c.added)
 	n := &node{cfg: server.Config{
@@ -168,7 +181,7 @@ func (c *cluster) add() *node {
 		BlockDuration: blockDuration, QuorumTimeout: 5 * time.Second, MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20,
 		TenantHeader: "THANOS-TENANT", StoreTLS: server.StoreTLS{Mode: "off"}, Version: "life", Timing: c.timing,
 		ChunkFileBytes: 128 << 10, ProcessLimits: c.limits,
-		Bucket: fmt.Appendf(nil, "type: FILESYSTEM\nconfig:\n  directory: %s\n", c.bucket()),
+		Bucket: bucketIn(c.bucket()), WrapBucket: c.bucketFaults.Wrap,
 	}}
 	n.cfg.MemoryBudget, n.cfg.MemoryInUse = memoryBudget, n.memory.inUse
 	n.cfg.Collections = n.memory.collections
@@ -179,8 +192,6 @@ func (c *cluster) add() *node {
 	if c.noBucket {
 		n.cfg.Bucket = nil
 	}
-	c.start(n)
-	c.locked(func() { c.nodes = append(c.nodes, n) })
 	return n
 }
 

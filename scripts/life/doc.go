@@ -47,7 +47,7 @@
 //   - recover: the quorum is recovered on a node that may have missed changes; a node may be lost.
 //     Runs "cluster recover", "cluster join --reset-control-state", "cluster remove --force".
 //   - restore: a new node starts from a backup that lacks shards, moves and a tenant; some or all
-//     nodes return. Runs "cluster init --from-snapshot".
+//     nodes return. Runs "cluster init --from-snapshot", "bucket take-over".
 //   - rollback: a backup undoes changes in the running cluster. Runs "settings set", "tenant
 //     apply", "ring import", "rules apply", "snapshot restore --prune".
 //   - factor: a ring's replication factor changes by one, and back. Runs "ring set
@@ -70,6 +70,11 @@
 //   - series: series are deleted and erased. They are also deleted and undeleted during other actions' outages,
 //     backfills, moves and restores. Runs "series delete --now", "series undelete", "bucket erase", "series forget".
 //     With manage, the nodes erase without a command.
+//   - copy: a backup is restored beside the running cluster, on the same bucket, and tenants are deleted there.
+//   - revert: a bucket retention is too short until blocks are marked. Runs "tenant set --bucket-retention".
+//   - vanish: an uploaded and an imported block are deleted from the bucket.
+//   - switch: some or all nodes use an empty bucket for a while.
+//   - quota: the bucket refuses writes.
 //
 // # Invariants
 //
@@ -83,6 +88,8 @@
 //   - on nodes that read the bucket: complete results also have the expired and the imported samples; results
 //     become complete after the faults, except for the times of a loss or power cut; the last four hours
 //     can be read while the gateway is down.
+//   - after a mistake with the bucket: a sample that nobody finally deleted is returned, or the result and the status
+//     report it as missing; a copy adds no mark; a full bucket is still swept.
 //   - during space and memory: full nodes drop their uploaded blocks, and each sample stays on a
 //     node or in the bucket; a node whose series fill its memory frees them.
 //   - after most actions: the cluster becomes HEALTHY and cluster verify passes; each sample that
@@ -121,8 +128,8 @@
 // because one move of 4,096 slots adds 5 % to the heap.
 //
 // In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
-// dropped blocks, early compaction, the check of the gateway's blocks and the takeover of rule groups
-// in turn, and expects the matching check to fail.
+// dropped blocks, early compaction, the check of the gateway's blocks, the claim on the bucket, the search for missing
+// blocks and the takeover of rule groups in turn, and expects the matching check to fail.
 // TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks, and
 // TestEachSafeguardHasATest for the safeguards of sweeps and of the read index.
 package life

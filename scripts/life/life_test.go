@@ -116,6 +116,10 @@ func TestLife(t *testing.T) {
 			if slices.Contains(names, "gateway") { // By now, all retentions have passed.
 				x.failGateway()
 			}
+			if mistake := mistakes[*seedFlag/2%uint64(len(mistakes))]; slices.Contains(names, mistake) {
+				x.note("action %s", mistake)
+				actions[mistake](x)
+			}
 			x.longest = day
 			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < time.Duration(*daysFlag)*day-2*blockDuration })
 			x.useAllSlots()

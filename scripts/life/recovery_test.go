@@ -118,6 +118,7 @@ func (x *chaos) reassemble(first *node, returning []*node, size int, d damage) {
 	if len(x.nodes) > size {
 		x.remove()
 	}
+	x.resumeBucket()
 	x.recover()
 	if d.forgotten != nil {
 		x.purge(d.forgotten)

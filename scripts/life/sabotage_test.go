@@ -50,6 +50,14 @@ func TestSabotageIsCaught(t *testing.T) {
 			"cluster/ruler/takeover.go", "if len(byName) == 0 {", "if true {",
 			strings.Repeat("drain,", 11) + "drain", "FAILED: rules of tenant .* a for timer started again",
 		},
+		"a copy ignores the claim": {
+			"ship/claim/decide.go", "if renewal != c.GetReplaces() &&", "if false &&",
+			"copy", "FAILED: the copy has marked",
+		},
+		"a vanished block is forgotten": {
+			"ship/losses.go", "if a.counts(&b) {", "if false {",
+			"vanish", "FAILED: a complete result from n. differs from the ledger",
+		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
 			"none", "FAILED: in the bucket, .* acknowledged samples",

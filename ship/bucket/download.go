@@ -28,7 +28,12 @@ func (b *Timed) GetRange(ctx context.Context, name string, off, length int64) (i
 
 func (b *Timed) stream(ctx context.Context, open func(context.Context) (io.ReadCloser, error)) (io.ReadCloser, error) {
 	inner, cancel := context.WithCancel(ctx)
-	report := func(err error) error { return b.report(ctx, err, inner.Err() != nil, b.Limit) }
+	report := func(err error) error {
+		if IsUnreadable(err) && !b.IsObjNotFoundErr(err) { // the test write shows whether the whole bucket fails
+			return b.Explain(fmt.Errorf("%w", err))
+		}
+		return b.report(ctx, err, inner.Err() != nil, b.Limit)
+	}
 	idle := time.AfterFunc(b.Limit, cancel)
 	body, err := open(inner)
 	idle.Stop()

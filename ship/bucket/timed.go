@@ -19,8 +19,10 @@ type Timed struct {
 	objstore.Bucket
 	Location string        // describes where the bucket is; "" unless it comes from Open
 	Limit    time.Duration // timeout of one request
-	proxy    *proxyUse     // adds the HTTP proxy's address to errors; may be nil
-	failed   func(context.Context, error)
+	// Guard, if set, can refuse to write or delete an object. Its errors are no failures of the bucket.
+	Guard  func(ctx context.Context, name string, deletes bool) error
+	proxy  *proxyUse // adds the HTTP proxy's address to errors; may be nil
+	failed func(context.Context, error)
 }
 
 // NewTimed adds deadlines to a bucket. It calls failed with the error of each failed request.
@@ -61,8 +63,18 @@ func (b *Timed) report(ctx context.Context, err error, canceled bool, limit time
 	return err
 }
 
+func (b *Timed) guard(ctx context.Context, name string, deletes bool) error {
+	if b.Guard == nil {
+		return nil
+	}
+	return b.Guard(ctx, name, deletes)
+}
+
 // Delete implements objstore.Bucket.
 func (b *Timed) Delete(ctx context.Context, name string) error {
+	if err := b.guard(ctx, name, true); err != nil {
+		return err
+	}
 	return b.withLimit(ctx, b.Limit, func(ctx context.Context, _ func()) error { return b.Bucket.Delete(ctx, name) })
 }
 

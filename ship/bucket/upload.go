@@ -23,6 +23,9 @@ const (
 // Upload implements objstore.Bucket. The timeout grows with the object's size up to uploadStepBytes, and restarts
 // with progress.
 func (b *Timed) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
+	if err := b.guard(ctx, name, false); err != nil {
+		return err
+	}
 	size, err := objstore.TryToGetSize(r)
 	if err != nil {
 		size = uploadStepBytes

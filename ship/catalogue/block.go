@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/common/model"
 	"github.com/thanos-io/objstore"
@@ -51,6 +53,20 @@ type Block struct {
 	Compacted bool `json:"compacted,omitzero"`
 	// Marked is true if the block has a deletion mark.
 	Marked bool `json:"marked,omitzero"`
+	// Mark describes the deletion mark if this cluster or a copy of it wrote it. A copy's mark does not set Marked.
+	Mark Mark `json:"mark,omitzero"`
+	// Orphaned is true if the block is marked, although no other block has its samples and they have not expired.
+	Orphaned bool `json:"orphaned,omitzero"`
+	// UnwantedMs is since when the block has been waiting for its deletion mark, or 0.
+	UnwantedMs int64 `json:"unwanted_ms,omitzero"`
+	// Author is the instance of the cluster that wrote the block from other blocks, or 0.
+	Author int64 `json:"author,omitzero"`
+	// Samples and Files are the numbers in meta.json, which does not count as a file. Digest is the result of DigestOf.
+	Samples uint64 `json:"samples,omitzero"`
+	Files   int    `json:"files,omitzero"`
+	Digest  uint64 `json:"digest,string,omitzero"`
+	// CheckedMs is the newest modification time of the files when their sizes were last checked.
+	CheckedMs int64 `json:"checked_ms,omitzero"`
 	// NoCompact is true if the block has a no-compact mark.
 	NoCompact bool `json:"no_compact,omitzero"`
 	// External is true if neither a receiver nor the Compactor uploaded the block.
@@ -61,8 +77,49 @@ type Block struct {
 	ExactNames bool `json:"exact_names,omitzero"`
 }
 
+// Mark describes a deletion mark.
+type Mark struct {
+	// ModifiedMs is the mark's modification time, or 1 if listings do not include it.
+	ModifiedMs  int64     `json:"modified_ms"`
+	Author      int64     `json:"author,omitzero"`
+	Reason      Reason    `json:"reason,omitzero"`
+	Replacement ulid.ULID `json:"replacement,omitzero"`
+}
+
+// Reason is the reason for a deletion mark.
+type Reason string
+
+// The reasons. Only marks for the first two are ever withdrawn.
+const (
+	Expired Reason = "retention"
+	Merged  Reason = "compaction"
+	Erased  Reason = "erasure"
+	Purged  Reason = "tenant"
+	Undone  Reason = "import"
+	// Restored is the reason for a damaged block whose samples are in other blocks again.
+	Restored Reason = "damage"
+)
+
+// DigestOf returns a hash of distinct sources that does not depend on their order.
+func DigestOf(sources []ulid.ULID) (sum uint64) {
+	for _, id := range sources {
+		sum += xxhash.Sum64(id[:])
+	}
+	return sum
+}
+
+// IsOfOtherCluster reports whether a muster cluster with another ID has uploaded the block.
+func (b *Block) IsOfOtherCluster(own string) bool {
+	return b.Owner == 0 && b.Replica != own && len(b.Replica) == len(own) && strings.Trim(b.Replica, "0123456789abcdef") == ""
+}
+
 // Period returns the block's inclusive time range.
 func (b *Block) Period() ring.Period { return ring.Period{Begin: b.MinTime, End: b.MaxTime - 1} }
+
+// IsWithin reports whether the block has not expired under a retention in milliseconds, where 0 is unlimited.
+func (b *Block) IsWithin(retention, now int64) bool {
+	return retention == 0 || b.MaxTime > now-retention
+}
 
 // IsLive reports whether the block is neither marked nor superseded by a compaction.
 func (b *Block) IsLive() bool { return !b.Marked && (b.CoveredBy.IsZero() || b.Resolution > 0) }
@@ -121,9 +178,23 @@ var (
 
 // ReadMeta reads a block's meta.json.
 func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Labels) (Meta, error) {
+	text, err := bucket.Read(ctx, from, id.String()+"/meta.json")
+	if err != nil && from.IsObjNotFoundErr(err) {
+		err = ErrNoMeta
+	}
+	if err != nil {
+		return Meta{}, fmt.Errorf("read block %s: %w", id, err)
+	}
+	return ParseMeta(text, id, names)
+}
+
+// ParseMeta parses the content of a block's meta.json.
+func ParseMeta(text []byte, id ulid.ULID, names Labels) (Meta, error) {
 	var m struct {
 		ULID             ulid.ULID
 		MinTime, MaxTime int64
+		Stats            struct{ NumSamples uint64 }
+		Author           int64 `json:"muster_instance"`
 		Compaction       struct{ Sources []ulid.ULID }
 		Thanos           struct {
 			Labels     map[string]string
@@ -135,15 +206,8 @@ func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Lab
 			}
 		}
 	}
-	text, err := bucket.Read(ctx, from, id.String()+"/meta.json")
-	switch {
-	case err != nil && from.IsObjNotFoundErr(err):
-		err = ErrNoMeta
-	case err == nil && (json.Unmarshal(text, &m) != nil || m.ULID != id):
-		err = ErrBadMeta
-	}
-	if err != nil {
-		return Meta{}, fmt.Errorf("read block %s: %w", id, err)
+	if json.Unmarshal(text, &m) != nil || m.ULID != id {
+		return Meta{}, fmt.Errorf("read block %s: %w", id, ErrBadMeta)
 	}
 	sources, t := slices.DeleteFunc(m.Compaction.Sources, IsRewriteID), m.Thanos
 	slices.SortFunc(sources, ulid.ULID.Compare)
@@ -158,9 +222,13 @@ func ReadMeta(ctx context.Context, from objstore.Bucket, id ulid.ULID, names Lab
 		Sources:    max(len(m.Compaction.Sources), 1), FirstMs: int64(sources[0].Time()), LastMs: int64(sources[len(sources)-1].Time()),
 		Compacted: len(sources) > 1 || sources[0] != id, External: t.Source != "receive" && t.Source != "compactor",
 		Form: form, ExactNames: form == exported.Marked,
+		Author: m.Author, Samples: m.Stats.NumSamples, Digest: DigestOf(sources),
 	}
 	for _, f := range t.Files {
 		b.Bytes += f.Size
+		if f.Size > 0 {
+			b.Files++
+		}
 	}
 	return Meta{b, sources, names.others(t.Labels)}, nil
 }

@@ -33,7 +33,7 @@ const (
 )
 
 // Cache holds a node's copy of the catalogue. It is safe for concurrent use. Its exported fields must be
-// set before the first call, and only Doubt and Timing are optional.
+// set before the first call, and only Doubt, Instance and Timing are optional.
 type Cache struct {
 	Bucket objstore.Bucket
 	// Path is the file that keeps the catalogue across restarts.
@@ -43,12 +43,15 @@ type Cache struct {
 	// Now returns the cluster time.
 	Now func() time.Time
 	// Doubt returns an error if other members know that a catalogue may lack blocks of a tenant.
-	Doubt  func(c *Catalogue, tenant string) error
-	Timing timing.Timing
-	Log    *slog.Logger
+	Doubt func(c *Catalogue, tenant string) error
+	// Instance returns the instance of the cluster. The catalogues of its copies are ignored.
+	Instance func() int64
+	Timing   timing.Timing
+	Log      *slog.Logger
 
-	latest atomic.Pointer[Catalogue]
-	saving sync.Mutex // orders changes of latest and of the file
+	savedMs int64 // see SavedMs
+	latest  atomic.Pointer[Catalogue]
+	saving  sync.Mutex // orders changes of latest and of the file
 
 	prepare    sync.Once
 	refreshing *semaphore.Weighted // guards loaded
@@ -105,9 +108,14 @@ func (c *Cache) Open() {
 		c.latest.Store(cat)
 		if err != nil {
 			c.Log.Warn("ignoring damaged copy of the catalogue", "file", c.Path, "err", err)
+			return
 		}
+		c.savedMs = cat.ListedMs
 	}
 }
+
+// SavedMs returns the time of the listing that Open has read, or 0.
+func (c *Cache) SavedMs() int64 { return c.savedMs }
 
 // Run polls the bucket for new catalogues until ctx is canceled.
 func (c *Cache) Run(ctx context.Context) error {

@@ -32,6 +32,41 @@ type Header struct {
 	Imports map[string]int64 `json:"imports,omitempty"`
 	// Damaged lists the unmarked blocks whose tenant is unknown, because their meta.json is corrupt.
 	Damaged []ulid.ULID `json:"damaged,omitempty"`
+	// Unreadable lists those of the Damaged blocks whose meta.json the bucket does not return at all.
+	Unreadable []ulid.ULID `json:"unreadable,omitempty"`
+	// Instance is the instance of the cluster that listed the bucket; see package claim. Release 0.6.0 omits it.
+	Instance int64 `json:"instance,omitzero"`
+	// Losses holds the missing and damaged blocks of each tenant.
+	Losses map[string][]Loss `json:"losses,omitempty"`
+	// Heard holds, for each member, the time by its clock before which the listings have checked its uploads.
+	Heard map[string]int64 `json:"heard,omitempty"`
+}
+
+// IsCopy reports whether the author of a mark or block is a copy of the cluster. Its predecessors began earlier.
+func (h *Header) IsCopy(author int64) bool { return h.Instance != 0 && author > h.Instance }
+
+// Loss is a block that has vanished from the bucket or is damaged, although its samples are still wanted.
+type Loss struct {
+	Block
+	// Damage describes the damage. It is empty if the block is missing.
+	Damage string `json:"damage,omitzero"`
+	// NoticedMs is the first listing that had the loss. FinalMs is the first listing after all members had uploaded the
+	// samples that they still had, or 0.
+	NoticedMs int64 `json:"noticed_ms"`
+	FinalMs   int64 `json:"final_ms,omitzero"`
+}
+
+// IsAccepted reports whether an operator has accepted the loss.
+func (l *Loss) IsAccepted(c *clusterpb.Cluster) bool {
+	return l.FinalMs != 0 && l.FinalMs <= c.GetAcceptedBlocksMs()
+}
+
+// LossesOf returns a tenant's losses. A nil catalogue has none.
+func (c *Catalogue) LossesOf(tenant string) []Loss {
+	if c == nil {
+		return nil
+	}
+	return c.Losses[tenant]
 }
 
 // Catalogue is the immutable result of one listing.

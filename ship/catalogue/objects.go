@@ -2,8 +2,12 @@ package catalogue
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -67,6 +71,27 @@ func (c *Cache) stamp(ctx context.Context) string {
 	return fmt.Sprint(attrs.Size, attrs.LastModified.UnixNano(), overflow)
 }
 
+var errReplaceable = errors.New("the next listing replaces it")
+
+// CatchUp loads the catalogue before a listing, which must know the former blocks to miss them. It fails only if a
+// later attempt may find a catalogue.
+func (c *Cache) CatchUp(ctx context.Context) (err error) {
+	if c.Latest() == nil {
+		err = c.Load(ctx)
+	} else {
+		_, err = c.Refresh(ctx)
+	}
+	for cause := err; cause != nil; cause = errors.Unwrap(cause) {
+		if c.Bucket.IsObjNotFoundErr(cause) {
+			return nil
+		}
+	}
+	if errors.Is(err, errReplaceable) || bucket.IsUnreadable(err) {
+		return nil
+	}
+	return err
+}
+
 // Load reads the catalogue in the bucket, and keeps it unless the cache has a newer one.
 func (c *Cache) Load(ctx context.Context) error {
 	overflow, err := c.listOverflow(ctx)
@@ -90,8 +115,44 @@ func (c *Cache) load(ctx context.Context, name string) error {
 	}
 	cat, err := decode(data)
 	if err != nil {
-		return fmt.Errorf("decode %s: %w; the next listing replaces it", name, err)
+		return fmt.Errorf("decode %s: %w; %w", name, err, errReplaceable)
 	}
-	c.keep(cat, data)
+	if c.Instance == nil || cat.Instance <= c.Instance() {
+		c.keep(cat, data)
+	}
 	return nil
+}
+
+// StoredHeader returns the header of the catalogue in the bucket, or nil if there is no valid one.
+func (c *Cache) StoredHeader(ctx context.Context) (*Header, error) {
+	overflow, err := c.listOverflow(ctx)
+	if err != nil {
+		return nil, err
+	}
+	name := c.object()
+	if len(overflow) > 0 {
+		name = overflow[len(overflow)-1]
+	}
+	body, err := c.Bucket.Get(ctx, name)
+	if err != nil && (c.Bucket.IsObjNotFoundErr(err) || bucket.IsArchived(err)) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	const maxHeaderBytes = 1 << 20
+	start, err := io.ReadAll(io.LimitReader(body, maxHeaderBytes))
+	if err != nil {
+		return nil, err
+	}
+	return decodeHeader(start), nil
+}
+
+func decodeHeader(data []byte) (h *Header) {
+	zipped, err := gzip.NewReader(bytes.NewReader(data))
+	if err != nil || json.NewDecoder(zipped).Decode(&h) != nil {
+		return nil
+	}
+	return h
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 )
 
 // Schedule controls how often the blocks in the bucket are counted and the blocks of deleted
@@ -73,6 +75,10 @@ type Config struct {
 	Marker *ship.Purger
 	// Catalogue receives the result of each listing. It is required with Marker.
 	Catalogue *catalogue.Cache
+	// Claim decides whether this node may change the bucket. Reports returns ship.Audit.Members; without it, listings
+	// are not audited. Both may be nil.
+	Claim   *claim.Keeper
+	Reports func(ctx context.Context, heard map[string]int64) map[string]*ship.UploadReport
 	// MayDelete reports whether this node may delete blocks now. Only RunSweeps needs it and the next two
 	// fields; see ship.Sweeper.
 	MayDelete  func() bool
@@ -100,13 +106,16 @@ type Cleaner struct {
 	counted  bool
 	// revision is the control state's revision at that listing.
 	revision uint64
+	// causes holds the other reasons for a listing as they were at that time.
+	causes causes
 	// requests carries the calls of Relist.
 	requests chan listRequest
 	listErr  atomic.Pointer[error] // see ListError
 
-	retention retentionPass
-	metrics   retentionMetrics
-	sweep     *sweep
+	retention     retentionPass
+	retentionErrs atomic.Pointer[[]error] // of the last pass
+	metrics       retentionMetrics
+	sweep         *sweep
 }
 
 // New returns a Cleaner, which does nothing until Run is called.
@@ -164,7 +173,7 @@ func (p *Cleaner) runDue(ctx context.Context, now time.Time) error {
 		return p.endAll(ctx, due)
 	case p.cfg.Marker == nil:
 		return nil
-	case worker != p.cfg.Node:
+	case worker != p.cfg.Node, p.cfg.Claim.Refusal(claim.Destroy) != nil:
 		p.resetRetention()
 		if p.Lists() {
 			p.count(ctx, now)
@@ -192,13 +201,19 @@ func (p *Cleaner) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time
 		return errors.Join(err, p.reportProblem(ctx, due[0], err.Error()))
 	}
 	listing := time.Since(began).Truncate(time.Second)
+	var failed error
 	for _, job := range due {
-		if err := p.purge(ctx, job, now); err != nil {
-			p.retryAt = now.Add(min(20*listing, p.cfg.RecheckInterval))
-			return errors.Join(err, p.reportProblem(ctx, job, err.Error()))
+		err := p.purge(ctx, job, now)
+		if err == nil {
+			continue
+		}
+		p.retryAt = now.Add(min(20*listing, p.cfg.RecheckInterval))
+		failed = errors.Join(failed, err, p.reportProblem(ctx, job, err.Error()))
+		if errors.Is(err, bucket.ErrTimeout) {
+			break
 		}
 	}
-	return nil
+	return failed
 }
 
 // due returns the purges of deleted tenants to run now. Tenants whose blocks are not marked for

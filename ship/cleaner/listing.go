@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 )
 
 const (
@@ -22,14 +23,23 @@ const (
 	firstWait = 250 * time.Millisecond
 )
 
-// Lists reports whether this node writes the catalogue. That is the BucketWorker, unless it runs an older
-// release or cannot reach the bucket.
+// Lists reports whether this node lists the bucket. While the cluster only reads the bucket, each node lists it for
+// itself.
 func (p *Cleaner) Lists() bool {
+	return p.cfg.Claim.Doubt() == nil && (p.IsLister() || p.cfg.Claim.Refusal(claim.Upload) != nil)
+}
+
+// IsLister reports whether this node writes the catalogue. That is the BucketWorker, unless it runs an older release,
+// uses a different copy of the bucket, or has errors that other members do not have.
+func (p *Cleaner) IsLister() bool {
 	leader, _ := p.cfg.Cluster.Leader()
-	lister, _ := BucketWorker(slices.DeleteFunc(slices.Clone(p.cfg.Cluster.Health()), func(h *clusterpb.Health) bool {
-		return h.GetReport().GetCatalogue() == nil || h.GetReport().GetBucketError() != ""
-	}), leader)
-	return lister == p.cfg.Node
+	able := slices.DeleteFunc(slices.Clone(p.cfg.Cluster.Health()), func(h *clusterpb.Health) bool {
+		c := h.GetReport().GetCatalogue()
+		return c == nil || c.GetClaim().GetBehind() != ""
+	})
+	fallback, _ := BucketWorker(able, leader) // a full bucket fails on all members, but can be listed
+	lister, _ := BucketWorker(slices.DeleteFunc(able, func(h *clusterpb.Health) bool { return h.GetReport().GetBucketError() != "" }), leader)
+	return cmp.Or(lister, fallback) == p.cfg.Node
 }
 
 // ListError returns why this node's last attempt to write the catalogue failed, or nil.
@@ -38,8 +48,11 @@ func (p *Cleaner) ListError() error { return *cmp.Or(p.listErr.Load(), new(error
 // list lists the bucket. The last argument is the tenant whose import requests the listing, or "".
 func (p *Cleaner) list(ctx context.Context, now time.Time, imported string) error {
 	inventory, cache := p.cfg.Marker.Inventory, p.cfg.Catalogue
-	if cache.Latest() == nil {
-		_ = cache.Load(ctx) // without a catalogue, all meta.json files are read
+	if err := p.cfg.Claim.Check(ctx, claim.Upload); err != nil && (!claim.IsRefusal(err) || p.cfg.Claim.Doubt() != nil) {
+		return err
+	}
+	if err := cache.CatchUp(ctx); err != nil {
+		return err
 	}
 	st, latest := p.cfg.Cluster.State(), cache.Latest()
 	h := catalogue.Header{
@@ -47,12 +60,19 @@ func (p *Cleaner) list(ctx context.Context, now time.Time, imported string) erro
 		Labels: catalogue.Labels{Tenant: st.Settings().GetTenantLabel(), Replica: st.Settings().GetReplicaLabel()},
 	}
 	h.Imports = p.recentImports(latest, imported, h.ListedMs)
+	if p.cfg.Claim != nil {
+		h.Instance = p.cfg.Claim.Instance()
+	}
 	inventory.Resume(latest)
 	inventory.Header = h
 	inventory.Marker = p.cfg.Marker
+	causes := p.currentCauses()
+	audit := p.newAudit(ctx, st, latest)
 	if err := inventory.List(ctx); err != nil {
 		return err
 	}
+	inventory.Audit = audit
+	p.causes = causes
 	p.listedAt, p.revision, p.counted = now, h.Revision, false
 	return nil
 }
@@ -92,14 +112,18 @@ func (p *Cleaner) publish(ctx, counting context.Context) error {
 		}
 	}
 	p.counted = true
-	return p.cfg.Catalogue.Publish(ctx, p.cfg.Marker.Inventory.Catalogue())
+	err := p.cfg.Catalogue.Publish(ctx, p.cfg.Marker.Inventory.Catalogue())
+	if claim.IsRefusal(err) { // the node has kept the catalogue for itself
+		return nil
+	}
+	return err
 }
 
 // count writes a new catalogue if one is due, or if a store has left since the last listing. After a
 // timeout or an error, the next call resumes.
 func (p *Cleaner) count(ctx context.Context, now time.Time) {
 	var err error
-	if now.Sub(p.listedAt) >= p.cfg.CountInterval || p.revision < p.cfg.Cluster.State().LastDeparture() || p.missedImport() {
+	if now.Sub(p.listedAt) >= p.cfg.CountInterval || p.revision < p.cfg.Cluster.State().LastDeparture() || p.missedImport() || p.isAuditDue(ctx, now) {
 		err = p.list(ctx, now, "")
 	}
 	counting, cancel := context.WithTimeout(ctx, countTimeout)

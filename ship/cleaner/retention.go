@@ -3,6 +3,7 @@ package cleaner
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,6 +22,7 @@ type retentionPass struct {
 	doneFor   time.Time // the listing for which the last pass was completed
 	after     string    // the last tenant that the running pass has visited
 	leftAlone int
+	failures  []error
 	marked    bool // whether the pass has marked a block
 	prunedAt  time.Time
 }
@@ -41,6 +43,7 @@ func newRetentionMetrics(reg prometheus.Registerer) retentionMetrics {
 
 func (p *Cleaner) resetRetention() {
 	p.retention = retentionPass{}
+	p.retentionErrs.Store(nil)
 	p.cfg.Marker.Recheck()
 	p.metrics.leftAlone.Set(0)
 }
@@ -61,6 +64,7 @@ func (p *Cleaner) applyRetention(ctx context.Context, now time.Time) {
 		}
 		if err = errors.Join(err, p.expire(ctx, t)); err != nil && ctx.Err() == nil {
 			p.metrics.failures.Inc()
+			pass.failures = append(pass.failures, fmt.Errorf("apply the bucket_retention of tenant %s: %w", t.GetId(), err))
 			p.cfg.Log.Warn("failed to apply bucket retention, retrying", "tenant", t.GetId(), "err", err)
 		}
 		pass.after, paused = t.GetId(), ctx.Err() != nil || time.Since(began) > countTimeout
@@ -69,6 +73,8 @@ func (p *Cleaner) applyRetention(ctx context.Context, now time.Time) {
 	if paused {
 		return
 	}
+	p.retentionErrs.Store(new(pass.failures))
+	pass.failures = nil
 	p.metrics.leftAlone.Set(float64(pass.leftAlone))
 	pass.doneFor, pass.after, pass.leftAlone = p.listedAt, "", 0
 	if pass.marked {

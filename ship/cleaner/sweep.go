@@ -3,6 +3,7 @@ package cleaner
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -37,16 +38,20 @@ func newSweep(cfg Config) *sweep {
 		limit := st.BucketLimit(t, cfg.DeletionTime().UnixMilli())
 		return limit <= 0 || b.MaxTime > limit
 	}
+	unwanted := func(b *catalogue.Block) bool { return isUnwanted(cfg.Cluster.State(), b, cfg.DeletionTime()) }
 	return &sweep{
-		sweeper: ship.Sweeper{Dir: cfg.ScratchDir, Limits: cfg.Limits, Delay: cfg.DeleteDelay, Now: now, IsWanted: isWanted},
+		sweeper: ship.Sweeper{Dir: cfg.ScratchDir, Limits: cfg.Limits, Delay: cfg.DeleteDelay, Now: now, IsWanted: isWanted, IsUnwanted: unwanted},
 		deleted: promauto.With(cfg.Reg).NewCounter(prometheus.CounterOpts{
 			Name: "muster_bucket_deleted_blocks_total", Help: "Marked blocks and unfinished uploads that this node has deleted from the bucket.",
 		}),
 	}
 }
 
-// DeleteErrors returns why this node's last sweep has left blocks that were due for deletion.
-func (p *Cleaner) DeleteErrors() []error { return *cmp.Or(p.sweep.failures.Load(), new([]error)) }
+// DeleteErrors returns why this node has left blocks that were due for deletion or had expired.
+func (p *Cleaner) DeleteErrors() []error {
+	none := new([]error)
+	return slices.Concat(*cmp.Or(p.sweep.failures.Load(), none), *cmp.Or(p.retentionErrs.Load(), none))
+}
 
 // RunSweeps deletes blocks after each listing until ctx is canceled. It runs beside Run, because a sweep downloads
 // replacements, which must not delay the catalogue. It requires Config.Marker.

@@ -20,6 +20,7 @@ type erasure struct {
 	deletions ship.Deletions   // that are final but not erased
 	last      failure          // its retryAt is also set after a success
 	blocked   int              // number of blocks that need an operator
+	obstacle  string           // describes the first of these blocks
 	awaited   []ship.LeftBlock // the catalogue's blocks that still had deleted data
 }
 
@@ -45,6 +46,9 @@ func (t *tenant) planErasure(all ship.Deletions, listed *catalogue.Catalogue, st
 	}
 	if t.erasure.last.err != nil {
 		status.Failures = append(status.Failures, t.erasure.last.err)
+	}
+	if len(status.Unerased) == 0 {
+		status.UnerasedBlock = t.erasure.obstacle
 	}
 	status.Unerased = append(status.Unerased, slices.Repeat([]string{t.id}, t.erasure.blocked)...)
 }
@@ -83,13 +87,18 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 		e.last.retryAt = time.Now().Add(damagedEraseInterval)
 	}
 	if e.blocked > 0 {
+		e.obstacle = fmt.Sprintf("%s (%s)", blocked[0].ID, blocked[0].Reason)
 		w.cfg.Log.Warn("blocks with deleted series need muster bucket erase", "tenant", t.id, "blocks", e.blocked, "block", blocked[0].ID.String(), "reason", blocked[0].Reason)
 	}
 }
 
 // reportErased commits that the bucket has no data of a deletion.
 func (w *Worker) reportErased(ctx context.Context, of ship.Erasure, d ship.Deletion) error {
-	if _, err := w.cfg.Catalogue.Current(""); err != nil { // a member may upload to another bucket
+	listed, err := w.cfg.Catalogue.Current("") // fails if a member uploads to another bucket
+	if err != nil {
+		return err
+	}
+	if err := d.CheckLosses(w.cfg.Cluster.State(), listed.LossesOf(of.Target.Tenant)); err != nil {
 		return err
 	}
 	if err := w.confirm(ctx, of); err != nil {

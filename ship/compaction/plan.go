@@ -76,7 +76,7 @@ func (p Planner) Plan(c *catalogue.Catalogue) []Job {
 	blocks := c.Of(p.Tenant)
 	for i := range blocks {
 		b := &blocks[i]
-		if b.Marked || b.Owner != p.Incarnation || b.Resolution > 0 {
+		if b.Marked || b.Owner != p.Incarnation || b.Resolution > 0 || c.IsCopy(b.Author) || c.IsCopy(b.Mark.Author) {
 			continue
 		}
 		// A block that precedes its cover cannot be marked, so the two are merged.

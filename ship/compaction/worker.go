@@ -18,7 +18,9 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 )
 
 const (
@@ -35,7 +37,7 @@ type Cluster interface {
 	Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 }
 
-// Config holds the dependencies of a Worker. Only Timing and Reg are optional.
+// Config holds the dependencies of a Worker. Only Claim, Timing and Reg are optional.
 type Config struct {
 	// Node and Store are this node's name and the ID of its store.
 	Node, Store string
@@ -44,6 +46,7 @@ type Config struct {
 	Cluster   Cluster
 	Bucket    *ship.MonitoredBucket
 	Catalogue *catalogue.Cache
+	Claim     *claim.Keeper
 	// ConfirmUpload checks with the leader that a tenant may upload.
 	ConfirmUpload func(context.Context, ship.Source) error
 	Limits        ship.RewriteLimits
@@ -67,6 +70,8 @@ type Status struct {
 	Failures           []error
 	// Unerased has the tenant of each block that needs `muster bucket erase`.
 	Unerased []string
+	// UnerasedBlock describes the first of these blocks.
+	UnerasedBlock string
 }
 
 // Worker compacts and erases the blocks of the tenants that are assigned to this node.
@@ -119,13 +124,23 @@ func (w *Worker) Status() Status { return *w.status.Load() }
 // IsReady reports whether this node may change the blocks in the bucket now.
 func (w *Worker) IsReady() bool { return w.Status().Ready && w.isEnabled() }
 
+// MayDelete is like IsReady, but is also true for a full bucket.
+func (w *Worker) MayDelete() bool {
+	_, failing := w.cfg.Bucket.Failing()
+	return w.IsReady() || (bucket.IsFull(failing) && w.manages())
+}
+
 func (w *Worker) isEnabled() bool {
+	_, failing := w.cfg.Bucket.Failing()
+	return failing == nil && w.manages()
+}
+
+func (w *Worker) manages() bool {
 	if state.HistoryOf(w.cfg.Cluster.State().Settings()) != state.HistoryManage {
 		return false
 	}
 	_, stale := w.cfg.Catalogue.Current("")
-	_, failing := w.cfg.Bucket.Failing()
-	return stale == nil && failing == nil && w.cfg.Bucket.ID() != "" && w.cfg.Replayed() && !w.cfg.DeletionTime().IsZero()
+	return stale == nil && w.cfg.Claim.Refusal(claim.Destroy) == nil && w.cfg.Bucket.ID() != "" && w.cfg.Replayed() && !w.cfg.DeletionTime().IsZero()
 }
 
 // Run runs rounds until ctx is canceled.

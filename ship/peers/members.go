@@ -7,6 +7,7 @@ package peers
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -28,6 +29,9 @@ import (
 // member can cause an extra upload.
 const timeout = 30 * time.Second
 
+// reportTimeout is short, because a listing waits for it, and the next listing asks again.
+const reportTimeout = 5 * time.Second
+
 // Dial connects to a member's cluster port.
 type Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 
@@ -39,6 +43,7 @@ type Members struct {
 	offers   fanout.Call[struct{}, ship.Offer]
 	holdings fanout.Call[ship.Window, ship.Holding]
 	notices  fanout.Call[ship.Notice, struct{}]
+	reports  fanout.Call[map[string]int64, *ship.UploadReport]
 }
 
 // Connect registers the handlers through which other members call the local shipper.
@@ -53,6 +58,9 @@ func (m *Members) Connect(local *ship.Shipper, group *fanout.Group, reader *read
 	m.notices = fanout.Handle(group, "ship-notice", func(_ context.Context, n ship.Notice) (struct{}, error) {
 		return struct{}{}, local.MarkShipped(n)
 	}).Within(timeout)
+	m.reports = fanout.Handle(group, "ship-uploads", func(_ context.Context, heard map[string]int64) (*ship.UploadReport, error) {
+		return local.Report(heard[m.self]), nil
+	}).Within(reportTimeout)
 	reader.ServeBlocks(local.OpenBlock)
 }
 
@@ -61,6 +69,14 @@ func Abstain(group *fanout.Group) {
 	fanout.Handle(group, "ship-holding", func(context.Context, ship.Window) (ship.Holding, error) {
 		return ship.Holding{Bucket: "none"}, nil
 	})
+	fanout.Handle(group, "ship-uploads", func(context.Context, map[string]int64) (*ship.UploadReport, error) {
+		return &ship.UploadReport{AppliedMs: math.MaxInt64}, nil
+	})
+}
+
+// Reports returns ship.Audit.Members, including this node. The argument is catalogue.Header.Heard.
+func (m *Members) Reports(ctx context.Context, heard map[string]int64) map[string]*ship.UploadReport {
+	return askOthers(ctx, "", m.reports, heard, func(string) bool { return true })
 }
 
 // CanOutvote implements ship.Members. Below cluster version 6, a member that rejects the reports may run

@@ -4,6 +4,8 @@ import (
 	"math"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/muster-metrics/muster/ship/claim"
 )
 
 var (
@@ -13,6 +15,10 @@ var (
 		"Size of a tenant's blocks in the bucket, without marked and superseded blocks. Only the node that lists the bucket exports it.", []string{"tenant"}, nil)
 	unservedDesc = prometheus.NewDesc("muster_bucket_unserved_blocks",
 		"Blocks that queries need and no Store Gateway serves, by age: young (queries warn) or old (queries fail). Of the nodes with gateways, only the node that lists the bucket exports it. A node that reads the bucket itself exports the blocks that it has found damaged in the last hour, as old.", []string{"age"}, nil)
+	lostDesc = prometheus.NewDesc("muster_bucket_lost_blocks",
+		"Missing and damaged blocks whose loss is not accepted, and needed blocks with a deletion mark. Only the node that lists the bucket exports it.", nil, nil)
+	readOnlyDesc = prometheus.NewDesc("muster_bucket_read_only",
+		"1 if this node does not upload, because another instance of the cluster uses the bucket, or other members use a different copy of it.", nil, nil)
 	pendingDesc = prometheus.NewDesc("muster_bucket_compaction_pending_jobs",
 		"Compactions that are due for the tenants assigned to this node.", nil, nil)
 	lagDesc = prometheus.NewDesc("muster_bucket_compaction_lag_seconds",
@@ -26,6 +32,8 @@ func (w *Watcher) Describe(out chan<- *prometheus.Desc) {
 	out <- ageDesc
 	out <- bytesDesc
 	out <- unservedDesc
+	out <- lostDesc
+	out <- readOnlyDesc
 	out <- pendingDesc
 	out <- lagDesc
 	out <- blockedDesc
@@ -42,10 +50,17 @@ func (w *Watcher) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(unservedDesc, prometheus.GaugeValue, float64(direct.GetUnreadable().GetCount()), "old")
 	}
 	w.collectCompaction(out)
+	var readOnly float64
+	if w.Claim.Refusal(claim.Upload) != nil {
+		readOnly = 1
+	}
+	out <- prometheus.MustNewConstMetric(readOnlyDesc, prometheus.GaugeValue, readOnly)
 	s := w.last.Load()
 	if s == nil {
 		return
 	}
+	lost := s.GetRestoring().GetCount() + s.GetLost().GetCount() + s.GetOrphaned().GetCount() + s.GetMarkedByCopy().GetCount()
+	out <- prometheus.MustNewConstMetric(lostDesc, prometheus.GaugeValue, float64(lost))
 	for tenant, bytes := range s.bytes {
 		out <- prometheus.MustNewConstMetric(bytesDesc, prometheus.GaugeValue, float64(bytes), tenant)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/ship/cleaner"
 	"github.com/muster-metrics/muster/ship/compaction"
 )
@@ -39,6 +40,7 @@ type Watcher struct {
 	Catalogue  *catalogue.Cache
 	Cleaner    *cleaner.Cleaner
 	Compaction *compaction.Worker
+	Claim      *claim.Keeper
 	History    *history.Client
 	State      func() *state.State
 	Timing     timing.Timing
@@ -107,9 +109,7 @@ func (w *Watcher) update(ctx context.Context, st *state.State, c *catalogue.Cata
 		s.TenantBytes[id] = s.bytes[id]
 	}
 	s.AddedLabels = w.addedLabels(ctx, st, c)
-	for _, id := range c.Damaged {
-		count(&s.Damaged, id.String())
-	}
+	s.addFaults(st, c)
 	if !w.History.HasGateways() {
 		return true
 	}
@@ -132,7 +132,7 @@ func count(blocks **clusterpb.SomeBlocks, example string) {
 
 // Status describes this node's catalogue for a heartbeat.
 func (w *Watcher) Status() *clusterpb.CatalogueStatus {
-	out := &clusterpb.CatalogueStatus{DirectReads: w.directReads(), Compaction: w.compactionStatus()}
+	out := &clusterpb.CatalogueStatus{DirectReads: w.directReads(), Compaction: w.compactionStatus(), Claim: w.Claim.Status()}
 	if c := w.Catalogue.Latest(); c != nil {
 		out.ListedMs, out.Imports = c.ListedMs, c.Imports
 	}
@@ -164,7 +164,7 @@ func (w *Watcher) compactionStatus() *clusterpb.Compaction {
 		return nil
 	}
 	s := w.Compaction.Status()
-	out := &clusterpb.Compaction{Ready: s.Ready, PendingJobs: s.PendingJobs, DueMs: s.DueMs}
+	out := &clusterpb.Compaction{Ready: s.Ready, PendingJobs: s.PendingJobs, DueMs: s.DueMs, UnerasedBlock: s.UnerasedBlock}
 	if s.Denied != nil {
 		out.Denied = reports.Excerpt(s.Denied)
 	}

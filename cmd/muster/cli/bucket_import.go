@@ -23,7 +23,7 @@ import (
 )
 
 func bucketCommand(std stdio) *cli.Command {
-	return &cli.Command{Name: "bucket", Usage: "add blocks to the bucket, and erase deleted series from it", Subcommands: []*cli.Command{{
+	return &cli.Command{Name: "bucket", Usage: "add blocks to the bucket, erase deleted series from it, and take it over after a recovery", Subcommands: []*cli.Command{{
 		Name:  "import",
 		Usage: "import blocks of Prometheus, Thanos, Cortex or Mimir into a tenant, and wait until they can be queried",
 		Description: "DIR is a directory of blocks, or one block, on this machine. It is not modified. All blocks are\n" +
@@ -43,7 +43,7 @@ func bucketCommand(std stdio) *cli.Command {
 		Action: func(c *cli.Context) error {
 			return (&importRun{c: c, std: std, Tenant: c.String("tenant"), DryRun: c.Bool("dry-run")}).run(c.Args().First())
 		},
-	}, bucketImportsCommand(std), bucketUndoImportCommand(std), bucketEraseCommand(std)}}
+	}, bucketImportsCommand(std), bucketUndoImportCommand(std), bucketEraseCommand(std), bucketTakeOverCommand(std)}}
 }
 
 // importRun is one import. Its exported fields are the JSON output.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -117,4 +118,13 @@ func (d *Dir) DiskUsage() (used, free int64, err error) {
 	}
 	size := uint64(st.Bsize) // the type of Bsize differs between operating systems
 	return int64((st.Blocks - st.Bfree) * size), int64(st.Bavail * size), nil
+}
+
+// Inode returns the inode number of the file with the store's ID, which differs in a copy of the directory, or 0.
+func (d *Dir) Inode() uint64 {
+	var stat syscall.Stat_t
+	if syscall.Stat(d.Join("store_id"), &stat) != nil {
+		return 0
+	}
+	return stat.Ino
 }

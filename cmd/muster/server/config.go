@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/thanos-io/objstore"
 
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/tenancy"
@@ -101,4 +102,6 @@ type Config struct {
 	// BootID and Fsync simulate power cuts; see tsdb.Config.
 	BootID string
 	Fsync  func(path string) error
+	// WrapBucket simulates faults of the bucket.
+	WrapBucket func(objstore.Bucket) objstore.Bucket
 }

@@ -53,6 +53,9 @@ func (n *Node) newControllers() {
 		Reg:          n.Reg,
 	}
 	if n.bucket != nil {
+		n.claim = n.newClaim()
+		purge.Claim = n.claim
+		purge.Reports = n.shipMembers.Reports
 		purge.Marker = &ship.Purger{
 			Bucket:    n.bucket,
 			Uploads:   n.uploads,
@@ -62,7 +65,7 @@ func (n *Node) newControllers() {
 		purge.ScratchDir = n.DataDir.Join("compaction")
 		purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().Spare, HeapBytes: n.cfg.MemoryBudget / 8}
 		n.compaction = n.newCompaction(purge.ScratchDir, purge.Limits)
-		purge.MayDelete = n.compaction.IsReady
+		purge.MayDelete = n.compaction.MayDelete
 	}
 	n.Cleaner = cleaner.New(purge)
 	if n.bucket != nil {
@@ -70,6 +73,7 @@ func (n *Node) newControllers() {
 			Catalogue:  n.Catalogue,
 			Cleaner:    n.Cleaner,
 			Compaction: n.compaction,
+			Claim:      n.claim,
 			History:    n.bucketReads,
 			State:      n.Cluster.State,
 			Timing:     n.cfg.Timing,
@@ -87,6 +91,7 @@ func (n *Node) newCompaction(dir string, limits ship.RewriteLimits) *compaction.
 		Cluster:       n.Cluster,
 		Bucket:        n.bucket,
 		Catalogue:     n.Catalogue,
+		Claim:         n.claim,
 		ConfirmUpload: n.confirmUpload,
 		Replayed:      n.Ready.replayed.Load,
 		Now:           n.now,

@@ -179,6 +179,8 @@ func (n *Node) newBucketAdmin() map[string]admin.Handler {
 		ReadTimeout:   n.cfg.Timing.WithDefaults().Wait,
 		Bucket:        n.bucket,
 		Uploads:       n.uploads,
+		Claim:         n.claim,
+		Shipper:       n.Shipper,
 		Catalogue:     n.Catalogue,
 		History:       n.bucketReads,
 		Cleaner:       n.Cleaner,

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/durable"
@@ -67,6 +68,9 @@ func (n *Node) shippedTenants() []ship.Source {
 // confirmUpload checks with the leader that a tenant's blocks may be uploaded. It is a method so
 // that n.Cluster is read at call time, because the shipper is built before n.Cluster is set.
 func (n *Node) confirmUpload(ctx context.Context, s ship.Source) error {
+	if err := n.claim.Check(ctx, claim.Upload); err != nil {
+		return err
+	}
 	return tenantdata.ConfirmUpload(ctx, n.Cluster, s)
 }
 

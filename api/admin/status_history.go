@@ -1,0 +1,103 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// TakeOverRoute is the route of `muster bucket take-over`.
+const TakeOverRoute = "POST /api/v1/bucket/take-over"
+
+// TakeOver is the response to `muster bucket take-over`.
+type TakeOver struct {
+	// Other describes the last renewal by another instance of the cluster, if that instance had the bucket.
+	Other string `json:"other,omitempty"`
+	// OtherAlive is true if this cluster has seen that instance renew.
+	OtherAlive bool `json:"other_alive,omitempty"`
+	// Marks is the number of deletion marks by copies of the cluster, which the next listing removes.
+	Marks  int  `json:"marks"`
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+var takeOverSteps = []Step{{When: "never in a rehearsal, and only if the other instance stays off", Command: "muster bucket take-over"}}
+
+// addClaim adds an alarm if nodes may not change the bucket.
+func (o *Status) addClaim(healths []*clusterpb.Health) {
+	var refused *clusterpb.ClaimStatus
+	for _, h := range healths {
+		node := h.GetReport().GetNode()
+		switch c := h.GetReport().GetCatalogue().GetClaim(); {
+		case !alive(h) || c.GetRefusal() == "":
+		case c.GetBehind() != "":
+			o.problem(onNode(node, "grep OBJSTORE /etc/muster/muster.env"),
+				"%s and %s use different copies of the bucket, so %s keeps its blocks instead of uploading them: give all nodes the same bucket", node, c.GetBehind(), node)
+		case !refused.GetContested():
+			refused = c
+		}
+	}
+	if refused.GetContested() {
+		o.problem(takeOverSteps, "%s; the nodes keep their blocks", refused.GetRefusal())
+	} else if refused != nil {
+		o.warn(takeOverSteps, "%s", refused.GetRefusal())
+	}
+}
+
+// lostBlocks returns the summary of the bucket if it has a loss that can be accepted, or nil.
+func lostBlocks(st *state.State, healths []*clusterpb.Health) *clusterpb.BucketSummary {
+	s := listerOf(healths).GetCatalogue().GetSummary()
+	if s.GetLostMs() <= st.Cluster().GetAcceptedBlocksMs() {
+		return nil
+	}
+	return s
+}
+
+func lostBlocksText(s *clusterpb.BucketSummary) string {
+	return fmt.Sprintf("the bucket has lost %s that the nodes cannot replace: %s", blockCount(s.GetLost()), s.GetLost().GetExample())
+}
+
+func blockCount(blocks *clusterpb.SomeBlocks) string {
+	return state.Plural(int(blocks.GetCount()), "block")
+}
+
+// addBlockFaults adds the alarms for blocks that are lost, or are about to be.
+func (o *Status) addBlockFaults(st *state.State, healths []*clusterpb.Health) {
+	lister := listerOf(healths)
+	s := lister.GetCatalogue().GetSummary()
+	log := readLog(lister.GetNode())
+	add := func(alarm func([]Step, string, ...any), next []Step, blocks *clusterpb.SomeBlocks, format string) {
+		if blocks != nil {
+			alarm(next, format, blockCount(blocks), blocks.GetExample())
+		}
+	}
+	add(o.warn, []Step{{When: "shows the pending uploads", Command: "muster cluster blocks"}}, s.GetRestoring(),
+		"the bucket has lost %s, and waits until all nodes have uploaded the samples that they still have: %s")
+	if lostBlocks(st, healths) != nil {
+		o.warn([]Step{{When: "if the blocks cannot be restored", Command: acceptLossCommand}},
+			"%s; queries of those times are not complete; if a lifecycle rule deletes old blocks, set a shorter bucket_retention", lostBlocksText(s))
+	}
+	add(o.problem, log, s.GetOrphaned(),
+		"deletion marks hide samples that no other block has, in %s such as %s: restore the replacement that a mark names, or remove the block's two marks")
+	add(o.problem, takeOverSteps, s.GetMarkedByCopy(),
+		"a copy of this cluster has marked %s for deletion, such as %s; the nodes ignore these marks, but Thanos follows them: stop the copy, and take over to remove them")
+	add(o.warn, log, s.GetWrittenByCopy(),
+		"a copy of this cluster has written %s from other blocks, such as %s, possibly without series that it has deleted: delete them unless the status reports a loss")
+	add(o.warn, log, s.GetUnreadable(),
+		"the bucket does not return the meta.json of %s, such as %s, so queries of earlier times get a warning: restore the file from its archive class, allow reading it, or move the block away")
+}
+
+// checkHistory fails if the bucket has lost blocks, or if only an operator can let the nodes upload again. Otherwise the
+// result has no name.
+func (s clusterView) checkHistory() check {
+	var found Status
+	found.addClaim(s.healths)
+	found.Warnings = nil
+	found.addBlockFaults(s.st, s.healths)
+	all := slices.Concat(found.Problems, found.Warnings)
+	if len(all) == 0 {
+		return check{}
+	}
+	return result("history", "", all, "see `muster cluster status`")
+}

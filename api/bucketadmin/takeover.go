@@ -1,0 +1,49 @@
+package bucketadmin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
+)
+
+// checkClaim returns an error unless the cluster may change the bucket in the given way.
+func (h *handlers) checkClaim(ctx context.Context, access claim.Access) error {
+	err := h.Claim.Check(ctx, access)
+	if claim.IsRefusal(err) {
+		return admin.Conflict(err.Error(), "see `muster cluster status`; after a real recovery, `muster bucket take-over` ends the wait")
+	}
+	return err
+}
+
+func (h *handlers) takeOver(r *http.Request) (any, error) {
+	dry, err := admin.IsDryRun(r)
+	if err != nil {
+		return nil, err
+	}
+	st, err := h.confirmedState(r.Context())
+	switch {
+	case err != nil:
+		return nil, err
+	case h.Claim == nil:
+		return nil, admin.Conflict(h.Node+" has no bucket to take over", "start the nodes with --objstore.config-file")
+	case !st.Supports(state.BucketClaims):
+		return nil, admin.Conflict("taking over the bucket needs cluster version 8", "wait a minute after all members run this release, and remove the lost members")
+	}
+	other, err := h.Claim.TakeOver(r.Context(), admin.CommandOf(r), dry)
+	if claim.IsRefusal(err) {
+		return nil, admin.Conflict(err.Error(), "see `muster cluster status`, and repeat the command")
+	}
+	out := admin.TakeOver{Other: other.GetRenewal(), OtherAlive: other.GetAlive(), DryRun: dry}
+	listed := cmp.Or(h.Catalogue.Latest(), &catalogue.Catalogue{})
+	for i := range listed.Blocks {
+		if listed.IsCopy(listed.Blocks[i].Mark.Author) {
+			out.Marks++
+		}
+	}
+	return out, err
+}

@@ -1,0 +1,138 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// Audit compares a listing with the blocks that should exist. It withdraws the marks whose reason has ended
+// (withdrawal.go), and finds the missing and damaged blocks (losses.go). The members then upload the samples that they
+// still have (reupload.go). Its only memory is the catalogue, so after a crash the next listing finds the same.
+type Audit struct {
+	// State, Former and Members must have been read before the listing. Former may be nil.
+	State  *state.State
+	Former *catalogue.Catalogue
+	// Members holds the reports by node. The report of a member that has not responded is nil.
+	Members map[string]*UploadReport
+	// IsUnwanted is Sweeper.IsUnwanted.
+	IsUnwanted func(*catalogue.Block) bool
+	Log        *slog.Logger
+}
+
+// tenantAudit is the audit of one tenant's blocks.
+type tenantAudit struct {
+	*Audit
+	inventory *Inventory
+	listed    *catalogue.Catalogue
+	tenant    *clusterpb.Tenant
+	blocks    []catalogue.Block // part of listed
+	metas     map[ulid.ULID]catalogue.Meta
+}
+
+// run completes a catalogue that is not published yet. The inventory needs its Marker and Uploads.
+func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) error {
+	c.Losses = map[string][]catalogue.Loss{}
+	c.Heard = map[string]int64{}
+	uploads := map[string][]catalogue.Block{}
+	for node, r := range a.Members {
+		if r == nil {
+			c.Heard[node] = cmp.Or(a.Former, c).Heard[node]
+			continue
+		}
+		c.Heard[node] = r.UntilMs
+		for _, b := range r.Uploads {
+			uploads[b.Tenant] = append(uploads[b.Tenant], b)
+		}
+	}
+	for i := range c.Blocks {
+		b := &c.Blocks[i]
+		b.Orphaned = false
+		if !b.Marked && a.IsUnwanted(b) {
+			b.UnwantedMs = cmp.Or(b.UnwantedMs, c.ListedMs)
+		} else {
+			b.UnwantedMs = 0
+		}
+	}
+	var tenants []*clusterpb.Tenant
+	a.State.WalkTenantsWithData(func(t *clusterpb.Tenant) { tenants = append(tenants, t) })
+	var mu sync.Mutex
+	return each(ctx, tenants, func(ctx context.Context, t *clusterpb.Tenant) error {
+		one := tenantAudit{Audit: a, inventory: n, listed: c, tenant: t, blocks: c.Of(t.GetId()), metas: map[ulid.ULID]catalogue.Meta{}}
+		if err := one.withdrawMarks(ctx); err != nil {
+			return err
+		}
+		losses, err := one.findLosses(ctx, uploads[t.GetId()])
+		mu.Lock()
+		defer mu.Unlock()
+		if len(losses) > 0 {
+			c.Losses[t.GetId()] = losses
+		}
+		return err
+	})
+}
+
+// isWanted reports whether a block belongs to the tenant's history, and is within its bucket retention.
+func (a *tenantAudit) isWanted(b *catalogue.Block) bool {
+	if b.Owner != a.tenant.GetIncarnation() && (a.State.IsNameReused(a.tenant) || b.IsOfOtherCluster(a.listed.Cluster)) {
+		return false
+	}
+	return b.IsWithin(a.State.TenantConfig(a.tenant).BucketRetention, a.listed.ListedMs)
+}
+
+func (a *tenantAudit) sourcesOf(ctx context.Context, b *catalogue.Block) (catalogue.Meta, error) {
+	if m, cached := a.metas[b.ID]; cached {
+		return m, nil
+	}
+	m, err := a.inventory.sourcesOf(ctx, b)
+	if err == nil {
+		a.metas[b.ID] = m
+	}
+	return m, err
+}
+
+// hasReplacement reports whether a listed block that is not a copy's has the sources of b, as has decides.
+func (a *tenantAudit) hasReplacement(ctx context.Context, b *catalogue.Block, has func(outer catalogue.Meta) bool) (bool, error) {
+	// A Thanos Compactor's output from the same inputs lacks the IDs of rewrites, and so has fewer sources.
+	inner := *b
+	inner.Sources = 1
+	for i := range a.blocks {
+		other := &a.blocks[i]
+		inFavorOfB := other.Marked && !other.Precedes(b)
+		if other.ID == b.ID || other.Resolution > 0 || !mayReplace(other, &inner) || inFavorOfB || a.listed.IsCopy(other.Author) {
+			continue
+		}
+		outer, err := a.sourcesOf(ctx, other)
+		if err != nil || has(outer) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// damageOf returns what is wrong with a block's meta.json or the sizes of its files, or "".
+func (a *tenantAudit) damageOf(ctx context.Context, b *catalogue.Block) (string, error) {
+	switch l := a.inventory.listed[b.ID]; {
+	case !l.hasMeta:
+		return catalogue.ErrNoMeta.Error(), nil
+	case l.damaged && !l.unreadable:
+		return catalogue.ErrBadMeta.Error(), nil
+	}
+	m, err := readBack(ctx, a.inventory.Bucket, b.ID.String())
+	if err != nil {
+		return "", err
+	}
+	err = verifyFiles(ctx, a.inventory.Bucket, m)
+	if errors.Is(err, errIncomplete) {
+		return err.Error(), nil
+	}
+	return "", err
+}

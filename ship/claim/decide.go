@@ -1,0 +1,129 @@
+package claim
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+const (
+	// renewInterval is the time between two renewals, each of which is a Raft log entry.
+	renewInterval = 10 * time.Minute
+	// silence is how long another instance must not have renewed. It exceeds the 15 minutes between two catalogues.
+	silence = 25 * time.Minute
+	// listingPrefix starts the description of a catalogue that counts as a renewal.
+	listingPrefix = "a catalogue of "
+)
+
+// facts holds the inputs of a decision. Times are cluster time in Unix milliseconds.
+type facts struct {
+	now      int64
+	cluster  *clusterpb.Cluster
+	revision uint64
+	// directory is BucketClaim.Directory. savedMs is the time of the catalogue that a single node had on its disk when
+	// it started, or 0.
+	directory uint64
+	savedMs   int64
+	// record and listing are nil if the bucket has none.
+	record  *record
+	listing *catalogue.Header
+}
+
+func lastRecovery(c *clusterpb.Cluster) *clusterpb.LostHistory {
+	all := c.GetLostHistory()
+	if len(all) == 0 {
+		return nil
+	}
+	return all[len(all)-1]
+}
+
+// firstInstance returns the instance of a cluster without a claim.
+func firstInstance(c *clusterpb.Cluster) int64 {
+	return max(c.GetCreatedMs(), lastRecovery(c).GetTimeMs(), 1)
+}
+
+// watchesListing reports whether another instance may show itself only by its catalogue.
+func watchesListing(c *clusterpb.BucketClaim) bool {
+	return c.GetOther() != nil || strings.HasPrefix(c.GetReplaces(), listingPrefix)
+}
+
+// isRestored reports whether the control state has been recovered, copied or rolled back since it made a claim.
+func (f facts) isRestored(c *clusterpb.BucketClaim) bool {
+	switch {
+	case c.GetIncarnation() != f.cluster.GetIncarnation():
+		return true
+	case c.GetDirectory() != 0 && f.directory != 0 && c.GetDirectory() != f.directory:
+		return true
+	}
+	return f.record != nil && f.record.Instance == c.GetInstance() && !f.record.belongsTo(c)
+}
+
+// isCopiedFromOldRelease reports whether the bucket has a catalogue of release 0.6.0 that this single node never made.
+func (f facts) isCopiedFromOldRelease() bool {
+	return f.listing != nil && f.listing.Instance == 0 && f.savedMs != 0 && f.listing.ListedMs > f.savedMs
+}
+
+// hasUnknownRevision reports whether the catalogue comes from before a recovery, or from another line of changes.
+func (f facts) hasUnknownRevision() bool {
+	return f.listing != nil && (f.listing.Revision < lastRecovery(f.cluster).GetBefore() || f.listing.Revision > f.revision)
+}
+
+// decide returns the claim that follows from the held claim, which may be nil. It does not renew the claim.
+func (f facts) decide(held *clusterpb.BucketClaim) *clusterpb.BucketClaim {
+	next := proto.CloneOf(held)
+	if held == nil {
+		next = &clusterpb.BucketClaim{Instance: firstInstance(f.cluster), Incarnation: f.cluster.GetIncarnation()}
+	}
+	restored := f.isRestored(next) || (held == nil && f.isCopiedFromOldRelease())
+	if restored {
+		next = &clusterpb.BucketClaim{
+			Instance:    max(f.now, next.GetInstance()+1, cmp.Or(f.record, &record{}).Instance+1),
+			Counter:     next.GetCounter(),
+			Incarnation: f.cluster.GetIncarnation(),
+		}
+	}
+	next.Directory = f.directory
+	suspect := restored || watchesListing(next) || (held == nil && f.hasUnknownRevision())
+	switch {
+	case f.record != nil && !f.record.belongsTo(next):
+		f.observe(next, f.record.String())
+	case f.listing != nil && f.listing.Instance != next.GetInstance() && suspect:
+		f.observe(next, listingPrefix+state.TimeText(f.listing.ListedMs))
+	case f.record != nil:
+		next.Other = nil
+	}
+	if other := next.GetOther(); other != nil && !other.GetAlive() {
+		if other.GetSeenMs() > f.now+time.Minute.Milliseconds() { // a clock was wrong
+			other.SeenMs = f.now
+		}
+		if f.now >= resumesAt(other) {
+			endWait(next)
+			next.ResumedMs = f.now
+		}
+	}
+	return next
+}
+
+// observe notes a renewal by another instance.
+func (f facts) observe(c *clusterpb.BucketClaim, renewal string) {
+	other := c.GetOther()
+	if renewal != c.GetReplaces() && renewal != other.GetRenewal() {
+		c.Other = &clusterpb.OtherInstance{Renewal: renewal, SeenMs: f.now, Alive: other != nil}
+	}
+}
+
+func resumesAt(other *clusterpb.OtherInstance) int64 {
+	return other.GetSeenMs() + silence.Milliseconds()
+}
+
+// endWait lets the cluster overwrite the other instance's last renewal.
+func endWait(c *clusterpb.BucketClaim) {
+	c.Replaces = cmp.Or(c.GetOther().GetRenewal(), c.GetReplaces())
+	c.Other = nil
+}

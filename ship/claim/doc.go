@@ -1,0 +1,15 @@
+// Package claim keeps a copy of a cluster from changing the original's bucket.
+//
+// A restore, a recovery or a copied data directory begins a new instance of the cluster. One member renews a record
+// in the bucket with the instance, a counter and a nonce, which the control state also has. Every node reads that
+// record before it changes the bucket. While the record is another instance's, the cluster only reads. It takes over
+// once the record has not changed for a while, unless it has ever seen it change. Release 0.6.0 writes no record, so
+// its catalogue counts as one.
+//
+// A renewal is committed first, and written second. After a crash or a failed write in between, the bucket has a
+// lower counter, which is still the cluster's own, and the write is repeated. If two identical copies commit the same
+// counter, their nonces differ, and the last writer keeps the bucket.
+//
+// Members also compare the counters that they have read. A node whose bucket lacks a renewal that another member has
+// read uses a different copy of the bucket, and does not change it.
+package claim

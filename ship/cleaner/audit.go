@@ -1,0 +1,94 @@
+package cleaner
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/claim"
+)
+
+// minAuditInterval is the shortest time between two listings for the sake of missing and damaged blocks.
+const minAuditInterval = time.Minute
+
+// causes holds the values whose change makes a listing due before its time.
+type causes struct {
+	mayUpload, mayDestroy bool
+	takenMs, acceptedMs   int64
+	// failures counts the blocks that the members' queries and compactions have failed on.
+	failures int64
+}
+
+func (p *Cleaner) currentCauses() causes {
+	cluster := p.cfg.Cluster.State().Cluster()
+	out := causes{
+		mayUpload:  p.cfg.Claim.Refusal(claim.Upload) == nil,
+		mayDestroy: p.cfg.Claim.Refusal(claim.Destroy) == nil,
+		takenMs:    cluster.GetBucketClaim().GetTakenMs(),
+		acceptedMs: cluster.GetAcceptedBlocksMs(),
+	}
+	for _, h := range p.cfg.Cluster.Health() {
+		c := h.GetReport().GetCatalogue()
+		out.failures += c.GetDirectReads().GetUnreadable().GetCount() + c.GetCompaction().GetFailed().GetCount()
+	}
+	return out
+}
+
+// isAuditDue reports whether a listing would now find or settle a loss, or may change more than the last one.
+func (p *Cleaner) isAuditDue(ctx context.Context, now time.Time) bool {
+	if !p.counted || p.cfg.Reports == nil {
+		return false
+	}
+	current := p.currentCauses()
+	failed := current.failures > p.causes.failures
+	current.failures = p.causes.failures
+	switch {
+	case current != p.causes:
+		return true
+	case now.Sub(p.listedAt) < minAuditInterval:
+		return false
+	case failed:
+		return true
+	}
+	listed := p.cfg.Marker.Inventory.Catalogue()
+	reports := sync.OnceValue(func() map[string]*ship.UploadReport { return p.cfg.Reports(ctx, listed.Heard) })
+	for _, losses := range listed.Losses {
+		if slices.ContainsFunc(losses, func(l catalogue.Loss) bool { return l.FinalMs == 0 && ship.HaveUploadedAgain(reports(), &l) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// newAudit returns the audit for a listing that follows the former catalogue, which may be nil.
+func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalogue.Catalogue) *ship.Audit {
+	if p.cfg.Reports == nil {
+		return nil
+	}
+	now := p.cfg.Catalogue.Now()
+	return &ship.Audit{
+		State:      st,
+		Former:     former,
+		Members:    p.cfg.Reports(ctx, cmp.Or(former, &catalogue.Catalogue{}).Heard),
+		IsUnwanted: func(b *catalogue.Block) bool { return isUnwanted(st, b, now) },
+		Log:        p.cfg.Log,
+	}
+}
+
+// isUnwanted reports whether the cluster has uploaded a block for a tenant whose deletion is final, or the block has
+// expired.
+func isUnwanted(st *state.State, b *catalogue.Block, now time.Time) bool {
+	if b.Owner == 0 {
+		return false
+	}
+	if b.Owner <= st.Purge(b.Tenant).GetThrough() {
+		return true
+	}
+	t := st.Tenant(b.Tenant)
+	return b.Owner == t.GetIncarnation() && b.MaxTime > 0 && b.MaxTime <= st.BucketLimit(t, now.UnixMilli())
+}

@@ -1,0 +1,169 @@
+package ship
+
+import (
+	"slices"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+// A node returns its shipped blocks to waiting if the catalogue has a loss in their time. The ledger records that
+// before the node reports the catalogue as applied, so a crash only repeats the step. A build with such a block
+// subtracts no shipped block, because other members may not know of the loss yet.
+
+// uploadMemory is how long a node remembers an upload that a listing has checked. The next catalogue may continue from
+// an older one, as after a move to another bucket.
+const uploadMemory = 48 * time.Hour
+
+// UploadReport is a member's input to an Audit.
+type UploadReport struct {
+	// Uploads holds the blocks that the node has uploaded since the requested time and until UntilMs.
+	Uploads []catalogue.Block `json:"uploads,omitempty"`
+	UntilMs int64             `json:"until_ms"`
+	// AppliedMs is the last listing whose losses the node has applied. Busy lists the tenants for whose losses it still
+	// has blocks to upload.
+	AppliedMs int64    `json:"applied_ms"`
+	Busy      []string `json:"busy,omitempty"`
+	// Damaged holds the errors of the blocks in which queries or compactions have recently found damage.
+	Damaged map[ulid.ULID]string `json:"damaged,omitempty"`
+}
+
+// HaveUploadedAgain reports whether all members have uploaded the samples that they have of a loss.
+func HaveUploadedAgain(members map[string]*UploadReport, l *catalogue.Loss) bool {
+	for _, r := range members {
+		if r == nil || r.AppliedMs < l.NoticedMs || slices.Contains(r.Busy, l.Tenant) {
+			return false
+		}
+	}
+	return true
+}
+
+// maxReportedUploads limits the size of an UploadReport. The next report continues it.
+const maxReportedUploads = 4096
+
+// Report returns this node's UploadReport. The argument is its entry in catalogue.Header.Heard.
+func (s *Shipper) Report(heardMs int64) *UploadReport {
+	out := &UploadReport{}
+	s.noting.Lock()
+	out.UntilMs = s.cfg.Now().UnixMilli()
+	if heardMs > out.UntilMs { // the clock was wrong
+		heardMs = 0
+	}
+	entries := s.cfg.Ledger.uploadsSince(time.UnixMilli(heardMs))
+	s.noting.Unlock()
+	if len(entries) > maxReportedUploads {
+		out.UntilMs = entries[maxReportedUploads].Verified.UnixMilli()
+		entries = entries[:maxReportedUploads]
+	}
+	for _, e := range entries {
+		out.Uploads = append(out.Uploads, *e.Upload)
+	}
+	if s.cfg.Damaged != nil {
+		out.Damaged = s.cfg.Damaged()
+	}
+	applied := s.applied.Load()
+	if applied == nil {
+		return out
+	}
+	out.AppliedMs = applied.ListedMs
+	s.statesMu.Lock()
+	defer s.statesMu.Unlock()
+	for _, state := range s.states {
+		if slices.ContainsFunc(state.pending, func(b blockdir.Block) bool { return lastLoss(applied, state.src, b) != 0 }) {
+			out.Busy = append(out.Busy, state.src.Tenant)
+		}
+	}
+	return out
+}
+
+// Expect records a block that this node has uploaded, so that it is missed even if no listing ever has it.
+func (s *Shipper) Expect(b catalogue.Block) error {
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	return s.cfg.Ledger.Record(Entry{Tenant: b.Tenant, Incarnation: b.Owner, Block: b.ID, Upload: &b, Verified: s.cfg.Now().UTC()})
+}
+
+func (s *Shipper) expectUpload(src Source, m Meta) error {
+	if s.cfg.Catalogue == nil {
+		return nil
+	}
+	text, err := m.encode()
+	if err != nil {
+		return err
+	}
+	parsed, err := catalogue.ParseMeta(text, m.ULID, catalogue.Labels{Replica: src.ReplicaLabel})
+	if err != nil {
+		return err
+	}
+	parsed.Tenant = src.Tenant
+	parsed.Owner = src.Incarnation
+	return s.Expect(parsed.Block)
+}
+
+// mayForget reports whether the ledger no longer needs the entry of an upload.
+func (s *Shipper) mayForget(upload Entry) bool {
+	age := s.cfg.Now().Sub(upload.Verified)
+	applied := s.applied.Load()
+	heard := applied != nil && upload.Verified.UnixMilli() < applied.Heard[s.cfg.Node]
+	return age > forgetAfter || (heard && age > uploadMemory)
+}
+
+// lastLoss returns when the last loss in a local block's time was noticed, or 0.
+func lastLoss(c *catalogue.Catalogue, src Source, b blockdir.Block) (noticedMs int64) {
+	for _, l := range c.LossesOf(src.Tenant) {
+		if l.Owner == src.Incarnation && l.MinTime < b.MaxTime && b.MinTime < l.MaxTime && (!l.Imported || l.Compacted) {
+			noticedMs = max(noticedMs, l.NoticedMs)
+		}
+	}
+	return noticedMs
+}
+
+// newCatalogue returns the current catalogue if its losses are not applied yet, or nil.
+func (s *Shipper) newCatalogue() *catalogue.Catalogue {
+	if s.cfg.Catalogue == nil {
+		return nil
+	}
+	if c := s.cfg.Catalogue(); c != s.applied.Load() {
+		return c
+	}
+	return nil
+}
+
+// applyLosses returns the blocks that were shipped before a loss in their time to waiting. The catalogue may be nil.
+func (s *Shipper) applyLosses(c *catalogue.Catalogue) error {
+	for _, state := range s.states {
+		if len(c.LossesOf(state.src.Tenant)) == 0 {
+			continue
+		}
+		local, _ := scan(state.src, func(ulid.ULID) bool { return false }) // the tenant's own scan reports unreadable blocks
+		for _, b := range local.blocks {
+			e, recorded := s.cfg.Ledger.entry(state.src.Tenant, state.src.Incarnation, b.ULID)
+			noticedMs := lastLoss(c, state.src, b)
+			shipped := (recorded && !e.Lost) || s.shippedBySources(state.src, b)
+			if noticedMs == 0 || !shipped || e.LossMs == noticedMs || e.Uploaded.UnixMilli() > noticedMs {
+				continue
+			}
+			e.Lost = true
+			e.LossMs = noticedMs
+			e.Losses++
+			if err := s.cfg.Ledger.Record(e); err != nil {
+				return err
+			}
+			state.listed = changes{}
+		}
+	}
+	return nil
+}
+
+// withoutShipped makes all inputs of a build count as waiting if the bucket has lost the samples of one.
+func withoutShipped(inputs []input) []input {
+	if slices.ContainsFunc(inputs, func(in input) bool { return in.Lost }) {
+		for i := range inputs {
+			inputs[i].Shipped = false
+		}
+	}
+	return inputs
+}
