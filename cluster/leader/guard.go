@@ -58,7 +58,7 @@ func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *cluster
 	case *clusterpb.Command_BeginRemoval:
 		return refuseRemoval(g.gatherFromAll(ctx, e), c.BeginRemoval)
 	case *clusterpb.Command_PutTenant:
-		if st.Tenant(c.PutTenant.GetId()) != nil {
+		if st.Tenant(c.PutTenant.GetId()) != nil || c.PutTenant.GetUndelete() {
 			return deferShards(st, cmd, func() *Facts { return g.gatherFromAll(ctx, e) })
 		}
 		if c.PutTenant.GetAutomatic() && coverage.MayLackTenants(st, 0) {

@@ -12,8 +12,8 @@ import (
 // A deleted tenant goes through these states, timed by the command timestamps:
 //
 //	live ── DeleteTenant ──▶ kept: no reads or writes, but the data stays
-//	kept ── UndeleteTenant ──▶ live, with the same incarnation
-//	kept ── EndDeletionDelays, DeleteTenant with now, or PutTenant ──▶ gone
+//	kept ── UndeleteTenant, or PutTenant with undelete ──▶ live, with the same incarnation
+//	kept ── EndDeletionDelays, DeleteTenant with now, or another PutTenant ──▶ gone
 //
 // Once a tenant is gone, the nodes remove its data and a Purge marks its blocks in the bucket for
 // deletion. Cluster versions 1 and 2 have neither the delay nor the purge.
@@ -39,6 +39,7 @@ func deleteWithDelay(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Ref
 	detail := fmt.Sprintf("incarnation %d", t.GetIncarnation())
 	if delay > 0 {
 		ts.Kept, ts.UntilMs = t, min(e.timeMs+delay, maxTime)
+		ts.Pruned = c.GetPruned()
 		detail += ", kept for " + durationText(delay)
 	} else {
 		e.beginPurge(t.GetId(), t.GetIncarnation(), c.GetReplicas())
@@ -78,6 +79,7 @@ func finishDeletion(e *edit, ts *clusterpb.Tombstone, c *clusterpb.DeleteTenant)
 func endDeletionDelay(e *edit, ts *clusterpb.Tombstone) {
 	next := copyOf(ts)
 	next.Kept, next.UntilMs = nil, 0
+	next.Pruned = false
 	next.Revision, next.TimeMs = e.rev, e.timeMs
 	e.next.tombstones = insert(e, e.next.tombstones, []byte(ts.GetTenant()), kindTombstone, next)
 	e.changed.touch(ts.GetTenant())

@@ -103,7 +103,7 @@ func restoreRings(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 }
 
 // restoreTenant restores a tenant's status, settings, rules and tokens from a snapshot. A deleted tenant
-// comes back as a new tenant with the same ID, without its samples.
+// comes back as a new tenant with the same ID, without its samples, unless the command undeletes it.
 func restoreTenant(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusal {
 	if r := checkTenantID("id", t.GetId()); r != nil {
 		return r
@@ -113,10 +113,10 @@ func restoreTenant(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusal {
 		return refuseStaleVersion("tenant", t.GetId(), v)
 	}
 	if t.GetDelete() {
-		_, r := deleteTenant(e, &clusterpb.DeleteTenant{Id: t.GetId()})
+		_, r := deleteTenant(e, &clusterpb.DeleteTenant{Id: t.GetId(), Pruned: t.GetPruned()})
 		return r
 	}
-	if _, r := putTenant(e, &clusterpb.PutTenant{Id: t.GetId(), State: t.GetState(), Spec: t.GetSpec()}); r != nil {
+	if _, r := putTenant(e, &clusterpb.PutTenant{Id: t.GetId(), State: t.GetState(), Spec: t.GetSpec(), Undelete: t.GetUndelete()}); r != nil {
 		return r
 	}
 	// limits.rules is not checked, because it may have been lowered before the snapshot was taken.

@@ -139,7 +139,7 @@ func dropRuleFile(e *edit, f *clusterpb.RuleFile) {
 
 // dropRuleFiles removes the files of a tenant whose deletion is final.
 func dropRuleFiles(e *edit, tenant string) {
-	for _, f := range e.next.storedRuleFiles(tenant) {
+	for _, f := range e.next.StoredRuleFiles(tenant) {
 		dropRuleFile(e, f)
 	}
 }

@@ -23,6 +23,9 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	if r := checkHALabels("ha", c.GetId(), c.GetSpec().GetHa(), e.next.settings.GetTenantDefaults().GetHa()); r != nil {
 		return 0, r
 	}
+	if c.GetUndelete() {
+		return undeleteAndUpdate(e, c)
+	}
 	old := e.next.Tenant(c.GetId())
 	if c.GetAutomatic() && old != nil {
 		return old.GetVersion(), nil // a write on another node has already created the tenant
@@ -33,6 +36,24 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	if old == nil {
 		return createTenant(e, c)
 	}
+	return replaceTenantSettings(e, old, c)
+}
+
+// undeleteAndUpdate restores a deleted tenant and replaces its settings in one step. A shorter
+// retention is delayed as it is for a live tenant.
+func undeleteAndUpdate(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
+	if _, r := undeleteTenant(e, &clusterpb.UndeleteTenant{Id: c.GetId()}); r != nil {
+		return 0, r
+	}
+	t := e.next.Tenant(c.GetId())
+	if _, r := replaceTenantSettings(e, t, c); r != nil {
+		return 0, r
+	}
+	e.setEvent("tenant undeleted", t.GetId(), fmt.Sprintf("incarnation %d", t.GetIncarnation()))
+	return e.rev, nil
+}
+
+func replaceTenantSettings(e *edit, old *clusterpb.Tenant, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	next := copyOf(old)
 	next.State, next.Spec, next.Version = c.GetState(), copyOf(c.GetSpec()), e.rev
 	e.keepExpiry(old, next)

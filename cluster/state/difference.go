@@ -89,11 +89,13 @@ func (d *Difference) settings(live, file *State) {
 // restore shortens the retention that valueOf selects.
 func (d *Difference) retentions(live, file *State, valueOf func(TenantConfig) int64, name, lost string) {
 	var ids []string
-	live.WalkTenants("", func(t *clusterpb.Tenant) bool {
+	live.WalkTenantsWithData(func(t *clusterpb.Tenant) {
+		if live.Tenant(t.GetId()) == nil && !undeletes(live, file, t.GetId()) {
+			return
+		}
 		if ShorterRetention(valueOf(file.TenantConfig(cmp.Or(file.Tenant(t.GetId()), t))), valueOf(live.TenantConfig(t))) {
 			ids = append(ids, t.GetId())
 		}
-		return true
 	})
 	if len(ids) == 0 {
 		return
@@ -165,11 +167,27 @@ func ringChanges(was *clusterpb.Ring, is *clusterpb.PutRing) string {
 	return describeChanges(ringEventFields(was), ringEventFields(specOfRing(is, 0))).String()
 }
 
+// undeletes reports whether a restore brings back a deleted tenant with its samples.
+func undeletes(live, file *State, id string) bool {
+	return live.Tombstone(id).GetPruned() && file.Tenant(id) != nil
+}
+
 func (d *Difference) tenants(live, file *State, prune bool) {
 	back := 0
 	var held []string // deleted tenants whose samples are still there
 	file.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		is := &clusterpb.RestoredTenant{Id: t.GetId(), State: t.GetState(), Spec: t.GetSpec(), Tokens: t.GetTokens()}
+		if undeletes(live, file, t.GetId()) {
+			detail := fmt.Sprintf("undeleted with its samples and %s", Plural(len(t.GetTokens()), "token"))
+			if changes := tenantChanges(live.TenantWithData(t.GetId()), t); changes != "" {
+				detail += "; " + changes
+			}
+			d.add("tenant", "+", t.GetId(), detail)
+			is.Undelete = true
+			is.Rules = d.rules(live, file, t.GetId(), prune)
+			d.change.Tenants = append(d.change.Tenants, is)
+			return true
+		}
 		old := live.Tenant(t.GetId())
 		if old == nil {
 			back++
@@ -202,7 +220,9 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 		switch {
 		case file.Tenant(t.GetId()) != nil:
 		case prune:
-			d.change.Tenants = append(d.change.Tenants, &clusterpb.RestoredTenant{Id: t.GetId(), Version: t.GetVersion(), Delete: true})
+			d.change.Tenants = append(d.change.Tenants, &clusterpb.RestoredTenant{
+				Id: t.GetId(), Version: t.GetVersion(), Delete: true, Pruned: live.Supports(PrunedTenants),
+			})
 			d.add("tenant", "-", t.GetId(), "its samples are deleted")
 		default:
 			kept = append(kept, t.GetId())
@@ -228,7 +248,11 @@ func (d *Difference) rules(live, file *State, id string, prune bool) *clusterpb.
 		}
 		put.Files = append(put.Files, f)
 	}
-	for _, f := range live.RuleFiles(id) {
+	existing := live.RuleFiles(id)
+	if undeletes(live, file, id) {
+		existing = live.StoredRuleFiles(id)
+	}
+	for _, f := range existing {
 		switch name := id + "/" + f.GetNamespace(); {
 		case file.RuleFile(id, f.GetNamespace()) != nil:
 		case prune:

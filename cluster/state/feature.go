@@ -117,6 +117,8 @@ const (
 	BucketClaims Feature = 8
 	// MissingBlocks lets an operator accept the loss of blocks in the bucket.
 	MissingBlocks Feature = 8
+	// PrunedTenants lets a file or a snapshot undelete the tenants that --prune has deleted.
+	PrunedTenants Feature = 8
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -221,7 +223,9 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 		r.needs(RestrictedTokens, "access", isRestricted(c.CreateTenantToken.GetToken()))
 	case *clusterpb.Command_DeleteTenant:
 		r.needs(DelayedDeletion, "now", c.DeleteTenant.GetNow() || len(c.DeleteTenant.GetReplicas()) > 0)
+		r.needs(PrunedTenants, "pruned", c.DeleteTenant.GetPruned())
 	case *clusterpb.Command_PutTenant:
+		r.needs(PrunedTenants, "undelete", c.PutTenant.GetUndelete())
 		r.spec("", c.PutTenant.GetSpec())
 		r.needs(DelayedRetention, "now", c.PutTenant.GetNow())
 	case *clusterpb.Command_PutSettings:
@@ -231,6 +235,7 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 		r.settings(c.RestoreState.GetSettings())
 		for _, t := range c.RestoreState.GetTenants() {
 			r.spec("", t.GetSpec())
+			r.needs(PrunedTenants, "pruned", t.GetPruned() || t.GetUndelete())
 			r.needs(Rules, "restoring rules", t.GetRules() != nil)
 			r.needs(Rules, "tokens.access", slices.ContainsFunc(t.GetTokens(), TokenChangesRules))
 			r.needs(RestrictedTokens, "tokens.access", slices.ContainsFunc(t.GetTokens(), isRestricted))

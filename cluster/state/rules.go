@@ -56,11 +56,11 @@ func (s *tenantSet) RuleFiles(tenant string) []*clusterpb.RuleFile {
 	if s.Tenant(tenant) == nil {
 		return nil
 	}
-	return s.storedRuleFiles(tenant)
+	return s.StoredRuleFiles(tenant)
 }
 
-// storedRuleFiles is like RuleFiles, but also returns the files of a deleted tenant.
-func (s *tenantSet) storedRuleFiles(tenant string) (files []*clusterpb.RuleFile) {
+// StoredRuleFiles is like RuleFiles, but also returns the files of a deleted tenant.
+func (s *tenantSet) StoredRuleFiles(tenant string) (files []*clusterpb.RuleFile) {
 	s.ruleFiles.Root().WalkPrefix(ruleFileKey(tenant, ""), func(_ []byte, f *clusterpb.RuleFile) (stop bool) {
 		files = append(files, f)
 		return false

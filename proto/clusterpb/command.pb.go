@@ -2792,7 +2792,9 @@ type PutTenant struct {
 	// tombstone, the tenant limit is reached or automatic creation is disabled.
 	Automatic bool `protobuf:"varint,4,opt,name=automatic,proto3" json:"automatic,omitempty"`
 	// Applies a shorter retention without the deletion delay. Requires cluster version 5.
-	Now           bool `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	Now bool `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	// Undeletes the tenant first, and is refused if that is impossible. Requires cluster version 8.
+	Undelete      bool `protobuf:"varint,160,opt,name=undelete,proto3" json:"undelete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2862,13 +2864,22 @@ func (x *PutTenant) GetNow() bool {
 	return false
 }
 
+func (x *PutTenant) GetUndelete() bool {
+	if x != nil {
+		return x.Undelete
+	}
+	return false
+}
+
 type DeleteTenant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Skips the deletion delay, or ends it if the tenant is already deleted.
 	Now bool `protobuf:"varint,20,opt,name=now,proto3" json:"now,omitempty"`
 	// See Purge.replicas.
-	Replicas      []string `protobuf:"bytes,21,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas []string `protobuf:"bytes,21,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// See Tombstone.pruned. Requires cluster version 8.
+	Pruned        bool `protobuf:"varint,160,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2922,6 +2933,13 @@ func (x *DeleteTenant) GetReplicas() []string {
 		return x.Replicas
 	}
 	return nil
+}
+
+func (x *DeleteTenant) GetPruned() bool {
+	if x != nil {
+		return x.Pruned
+	}
+	return false
 }
 
 // UndeleteTenant restores a deleted tenant during its deletion delay.
@@ -3538,7 +3556,10 @@ type RestoredTenant struct {
 	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	Delete  bool   `protobuf:"varint,6,opt,name=delete,proto3" json:"delete,omitempty"`
 	// Absent if the tenant's rules are unchanged. Requires cluster version 7.
-	Rules         *PutRules `protobuf:"bytes,7,opt,name=rules,proto3" json:"rules,omitempty"`
+	Rules *PutRules `protobuf:"bytes,7,opt,name=rules,proto3" json:"rules,omitempty"`
+	// See DeleteTenant.pruned and PutTenant.undelete. Both require cluster version 8.
+	Pruned        bool `protobuf:"varint,160,opt,name=pruned,proto3" json:"pruned,omitempty"`
+	Undelete      bool `protobuf:"varint,161,opt,name=undelete,proto3" json:"undelete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3620,6 +3641,20 @@ func (x *RestoredTenant) GetRules() *PutRules {
 		return x.Rules
 	}
 	return nil
+}
+
+func (x *RestoredTenant) GetPruned() bool {
+	if x != nil {
+		return x.Pruned
+	}
+	return false
+}
+
+func (x *RestoredTenant) GetUndelete() bool {
+	if x != nil {
+		return x.Undelete
+	}
+	return false
 }
 
 // RecoverCluster makes one node's control state authoritative after the other voters are lost. It
@@ -5369,17 +5404,19 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x14tombstones_before_ms\x18\x02 \x01(\x03R\x12tombstonesBeforeMs\x12(\n" +
 	"\x10tokens_before_ms\x18\x03 \x01(\x03R\x0etokensBeforeMs\x122\n" +
 	"\x12tombstones_through\x18\x1e \x01(\x04H\x00R\x11tombstonesThrough\x88\x01\x01B\x15\n" +
-	"\x13_tombstones_through\"\xb4\x01\n" +
+	"\x13_tombstones_through\"\xd1\x01\n" +
 	"\tPutTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.muster.cluster.v1.TenantStateR\x05state\x121\n" +
 	"\x04spec\x18\x03 \x01(\v2\x1d.muster.cluster.v1.TenantSpecR\x04spec\x12\x1c\n" +
 	"\tautomatic\x18\x04 \x01(\bR\tautomatic\x12\x10\n" +
-	"\x03now\x18\x05 \x01(\bR\x03now\"L\n" +
+	"\x03now\x18\x05 \x01(\bR\x03now\x12\x1b\n" +
+	"\bundelete\x18\xa0\x01 \x01(\bR\bundelete\"e\n" +
 	"\fDeleteTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03now\x18\x14 \x01(\bR\x03now\x12\x1a\n" +
-	"\breplicas\x18\x15 \x03(\tR\breplicas\" \n" +
+	"\breplicas\x18\x15 \x03(\tR\breplicas\x12\x17\n" +
+	"\x06pruned\x18\xa0\x01 \x01(\bR\x06pruned\" \n" +
 	"\x0eUndeleteTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11EndDeletionDelays\"\xd1\x01\n" +
@@ -5420,7 +5457,7 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\fRestoredRing\x12.\n" +
 	"\x04ring\x18\x01 \x01(\v2\x1a.muster.cluster.v1.PutRingR\x04ring\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06delete\x18\x03 \x01(\bR\x06delete\"\xa6\x02\n" +
+	"\x06delete\x18\x03 \x01(\bR\x06delete\"\xdc\x02\n" +
 	"\x0eRestoredTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.muster.cluster.v1.TenantStateR\x05state\x121\n" +
@@ -5428,7 +5465,9 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x06tokens\x18\x04 \x03(\v2\x1e.muster.cluster.v1.TenantTokenR\x06tokens\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06delete\x18\x06 \x01(\bR\x06delete\x121\n" +
-	"\x05rules\x18\a \x01(\v2\x1b.muster.cluster.v1.PutRulesR\x05rules\"~\n" +
+	"\x05rules\x18\a \x01(\v2\x1b.muster.cluster.v1.PutRulesR\x05rules\x12\x17\n" +
+	"\x06pruned\x18\xa0\x01 \x01(\bR\x06pruned\x12\x1b\n" +
+	"\bundelete\x18\xa1\x01 \x01(\bR\bundelete\"~\n" +
 	"\x0eRecoverCluster\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\x04R\x05known\x12'\n" +

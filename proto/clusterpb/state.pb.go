@@ -3809,7 +3809,10 @@ type Tombstone struct {
 	// The complete tenant, kept while it can be restored.
 	Kept *Tenant `protobuf:"bytes,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	// Deadline for restoring the tenant, in Unix milliseconds.
-	UntilMs       int64 `protobuf:"varint,51,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	UntilMs int64 `protobuf:"varint,51,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// The tenant was deleted because a file lacked it, so a file that has it again undeletes it.
+	// Requires cluster version 8.
+	Pruned        bool `protobuf:"varint,160,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3891,6 +3894,13 @@ func (x *Tombstone) GetUntilMs() int64 {
 		return x.UntilMs
 	}
 	return 0
+}
+
+func (x *Tombstone) GetPruned() bool {
+	if x != nil {
+		return x.Pruned
+	}
+	return false
 }
 
 // Purge tracks marking a deleted tenant's bucket blocks for deletion. Until they are marked, a
@@ -6543,7 +6553,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"expires_ms\x18( \x01(\x03R\texpiresMs\x12\x1d\n" +
 	"\n" +
 	"created_by\x18) \x01(\tR\tcreatedBy\x126\n" +
-	"\x06access\x18* \x01(\x0e2\x1e.muster.cluster.v1.TokenAccessR\x06access\"\xe7\x01\n" +
+	"\x06access\x18* \x01(\x0e2\x1e.muster.cluster.v1.TokenAccessR\x06access\"\x80\x02\n" +
 	"\tTombstone\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
@@ -6551,7 +6561,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12!\n" +
 	"\ftoken_hashes\x18( \x03(\fR\vtokenHashes\x12-\n" +
 	"\x04kept\x182 \x01(\v2\x19.muster.cluster.v1.TenantR\x04kept\x12\x19\n" +
-	"\buntil_ms\x183 \x01(\x03R\auntilMs\"\xf7\x01\n" +
+	"\buntil_ms\x183 \x01(\x03R\auntilMs\x12\x17\n" +
+	"\x06pruned\x18\xa0\x01 \x01(\bR\x06pruned\"\xf7\x01\n" +
 	"\x05Purge\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\x04R\athrough\x12\x19\n" +
