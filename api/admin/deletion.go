@@ -31,6 +31,9 @@ func (a *tenantAPI) deleteTenant(r *http.Request) (change, error) {
 		return change{}, err
 	}
 	command := &clusterpb.DeleteTenant{Id: id}
+	if command.Pruned, err = boolParameter(r, "pruned"); err != nil {
+		return change{}, err
+	}
 	if text := r.URL.Query().Get("replicas"); text != "" {
 		command.Replicas = strings.Split(text, ",")
 	}
@@ -74,6 +77,8 @@ type Deletion struct {
 	// Deleted and Until are set while the deletion can be undone.
 	Deleted string `json:"deleted,omitempty"`
 	Until   string `json:"until,omitempty"`
+	// Pruned is true if --prune deleted the tenant, so that a file that has it again undeletes it.
+	Pruned bool `json:"pruned,omitempty"`
 	// Bucket is the progress of writing Thanos deletion marks for the tenant's blocks. It is set
 	// for a few days after the deletion becomes final.
 	Bucket *purgeObject `json:"bucket,omitempty"`
@@ -112,6 +117,7 @@ func (a *tenantAPI) deletions(r *http.Request, st *state.State) (object, error) 
 	st.WalkTombstones(func(ts *clusterpb.Tombstone) bool {
 		if ts.GetKept() != nil && ts.GetTenant() > after {
 			d := of(ts.GetTenant())
+			d.Pruned = ts.GetPruned()
 			d.Deleted, d.Until = timeText(ts.GetTimeMs()), timeText(ts.GetUntilMs())
 		}
 		return true

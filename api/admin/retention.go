@@ -41,8 +41,7 @@ func (a *api) skipsRetentionDelay(r *http.Request) (bool, error) {
 
 // shorterRetention predicts what a command deletes by shortening the retention of a tenant, or
 // the default retention if tenant is "". It returns nil if the command does not shorten it.
-func (a *api) shorterRetention(ctx context.Context, cmd *clusterpb.Command, tenant string) *ShorterRetention {
-	st, now := a.node.State(), a.node.Time().UnixMilli()
+func (a *api) shorterRetention(ctx context.Context, st *state.State, cmd *clusterpb.Command, tenant string, now int64) *ShorterRetention {
 	if !st.FreesDisk(cmd) {
 		return nil
 	}
@@ -161,6 +160,7 @@ type PutOutcome struct {
 	// with the same ID can no longer be undone. It holds the former deadline for undoing it.
 	EndedDeletion    string            `json:"ended_deletion,omitempty"`
 	ShorterRetention *ShorterRetention `json:"shorter_retention,omitempty"`
+	KeptOutcome
 	BucketOutcome
 	FieldWarnings
 }
@@ -175,16 +175,23 @@ type BucketOutcome struct {
 // putAnswer returns a function that builds the response to a change of a tenant, or of the cluster
 // settings if tenant is "". The warn callback receives the states before and after a valid change.
 func (a *api) putAnswer(ctx context.Context, cmd *clusterpb.Command, tenant string, warn func(st, next *state.State) []string) func(Outcome) any {
-	answer := PutOutcome{ShorterRetention: a.shorterRetention(ctx, cmd, tenant)}
+	var answer PutOutcome
 	st, now := a.node.State(), a.node.Time().UnixMilli()
+	switch ts := st.Tombstone(tenant); {
+	case ts.GetKept() == nil:
+	case cmd.GetPutTenant().GetUndelete():
+		answer.Undeleted = a.keptData(ctx, st, tenant)
+		st, cmd = afterUndelete(st, cmd, now)
+	default:
+		answer.Destroyed = a.keptData(ctx, st, tenant)
+		answer.EndedDeletion = timeText(ts.GetUntilMs())
+	}
+	answer.ShorterRetention = a.shorterRetention(ctx, st, cmd, tenant, now)
 	if next, result := st.Apply(st.Revision()+1, &clusterpb.Command{Change: cmd.GetChange(), TimeMs: now}); result.Refusal == nil {
 		answer.Warnings = warn(st, next)
 		if st.Supports(state.BucketRetention) {
 			answer.BucketOutcome = BucketOutcome{a.shorterBucketRetention(ctx, st, next, tenant, now), bucketRetentionNote(st, next, tenant)}
 		}
-	}
-	if ts := a.node.State().Tombstone(tenant); ts.GetKept() != nil {
-		answer.EndedDeletion = timeText(ts.GetUntilMs())
 	}
 	return func(out Outcome) any {
 		answer.Outcome = out

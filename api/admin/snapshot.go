@@ -76,6 +76,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	if err != nil {
 		return nil, err
 	}
+	keptNotes := a.keptDataNotes(r.Context(), archive.State)
 	c := callerOf(r)
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout)
 	defer cancel()
@@ -91,6 +92,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 		Notes:    append([]string{}, res.Difference.Notes...),
 		Outcome:  outcomeOf(res.Answer),
 	}
+	out.Notes = append(out.Notes, keptNotes...)
 	out.Warnings = a.restoreWarnings(archive.State, res.Difference.Objects)
 	out.DryRun = dry
 	if res.Answer == nil {

@@ -292,6 +292,9 @@ func (a *tenantAPI) putTenant(r *http.Request) (change, error) {
 	if put.Now, err = a.skipsRetentionDelay(r); err != nil {
 		return change{}, err
 	}
+	if put.Undelete, err = boolParameter(r, "undelete"); err != nil {
+		return change{}, err
+	}
 	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}}
 	warn := func(_, next *state.State) []string { return a.tenantWarnings(next, id, o) }
 	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r.Context(), cmd, id, warn)}, nil

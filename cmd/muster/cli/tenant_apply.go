@@ -19,6 +19,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
 
@@ -33,7 +34,9 @@ func tenantApply(std stdio) *cli.Command {
 			"tenants, or one object per document. Omitted fields inherit from the\n" +
 			"tenant_defaults setting. Read-only fields, such as ring, get a warning if they differ.\n" +
 			"--prune deletes tenants that are not in the file, with their samples, except\n" +
-			"the default_tenant. With --prune, an empty file is refused.",
+			"the default_tenant. With --prune, an empty file is refused.\n" +
+			"A pruned tenant comes back with its samples and tokens if the file has it again\n" +
+			"within deletion_delay.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "tenant file; - reads stdin"},
 			&cli.BoolFlag{Name: "prune", Usage: "delete tenants that are not in the file, with their samples"},
@@ -85,6 +88,7 @@ type tenantChange struct {
 	// ShorterRetention is set if the change deletes samples by shortening the retention.
 	ShorterRetention *admin.ShorterRetention `json:"shorter_retention,omitempty"`
 	admin.BucketOutcome
+	admin.KeptOutcome
 
 	warnings []string
 	query    url.Values
@@ -122,10 +126,17 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 	if err != nil {
 		return err
 	}
+	if err := plan.markPruned(c); err != nil {
+		return err
+	}
 	check := func(t *tenantChange) error {
 		var a admin.PutOutcome
 		err := cl.do(c.Context, t.request(true), &a)
 		t.ShorterRetention, t.BucketOutcome, t.warnings = a.ShorterRetention, a.BucketOutcome, a.Warnings
+		t.KeptOutcome = a.KeptOutcome
+		if a.EndedDeletion != "" && a.Destroyed == nil { // the server runs an older release
+			t.warnings = append(t.warnings, "creating "+t.ID+" destroys the samples and tokens of the deleted tenant with that ID")
+		}
 		return err
 	}
 	if t, _, err := forEachTenant(plan.Tenants, check, func(*tenantChange) {}); err != nil {
@@ -146,6 +157,38 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 	return nil
 }
 
+// markPruned makes the plan's deletions record that they come from --prune, and its creations undelete
+// the tenants with that record. It changes nothing before cluster version 8.
+func (p *tenantPlan) markPruned(c *cli.Context) error {
+	if p.Created+p.Deleted == 0 {
+		return nil
+	}
+	status, err := fetch[admin.Status](c, statusPath)
+	if err != nil {
+		return err
+	}
+	if status.ClusterVersion < uint32(state.PrunedTenants) {
+		return nil
+	}
+	deletions, err := allPages[admin.Deletion](c, deletionsPath, "deletions", url.Values{})
+	if err != nil {
+		return err
+	}
+	pruned := map[string]bool{}
+	for _, d := range deletions {
+		pruned[d.Tenant] = d.Pruned
+	}
+	for i := range p.Tenants {
+		switch t := &p.Tenants[i]; {
+		case t.Change == "-":
+			t.query = url.Values{"pruned": {"true"}}
+		case t.Change == "+" && pruned[t.ID]:
+			t.query.Set("undelete", "true")
+		}
+	}
+	return nil
+}
+
 // execute applies the planned changes. Tenants are deleted only after all other changes have
 // succeeded.
 func (p *tenantPlan) execute(c *cli.Context, std stdio, cl *client) error {
@@ -160,7 +203,7 @@ func (p *tenantPlan) execute(c *cli.Context, std stdio, cl *client) error {
 	done := func(t *tenantChange) {
 		p.Revision = max(p.Revision, t.revision)
 		if !wantsJSON(c) {
-			std.tenantChange(*t)
+			std.tenantChange(*t, false)
 		}
 	}
 	made, deletions := 0, len(p.Tenants)-p.Deleted
@@ -288,14 +331,15 @@ func warnOfReadOnlyFields(c *cli.Context, cl *client, wanted, actual fields.Tena
 	}
 }
 
-func (s stdio) tenantChange(t tenantChange) {
+func (s stdio) tenantChange(t tenantChange, dryRun bool) {
 	s.printf("%s\n", strings.TrimRight(t.Change+" "+t.ID+"  "+strings.Join(t.Fields, ", "), " "))
+	s.keptData(t.ID, t.KeptOutcome, dryRun)
 }
 
 func (s stdio) tenantPlan(p *tenantPlan) {
 	if p.DryRun {
 		for _, t := range p.Tenants {
-			s.tenantChange(t)
+			s.tenantChange(t, true)
 		}
 		s.printf("dry run, nothing was changed; the result would have been: ")
 	}

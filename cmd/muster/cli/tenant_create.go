@@ -45,5 +45,20 @@ func putTenant(c *cli.Context, std stdio, done string, r request) error {
 			verb = "would be"
 		}
 		std.notef("A deleted tenant with this ID was restorable until %s. It %s gone now: the new tenant is empty.\n", a.EndedDeletion, verb)
+		std.keptData(c.Args().First(), a.KeptOutcome, a.DryRun)
 	})
+}
+
+// keptData prints the data of a restorable tenant that a creation undeletes or destroys.
+func (s stdio) keptData(id string, k admin.KeptOutcome, dryRun bool) {
+	switch {
+	case k.Undeleted != nil && dryRun:
+		s.notef("The pruned tenant %s would come back with %s.\n", id, k.Undeleted)
+	case k.Undeleted != nil:
+		s.notef("The pruned tenant %s is back with %s.\n", id, k.Undeleted)
+	case k.Destroyed != nil && dryRun:
+		s.notef("This would destroy the deleted tenant %s with %s. To keep it, first run `muster tenant undelete %s`.\n", id, k.Destroyed, id)
+	case k.Destroyed != nil:
+		s.notef("This destroyed the deleted tenant %s with %s.\n", id, k.Destroyed)
+	}
 }
