@@ -60,6 +60,7 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 		r.SnapshotMs = at.UnixMilli()
 	}
 	r.Guards = p.guards(time.Now())
+	r.TakenAddresses = p.members.TakenAddresses()
 	r.Processors = uint32(runtime.GOMAXPROCS(0))
 	if c := p.cfg.Door.Credentials(); c != nil {
 		r.Incarnation = c.Identity.Incarnation

@@ -189,6 +189,8 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 		o.addRing(st, r, healths, plan)
 	}
 	o.addNodes(st, healths)
+	o.addTakenAddresses(healths)
+	o.addOtherBackups(healths)
 	o.addCopies(st, health.CoverageOf(st, healths, now))
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)

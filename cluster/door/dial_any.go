@@ -47,7 +47,7 @@ func (d *Door) DialAny(ctx context.Context, address string, knows KeyKnown) (*An
 			id, err = acceptKnownKey(credentials, cs.PeerCertificates[0], knows, err)
 		}
 		if err != nil {
-			return err
+			return withOtherCluster(err, credentials, cs.PeerCertificates)
 		}
 		c.peer, c.keyHash = id, pki.KeyHash(cs.PeerCertificates[0])
 		return nil
@@ -70,4 +70,25 @@ func acceptKnownKey(credentials *pki.Credentials, cert *x509.Certificate, knows 
 		return Identity{}, otherwise
 	}
 	return id, nil
+}
+
+// OtherClusterError means that DialAny has reached a node of another cluster.
+type OtherClusterError struct {
+	// Cluster is the ID in the node's certificate. It is well-formed but unverified, so it is only
+	// for messages.
+	Cluster string
+}
+
+func (e *OtherClusterError) Error() string { return "the node belongs to cluster " + e.Cluster }
+
+// withOtherCluster adds an OtherClusterError to a verification error if the chain names another cluster.
+func withOtherCluster(refusal error, credentials *pki.Credentials, chain []*x509.Certificate) error {
+	if len(chain) == 0 {
+		return refusal
+	}
+	id, err := pki.IdentityOf(chain[0])
+	if err != nil || id.Cluster == credentials.Identity.Cluster {
+		return refusal
+	}
+	return fmt.Errorf("%w: %w", &OtherClusterError{Cluster: id.Cluster}, refusal)
 }

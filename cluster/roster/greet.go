@@ -56,6 +56,7 @@ func (m *Members) Greet(ctx context.Context, address string) error {
 	g, err := m.Door.DialAny(ctx, address, func(name string, keyHash []byte) bool {
 		return bytes.Equal(m.Raft.State().Member(name).GetKeyHash(), keyHash)
 	})
+	m.recordOtherCluster(address, err)
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,7 @@ type Members struct {
 
 	status    membershipStatus
 	addresses addressBook
+	others    otherClusters
 	Sightings *Sightings
 	// hints holds the most recently supplied addresses at which a member may be listening.
 	hints atomic.Pointer[[]string]

@@ -117,7 +117,7 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 		Source:     "--init",
 	}
 	if e.cfg.InitSingle {
-		req.Source = "--init-single"
+		req.Source = initSingleSource
 		req.ReplicationFactor = 1
 		req.Settings = state.DefaultSettings()
 		req.Settings.TenantAuth = clusterpb.TenantAuth_AUTH_HEADER

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-metrics/muster/api/history"
@@ -53,6 +54,8 @@ type localReport struct {
 	watermarks *repair.Watermarks
 	eraser     *deletedseries.Eraser
 	ruler      func() *clusterpb.RulerStatus
+
+	otherBackups atomic.Pointer[[]string] // see warnOfSecondCluster
 }
 
 // connectReport gives this node's health report references to the components that it describes. This
@@ -142,6 +145,9 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	}
 	r.reportShortage(out)
 	r.reportThrottled(out)
+	if names := r.otherBackups.Load(); names != nil {
+		out.OtherBackups = *names
+	}
 	out.Ruler = r.ruler()
 	out.RecentDrops = r.dropper.Recent(maxReportedTenants)
 }

@@ -73,7 +73,13 @@ func (n *Node) Run(ctx context.Context) error {
 	front, frontCtx := errgroup.WithContext(ctx)
 	n.ports.Serve(front)
 	front.Go(func() error { return n.openTenants(frontCtx) })
-	front.Go(func() error { return n.entry.enter(frontCtx) })
+	front.Go(func() error {
+		if err := n.entry.enter(frontCtx); err != nil {
+			return err
+		}
+		n.warnOfSecondCluster(frontCtx)
+		return nil
+	})
 	front.Go(func() error { n.reloadOnSignal(frontCtx); return nil })
 	front.Go(func() error { servicemanager.Report(frontCtx, n.DataDir.Join(SocketName), n.log); return nil })
 	front.Go(func() error {

@@ -41,6 +41,16 @@ func (s snapshotBucket) List(ctx context.Context, cluster string) (names []strin
 	return names, err
 }
 
+func (s snapshotBucket) Clusters(ctx context.Context) (ids []string, err error) {
+	err = s.bucket.Iter(ctx, snapshotPrefix, func(name string) error {
+		if strings.HasSuffix(name, objstore.DirDelim) {
+			ids = append(ids, path.Base(name))
+		}
+		return nil
+	})
+	return ids, err
+}
+
 func (s snapshotBucket) Delete(ctx context.Context, name string) error {
 	return s.bucket.Delete(ctx, snapshotPrefix+name)
 }
