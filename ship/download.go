@@ -86,7 +86,7 @@ func (d *download) fetchAll(ctx context.Context) error {
 	if err := d.fetchIndex(ctx); err != nil {
 		return err
 	}
-	if err := d.limits.checkSpace(d.Bytes); err != nil {
+	if err := d.limits.ensureSpace(ctx, d.Bytes); err != nil {
 		return err
 	}
 	var names []string

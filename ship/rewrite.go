@@ -193,7 +193,8 @@ func (t *tenantRewriter) merge(ctx context.Context, inputs []*download, dir stri
 	}
 	out, err := merge.Write(ctx, dir, inputs[0].ID, series, merge.Options{
 		Merge: dedup.MergeGreatest, Deleted: inputs[0].filter.times,
-		SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: t.Limits.checkSpace,
+		SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes),
+		Progress:     func(bytes int64) error { return t.Limits.ensureSpace(ctx, bytes) },
 	})
 	var unread *merge.InputError
 	if errors.As(err, &unread) {

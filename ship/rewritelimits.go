@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,18 +24,54 @@ var ErrTooLarge = errors.New("too large for this node")
 type RewriteLimits struct {
 	// SpareBytes returns the disk space that may still be used.
 	SpareBytes func() int64
-	HeapBytes  int64
+	// Reclaimer provides further disk space. It may be nil.
+	Reclaimer Reclaimer
+	HeapBytes int64
+}
+
+// Reclaimer frees disk space by dropping local blocks that the bucket has. tsdb.Space implements it.
+type Reclaimer interface {
+	// Reclaimable estimates the bytes that drops can free.
+	Reclaimable() int64
+	// Reclaim returns when the given number of bytes is spare, or when it gives up.
+	Reclaim(ctx context.Context, bytes int64)
+}
+
+// Compactions are planned for a quarter of the spare and reclaimable space. Work that cannot be divided may use half.
+// A drop does not change the sum, so repeated rewrites do not take ever more blocks.
+const plannedDivisor, requiredDivisor = 4, 2
+
+// availableBytes returns the spare space or, if that is more, a fraction of the spare and reclaimable space.
+func (l RewriteLimits) availableBytes(divisor int64) int64 {
+	spare := l.SpareBytes()
+	if l.Reclaimer == nil {
+		return spare
+	}
+	return max(spare, spare/divisor+l.Reclaimer.Reclaimable()/divisor)
 }
 
 // InputBytes returns the size of the largest rewrite, which also needs space for the output and temporary files. It
 // requires SpareBytes.
-func (l RewriteLimits) InputBytes() int64 { return min(MaxRewriteBytes, l.SpareBytes()/3) }
+func (l RewriteLimits) InputBytes() int64 {
+	return min(MaxRewriteBytes, l.availableBytes(plannedDivisor)/3)
+}
 
-func (l RewriteLimits) checkSpace(bytes int64) error {
-	if l.SpareBytes == nil {
+// ensureSpace reclaims space if necessary, and returns ErrTooLarge unless the given number of bytes is then spare.
+func (l RewriteLimits) ensureSpace(ctx context.Context, bytes int64) error {
+	if l.SpareBytes == nil || bytes <= l.SpareBytes() {
 		return nil
 	}
-	if spare := l.SpareBytes(); bytes > spare {
+	if err := checkFits(bytes, l.availableBytes(requiredDivisor)); err != nil {
+		return err
+	}
+	if l.Reclaimer != nil {
+		l.Reclaimer.Reclaim(ctx, bytes)
+	}
+	return cmp.Or(ctx.Err(), checkFits(bytes, l.SpareBytes()))
+}
+
+func checkFits(bytes, spare int64) error {
+	if bytes > spare {
 		return fmt.Errorf("%w: it needs %d MiB of disk space, and %d MiB are spare", ErrTooLarge, bytes>>20+1, max(spare, 0)>>20)
 	}
 	return nil
@@ -49,7 +86,7 @@ func (l RewriteLimits) checkObject(ctx context.Context, b objstore.Bucket, name 
 	if err != nil {
 		return err
 	}
-	return l.checkSpace(attrs.Size)
+	return l.ensureSpace(ctx, attrs.Size)
 }
 
 // admit returns ErrTooLarge unless the inputs can be merged. It downloads at most their indexes.
@@ -61,7 +98,7 @@ func (l RewriteLimits) admit(ctx context.Context, inputs []*download) error {
 	if l.SpareBytes != nil && size > MaxRewriteBytes {
 		return fmt.Errorf("%w: it has more than %d GiB", ErrTooLarge, MaxRewriteBytes>>30)
 	}
-	if err := l.checkSpace(3 * size); err != nil {
+	if err := l.ensureSpace(ctx, 3*size); err != nil {
 		return err
 	}
 	return l.checkHeap(ctx, inputs...)

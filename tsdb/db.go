@@ -40,6 +40,7 @@ type DB struct {
 	shipped         atomic.Pointer[UploadProgress]
 	unshippedExpiry atomic.Int64                // value that the UnshippedExpiry method returns
 	keptFree        atomic.Pointer[freeRequest] // last request of Space.KeepFree
+	reclaiming      atomic.Int64                // bytes for which calls of Space.Reclaim wait
 
 	state      *storeState
 	openSlots  chan struct{} // semaphore for tenants that are being opened

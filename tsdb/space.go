@@ -36,13 +36,10 @@ const maxDrops = 1000
 // Shortage returns how many bytes must be freed to have enough free disk space, and how many to be
 // within the size limit, according to the last measurement. The node keeps twice Config.MinFree free,
 // so that it drops blocks before it refuses samples, plus the space to compact its largest head and any
-// space requested with KeepFree. Temporary files count as free, so that a query causes no drop.
+// space requested with KeepFree or Reclaim. Temporary files count as free, so that a query causes no drop.
 func (s Space) Shortage() (onDisk, overLimit int64) {
 	c := &s.d.cfg
-	onDisk = s.Missing()
-	if c.TemporaryBytes != nil {
-		onDisk = max(onDisk-c.TemporaryBytes(), 0)
-	}
+	onDisk = max(s.Missing()-s.temporaryBytes(), 0)
 	if c.MaxBytes > 0 {
 		size, _ := s.measured()
 		overLimit = max(size-c.MaxBytes, 0)
@@ -51,7 +48,7 @@ func (s Space) Shortage() (onDisk, overLimit int64) {
 }
 
 // Missing is like the first result of Shortage, but counts temporary files as used.
-func (s Space) Missing() int64 { return max(-s.Spare(), 0) }
+func (s Space) Missing() int64 { return max(s.d.reclaiming.Load()-s.Spare(), 0) }
 
 // Spare returns the number of bytes that can be written before the node drops blocks. It may be negative.
 func (s Space) Spare() int64 {
@@ -151,8 +148,13 @@ type diskUser struct {
 
 func (s Space) diskUsers() (users []diskUser) {
 	tenants := s.d.all()
+	reclaiming := s.d.reclaiming.Load() > 0 && s.FitsTemporary(0) // writes are not at risk
 	for _, t := range tenants {
-		if blocks := t.archive.filter(t.mayDrop); len(blocks) > 0 {
+		mayDrop := t.mayDrop
+		if reclaiming {
+			mayDrop = t.mayReclaim
+		}
+		if blocks := t.archive.filter(mayDrop); len(blocks) > 0 {
 			slices.SortStableFunc(blocks, func(a, b blockSpan) int { return cmp.Compare(a.maxt, b.maxt) })
 			users = append(users, diskUser{t: t, blocks: blocks})
 		}

@@ -63,7 +63,7 @@ func (n *Node) newControllers() {
 			Now:       n.now,
 		}
 		purge.ScratchDir = n.DataDir.Join("compaction")
-		purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().Spare, HeapBytes: n.cfg.MemoryBudget / 8}
+		purge.Limits = ship.RewriteLimits{SpareBytes: n.TSDB.Space().Spare, Reclaimer: n.TSDB.Space(), HeapBytes: n.cfg.MemoryBudget / 8}
 		n.compaction = n.newCompaction(purge.ScratchDir, purge.Limits)
 		purge.MayDelete = n.compaction.MayDelete
 	}
