@@ -73,6 +73,9 @@ type Config struct {
 	// Unannounced reports whether a tenant may lack samples that were dropped for disk space, although
 	// readers do not know of that drop. Its Status is then not Replayed. It may be nil.
 	Unannounced func(Key) bool
+	// Expiring receives the exclusive end of tenants' expired blocks before they are deleted, possibly repeatedly.
+	// It must not call the DB, and may be nil.
+	Expiring func(ends map[Key]int64)
 	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 	// DeletionTime returns the current time for retention purposes. Nothing expires while it

@@ -22,6 +22,7 @@ func (d *DB) retainAll(ctx context.Context) {
 	_ = d.cfg.disk.probe() // refresh the disk check, because an idle TSDB is closed only if it can be reopened
 	var failed failures
 	defer func() { failed.log(d.cfg.Log, "retention failed") }()
+	d.reportExpiring()
 	blocks := d.shareOfBlocks(blocksPerRound)
 	for _, t := range d.all() {
 		if ctx.Err() != nil {
@@ -34,6 +35,26 @@ func (d *DB) retainAll(ctx context.Context) {
 	}
 	d.updateUnshippedExpiry()
 	d.cfg.Blocks.closeIdle(time.Now())
+}
+
+// reportExpiring passes most of a round's expiries to Config.Expiring at once, which saves a write for each block.
+func (d *DB) reportExpiring() {
+	if d.cfg.Expiring == nil {
+		return
+	}
+	ends := map[Key]int64{}
+	for _, t := range d.all() {
+		isExpired := t.expiryRule()
+		idle, _ := t.idleBlocks()
+		for _, b := range slices.Concat(idle, t.archive.filter(isExpired)) {
+			if isExpired(b) {
+				ends[t.key] = max(ends[t.key], b.maxt)
+			}
+		}
+	}
+	if len(ends) > 0 {
+		d.cfg.Expiring(ends)
+	}
 }
 
 func (t *tenant) retain() error {
@@ -55,9 +76,21 @@ func (t *tenant) retain() error {
 	return t.files.expireArchived(over)
 }
 
-// expired returns a predicate that reports whether a block is past the tenant's
-// retention and, if a bucket is configured, safely uploaded.
+// expired is like expiryRule, but the predicate passes each expired block to Config.Expiring, so that it may be deleted.
 func (t *tenant) expired() func(blockSpan) bool {
+	isExpired := t.expiryRule()
+	return func(b blockSpan) bool {
+		over := isExpired(b)
+		if over && t.d.cfg.Expiring != nil {
+			t.d.cfg.Expiring(map[Key]int64{t.key: b.maxt})
+		}
+		return over
+	}
+}
+
+// expiryRule returns a predicate that reports whether a block is past the tenant's
+// retention and, if a bucket is configured, safely uploaded.
+func (t *tenant) expiryRule() func(blockSpan) bool {
 	t.mu.Lock()
 	s := t.settings
 	t.mu.Unlock()
