@@ -37,6 +37,8 @@ type Config struct {
 	AllClusters bool
 	// Catalogue is nil if this node has no bucket.
 	Catalogue *catalogue.Cache
+	// Holdings may be nil.
+	Holdings Holdings
 	// Cache holds the pages of direct reads.
 	Cache *reader.Cache
 	// Busy reports whether queries are queued on this node. Reads then give up early on a gateway
@@ -52,6 +54,7 @@ type Client struct {
 	shards      [][]*endpoint
 	allClusters bool
 	catalogue   *catalogue.Cache
+	holdings    Holdings
 	direct      *direct // nil if there are gateways
 }
 
@@ -59,7 +62,7 @@ type Client struct {
 func New(cfg Config) (*Client, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	c := &Client{shards: make([][]*endpoint, len(cfg.Shards)), allClusters: cfg.AllClusters, catalogue: cfg.Catalogue}
+	c := &Client{shards: make([][]*endpoint, len(cfg.Shards)), allClusters: cfg.AllClusters, catalogue: cfg.Catalogue, holdings: cfg.Holdings}
 	if len(cfg.Shards) == 0 {
 		c.direct = newDirect(cfg)
 		return c, nil

@@ -37,7 +37,7 @@ type Plan struct {
 	period    ring.Period
 	now       int64
 	created   int64 // creation time of the tenant
-	removed   int64 // see removedUntil
+	removed   int64 // see removedUntil and applyHoldings
 	catalogue *catalogue.Catalogue
 	needs     []need
 	ignorable []string // the setting ignored_external_labels
@@ -47,6 +47,8 @@ type Plan struct {
 	essential bool
 	// again plans the same read with the latest catalogue.
 	again func() *Plan
+	// missed is Holdings.Missed, or nil.
+	missed func(*catalogue.Block) bool
 }
 
 // need is a block that must be read for a period.
@@ -79,6 +81,7 @@ func (c *Client) Plan(st *state.State, t *clusterpb.Tenant, period ring.Period, 
 	}
 	p.again = func() *Plan { return c.Plan(st, t, period, now, oldest) }
 	p.Border = max(st.ExpiredBefore(t, now), p.removed)
+	p.applyHoldings(st, c.holdings)
 	if st.IsNameReused(t) {
 		p.Tenant.NotBefore = max(p.created, 1)
 	}
@@ -155,6 +158,8 @@ func (p *Plan) add(b *catalogue.Block, lost []ring.Period, oldest func() int64) 
 	switch {
 	case n.own && slices.ContainsFunc(lost, n.period.Touches):
 		n.salvage = n.period.Begin >= p.Border
+	case n.own && p.missed != nil && p.missed(b):
+		n.own = false
 	case n.own:
 		n.period.End = min(n.period.End, p.Border-1)
 	case p.hidesAll(b):

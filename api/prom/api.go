@@ -38,6 +38,8 @@ type Config struct {
 	Dial read.Dial
 	// History reads the times that the members lack from the bucket. It may be nil.
 	History *history.Client
+	// ClusterHasBucket reports whether the cluster has uploaded to a bucket. It may be nil.
+	ClusterHasBucket func() bool
 	// ReadPoint returns a control state revision that includes every change committed before the
 	// call, and blocks until this node has applied it. If it fails, no query result counts as
 	// complete. If ReadPoint is nil, State is assumed to be current.

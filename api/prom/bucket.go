@@ -66,6 +66,7 @@ func (q *query) readsBucket() bool {
 // bucketSelection returns the part of a read that must go to the bucket, and whether there is one.
 func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, tracked *tenantRead) (history.Selection, bool) {
 	if !q.readsBucket() {
+		q.warnWithoutBucket(t, tracked.period)
 		if !q.scope.membersOnly && q.api.cfg.History.HasImports(t, tracked.period) {
 			q.bucket.note(nil, map[string]string{"imports": "imported samples of this time range were not read from the bucket: they need " + history.EnableAdvice})
 		}
@@ -82,6 +83,18 @@ func (q *query) bucketSelection(ctx context.Context, t *clusterpb.Tenant, tracke
 		Plan: plan, Charge: q.account.Adjust, Failures: &q.bucket.failures, Deleted: read.Deletions(t.GetDeletions()),
 		WroteAs: func(original, name string, ls labels.Labels) bool { return q.wroteAs(ctx, t, original, name, ls) },
 	}, true
+}
+
+// warnWithoutBucket warns if a read may need the cluster's bucket, for which this node has no configuration.
+func (q *query) warnWithoutBucket(t *clusterpb.Tenant, period ring.Period) {
+	cfg := &q.api.cfg
+	if q.scope.membersOnly || cfg.ClusterHasBucket == nil {
+		return
+	}
+	if history.MayNeedBucket(q.state, t, period, cfg.Now().UnixMilli()) && cfg.ClusterHasBucket() {
+		text := "samples may be missing: " + cfg.Self + " cannot read the cluster's bucket; start it with --objstore.config-file"
+		q.bucket.note(map[string]string{"catalogue": text}, nil)
+	}
 }
 
 // recordBucket records the outcome of a plan for the completeness check.

@@ -49,7 +49,7 @@ func (k *testBucket) readers(nodes int, objects objstore.Bucket, cacheBytes int6
 	})
 	t.Cleanup(cache.Close)
 	k.pages = cache
-	client, err := history.New(history.Config{Cache: cache, Catalogue: k.Cache})
+	client, err := history.New(history.Config{Cache: cache, Catalogue: k.Cache, Holdings: &k.holdings})
 	require.NoError(t, err)
 	b := k.clusterWith(nodes, client, change...)
 	settings := state.DefaultSettings()

@@ -56,6 +56,7 @@ type testBucket struct {
 	*catalogue.Cache
 	t         *testing.T
 	inventory ship.Inventory
+	holdings  testHoldings
 	pages     *reader.Cache // set by readers
 }
 
@@ -102,7 +103,7 @@ func (k *testBucket) cluster(nodes int, addresses string, change ...func(*Config
 	t := k.t
 	shards, err := history.ParseAddresses([]string{addresses})
 	require.NoError(t, err)
-	client, err := history.New(history.Config{Shards: shards, Catalogue: k.Cache})
+	client, err := history.New(history.Config{Shards: shards, Catalogue: k.Cache, Holdings: &k.holdings})
 	require.NoError(t, err)
 	done := make(chan error)
 	go func() { done <- client.Run(t.Context()) }()

@@ -113,6 +113,8 @@ const (
 	PromotedScopes Feature = 7
 	// ImportEvents gives each import an event and a number, by which it can be undone.
 	ImportEvents Feature = 7
+	// SharedOutages lets queries detect restored data directories. An older node does not report when it was running.
+	SharedOutages Feature = 8
 	// BucketClaims enables the record in the bucket that tells a cluster from its copies.
 	BucketClaims Feature = 8
 	// MissingBlocks lets an operator accept the loss of blocks in the bucket.

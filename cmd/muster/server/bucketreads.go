@@ -29,6 +29,9 @@ func (n *Node) newBucketReads() (err error) {
 		component = "api"
 	}
 	cfg.Catalogue = n.Catalogue
+	if n.holdings != nil {
+		cfg.Holdings = n.holdings
+	}
 	cfg.Busy = func() bool { return n.prom.HasQueue() }
 	cfg.Timing = n.cfg.Timing
 	cfg.Log = n.component(component)

@@ -39,6 +39,7 @@ func (n *Node) newQueries() {
 	n.reader.ReportWatermarks(n.watermarks.Answer)
 	n.reader.ReportShipped(n.shippedTo)
 	if n.Shipper != nil {
+		n.holdingsExchange = n.newHoldingsExchange()
 		n.shipMembers.Connect(n.Shipper, n.members, n.reader, n.Door.Dial, n.Cluster.State)
 	} else {
 		peers.Abstain(n.members)
@@ -59,6 +60,8 @@ func (n *Node) newQueries() {
 		Reg:           n.Reg,
 		LogSlowerThan: n.cfg.SlowQuery,
 		Absent:        n.absentMembers(),
+
+		ClusterHasBucket: n.clusterHasBucket,
 	})
 	n.stats = n.newStats()
 	n.queries = prom.ShareQueries(n.prom, n.members)

@@ -129,6 +129,9 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		components = append(components, n.claim.Run, n.Shipper.Run, n.Catalogue.Run, n.bucketWatch.Run, n.compaction.Run, n.Cleaner.RunSweeps)
 		g.Go(func() error { n.bucket.Run(ctx, n.warnBucketFails); return nil })
 	}
+	if n.holdings != nil {
+		components = append(components, n.holdingsExchange.Run)
+	}
 	if n.bucketCache != nil {
 		components = append(components, n.trimBucketCache)
 	}
@@ -152,6 +155,9 @@ func (n *Node) awaitLeader(ctx context.Context) {
 	for {
 		_, err := n.Cluster.Barrier(ctx)
 		if err == nil {
+			if n.holdings != nil {
+				n.holdings.Start(n.now())
+			}
 			n.StateConfirmed.Store(true)
 			tenantdata.RemoveDeleted(n.TSDB, n.Cluster.State, n.log)
 			if logged != "" {
