@@ -91,7 +91,7 @@ func (b *importBucket) Upload(ctx context.Context, name string, r io.Reader, _ .
 
 // importer returns a new node's Importer, whose clock advances with each upload.
 func (b *importBucket) importer() *Importer {
-	return NewImporter(Uploads{b, func() string { return "c" }, ulid.Make().String()}, func(context.Context, ImportTarget) error { return b.refusal },
+	return NewImporter(Uploads{Bucket: b, Cluster: func() string { return "c" }, Store: ulid.Make().String()}, func(context.Context, ImportTarget) error { return b.refusal },
 		func() time.Time { return time.Now().Add(-time.Duration(b.countdown) * time.Second) })
 }
 

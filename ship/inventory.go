@@ -222,7 +222,7 @@ func (n *Inventory) add(ctx context.Context, id ulid.ULID) error {
 	switch {
 	case err == nil:
 		m.Marked, m.NoCompact, m.ModifiedMs = l.marked, l.noCompact, l.modifiedMs
-		if former := n.blocks[id]; former.Stream == m.Stream && former.ModifiedMs == m.ModifiedMs {
+		if former := n.blocks[id]; former.Stream == m.Stream && (former.Digest == m.Digest || former.ModifiedMs == m.ModifiedMs) {
 			m.Owner = former.Owner
 			m.Imported = former.Imported
 		}

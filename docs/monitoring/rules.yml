@@ -142,6 +142,16 @@ groups:
         for: 2h
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot compact, erase or delete blocks ({{ $labels.reason }}): muster cluster status"}
+      - alert: MusterBucketBlocksLost
+        expr: muster_bucket_lost_blocks > 0
+        for: 30m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} blocks in the bucket are missing, damaged or wrongly marked: muster cluster status"}
+      - alert: MusterBucketReadOnly
+        expr: muster_bucket_read_only > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} does not upload, because of a copy of the cluster or the bucket: muster cluster status"}
       - alert: MusterBlockNotWritten
         expr: increase(muster_tsdb_cut_failures_total[1h]) > 0
         labels: {severity: warning}

@@ -34,6 +34,8 @@ tests:
       - {series: 'muster_bucket_unserved_blocks{job="muster", instance="n1", age="old"}', values: 0x300}
       - {series: 'muster_bucket_compaction_lag_seconds{job="muster", instance="n1"}', values: 3600x300}
       - {series: 'muster_bucket_blocked_tasks{job="muster", instance="n1", reason="failed"}', values: 0x300}
+      - {series: 'muster_bucket_lost_blocks{job="muster", instance="n1"}', values: 0x300}
+      - {series: 'muster_bucket_read_only{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_tsdb_damaged_blocks{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_tsdb_adopted_unreadable_blocks{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="local"}', values: 2x300}
@@ -98,6 +100,8 @@ tests:
       - {series: 'muster_bucket_unserved_blocks{job="muster", instance="n1", age="old"}', values: 1x600}
       - {series: 'muster_bucket_compaction_lag_seconds{job="muster", instance="n1"}', values: 90000x600}
       - {series: 'muster_bucket_blocked_tasks{job="muster", instance="n1", reason="failed"}', values: 1x600}
+      - {series: 'muster_bucket_lost_blocks{job="muster", instance="n1"}', values: 1x600}
+      - {series: 'muster_bucket_read_only{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_tsdb_damaged_blocks{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_tsdb_adopted_unreadable_blocks{job="muster", instance="n1"}', values: 2x600}
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="bucket"}', values: 0+1x600}
@@ -142,6 +146,8 @@ tests:
           - {labels: '{alertname="MusterBucketRetentionFails"}', value: 1}
           - {labels: '{alertname="MusterBucketCompactionBehind"}', value: 1}
           - {labels: '{alertname="MusterBucketTasksBlocked"}', value: 1}
+          - {labels: '{alertname="MusterBucketBlocksLost"}', value: 1}
+          - {labels: '{alertname="MusterBucketReadOnly"}', value: 1}
           - {labels: '{alertname="MusterBucketBlocksUnreadable"}', value: 1}
           - {labels: '{alertname="MusterBlockNotWritten"}', value: 1}
           - {labels: '{alertname="MusterBlockDamaged"}', value: 1}

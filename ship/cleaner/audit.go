@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/ship/claim"
 )
 
-// minAuditInterval is the shortest time between two listings for the sake of missing and damaged blocks.
+// minAuditInterval is the shortest time after a listing at which a failed query or compaction causes another.
 const minAuditInterval = time.Minute
 
 // causes holds the values whose change makes a listing due before its time.
@@ -47,12 +47,7 @@ func (p *Cleaner) isAuditDue(ctx context.Context, now time.Time) bool {
 	current := p.currentCauses()
 	failed := current.failures > p.causes.failures
 	current.failures = p.causes.failures
-	switch {
-	case current != p.causes:
-		return true
-	case now.Sub(p.listedAt) < minAuditInterval:
-		return false
-	case failed:
+	if current != p.causes || (failed && now.Sub(p.listedAt) >= minAuditInterval) {
 		return true
 	}
 	listed := p.cfg.Marker.Inventory.Catalogue()

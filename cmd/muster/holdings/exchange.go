@@ -127,9 +127,15 @@ func (f *facts) merge(other facts) {
 // block that is later compacted from sources before and after them.
 func (f *facts) forgetEmptyOutages(listed *catalogue.Catalogue) {
 	f.Outages = slices.DeleteFunc(f.Outages, func(outage ring.Period) bool {
-		return listed.ListedMs > outage.End && !slices.ContainsFunc(listed.Blocks, func(b catalogue.Block) bool {
+		isOfOutage := func(b catalogue.Block) bool {
 			return !b.Imported && (b.Owner != 0 || b.Replica == listed.Cluster) && creationOf(&b).Touches(outage)
-		})
+		}
+		for _, losses := range listed.Losses {
+			if slices.ContainsFunc(losses, func(l catalogue.Loss) bool { return isOfOutage(l.Block) }) {
+				return false
+			}
+		}
+		return listed.ListedMs > outage.End && !slices.ContainsFunc(listed.Blocks, isOfOutage)
 	})
 }
 
