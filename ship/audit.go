@@ -23,7 +23,9 @@ type Audit struct {
 	Former *catalogue.Catalogue
 	// Members holds the reports by node. The report of a member that has not responded is nil.
 	Members map[string]*UploadReport
-	// IsUnwanted is Sweeper.IsUnwanted.
+	// AllClusters is true if queries also read the blocks of other clusters.
+	AllClusters bool
+	// IsUnwanted reports whether a full bucket keeps a block from being marked.
 	IsUnwanted func(*catalogue.Block) bool
 	Log        *slog.Logger
 }
@@ -80,12 +82,17 @@ func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) e
 	})
 }
 
+// isOfTenant reports whether a block belongs to the tenant's history.
+func (a *tenantAudit) isOfTenant(b *catalogue.Block) bool {
+	if b.Owner == a.tenant.GetIncarnation() {
+		return true
+	}
+	return !a.State.IsNameReused(a.tenant) && (a.AllClusters || !b.IsOfOtherCluster(a.listed.Cluster))
+}
+
 // isWanted reports whether a block belongs to the tenant's history, and is within its bucket retention.
 func (a *tenantAudit) isWanted(b *catalogue.Block) bool {
-	if b.Owner != a.tenant.GetIncarnation() && (a.State.IsNameReused(a.tenant) || b.IsOfOtherCluster(a.listed.Cluster)) {
-		return false
-	}
-	return b.IsWithin(a.State.TenantConfig(a.tenant).BucketRetention, a.listed.ListedMs)
+	return a.isOfTenant(b) && b.IsWithin(a.State.TenantConfig(a.tenant).BucketRetention, a.listed.ListedMs)
 }
 
 func (a *tenantAudit) sourcesOf(ctx context.Context, b *catalogue.Block) (catalogue.Meta, error) {

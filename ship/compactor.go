@@ -46,7 +46,10 @@ func (c *Compactor) Compact(ctx context.Context, of Erasure, blocks []catalogue.
 	if err != nil {
 		return err
 	}
-	return t.retireAll(ctx, blocks, output)
+	return t.retireAll(ctx, blocks, output, func(i int) bool {
+		found, err := inputs[i].filter.search(ctx, inputs[i].dir, true)
+		return err != nil || found.erasable
+	})
 }
 
 // MarkSuperseded finishes an interrupted or duplicate compaction. The replacement must be the result of
@@ -69,13 +72,14 @@ func (c *Compactor) MarkSuperseded(ctx context.Context, of Erasure, blocks []cat
 	if err := t.confirm(ctx); err != nil {
 		return err
 	}
-	return t.retireAll(ctx, blocks, replacement)
+	return t.retireAll(ctx, blocks, replacement, func(int) bool { return true })
 }
 
-func (t *tenantRewriter) retireAll(ctx context.Context, blocks []catalogue.Block, replacement *catalogue.Block) error {
-	for _, b := range blocks {
+// retireAll marks blocks. mayHaveErased reports whether the replacement may lack deleted series of the block at an index.
+func (t *tenantRewriter) retireAll(ctx context.Context, blocks []catalogue.Block, replacement *catalogue.Block, mayHaveErased func(int) bool) error {
+	for i, b := range blocks {
 		reason := catalogue.Merged
-		if replacement == nil || t.of.Deletions.mayRemainIn(&b) {
+		if replacement == nil || (t.of.Deletions.mayRemainIn(&b) && mayHaveErased(i)) {
 			reason = catalogue.Erased
 		}
 		if _, err := t.retire(ctx, &b, replacement, reason); err != nil {

@@ -25,10 +25,15 @@ type Deletion struct {
 	BucketErasedMs int64       `json:"bucket_erased_ms"`
 }
 
+// isFinalFor reports whether the deletion is final, and overlaps a block's time.
+func (d Deletion) isFinalFor(b *catalogue.Block) bool {
+	return d.Final != 0 && d.StartMs < b.MaxTime && b.MinTime <= d.EndMs
+}
+
 // CheckLosses returns an error if a missing block may return with samples of the deletion.
 func (d Deletion) CheckLosses(st *state.State, losses []catalogue.Loss) error {
 	for _, l := range losses {
-		if l.Damage == "" && !l.IsAccepted(st.Cluster()) && (Deletions{d}).mayRemainIn(&l.Block) {
+		if l.Damage == "" && l.ExpiredMs == 0 && !l.IsAccepted(st.Cluster()) && (Deletions{d}).mayRemainIn(&l.Block) {
 			return fmt.Errorf("the missing block %s may have samples of deletion %d: restore the block, or accept its loss", l.ID, d.ID)
 		}
 	}
@@ -77,9 +82,7 @@ func (all Deletions) HasSameFinal(other Deletions) bool {
 
 // mayRemainIn reports whether a block may have samples of a final deletion.
 func (all Deletions) mayRemainIn(b *catalogue.Block) bool {
-	return slices.ContainsFunc(all, func(d Deletion) bool {
-		return d.Final != 0 && d.BucketErasedMs == 0 && d.StartMs < b.MaxTime && b.MinTime <= d.EndMs
-	})
+	return slices.ContainsFunc(all, func(d Deletion) bool { return d.isFinalFor(b) && d.BucketErasedMs == 0 })
 }
 
 // Final compiles the deletions that cannot be undone.

@@ -70,15 +70,20 @@ type Erasure struct {
 	Bucket string `json:"bucket"`
 	// Instance is the author of the marks and rewrites, or 0 before cluster version 8.
 	Instance int64 `json:"instance,omitempty"`
+	// Copies is catalogue.Header.Copies.
+	Copies []int64 `json:"copies,omitempty"`
 	// NotBeforeMs is the tenant's creation time if a deleted tenant had the same name, and otherwise 0.
 	NotBeforeMs int64     `json:"not_before_ms"`
 	Deletions   Deletions `json:"deletions"`
 }
 
-// ErasureOf returns a tenant's Erasure. The last argument is the ID of the nodes' bucket.
-func ErasureOf(st *state.State, t *clusterpb.Tenant, bucketID string) Erasure {
+// ErasureOf returns a tenant's Erasure. The last arguments are the ID of the nodes' bucket, and its catalogue or nil.
+func ErasureOf(st *state.State, t *clusterpb.Tenant, bucketID string, listed *catalogue.Catalogue) Erasure {
 	out := Erasure{Target: ImportTargetOf(st, t), Bucket: bucketID, Deletions: DeletionsOf(t)}
 	out.Instance = st.Cluster().GetBucketClaim().GetInstance()
+	if listed != nil {
+		out.Copies = listed.Copies
+	}
 	if st.IsNameReused(t) {
 		out.NotBeforeMs = t.GetCreatedMs()
 	}
@@ -158,7 +163,7 @@ func (e *Eraser) Erase(ctx context.Context, of Erasure) (Erased, error) {
 		return t.out, err
 	}
 	e.inventory.Bucket = e.Bucket
-	e.inventory.Header = catalogue.Header{Cluster: of.Target.Cluster, Instance: of.Instance, Labels: of.Target.Labels}
+	e.inventory.Header = catalogue.Header{Cluster: of.Target.Cluster, Instance: of.Instance, Copies: of.Copies, Labels: of.Target.Labels}
 	e.inventory.Uploads = r.uploads
 	for range maxErasePasses {
 		if err = t.pass(ctx); !errors.Is(err, ErrRelist) && (err != nil || !t.changed) {

@@ -120,6 +120,8 @@ func TestARewrittenBlockKeepsItsPlaceInTheCatalogue(t *testing.T) {
 			require.False(t, got.Proves(d), "the marked original exists")
 			is := b.onlyLive()
 			want.ID, want.Bytes, want.UploadedMs, want.ModifiedMs, want.Sources, want.Compacted = is.ID, is.Bytes, is.UploadedMs, is.ModifiedMs, want.Sources+1, true
+			require.Less(t, is.Samples, want.Samples)
+			want.Samples = is.Samples
 			require.Equal(t, want, is)
 		}
 		b.requireErased(samples-3, secretDeletion, gap)
@@ -202,12 +204,16 @@ func TestTheEraserLeavesBlocksThatItMustNotChange(t *testing.T) {
 		change func(*Eraser, *Erasure)
 		fails  bool
 	}{
-		"dry run":       {func(e *Eraser, _ *Erasure) { e.DryRun = true }, false},
-		"pending":       {func(_ *Eraser, of *Erasure) { of.Deletions[0].Final = 0 }, false},
-		"other tenant":  {func(_ *Eraser, of *Erasure) { of.Target.Tenant, of.Deletions[0].NodesErasedMs = "b", 0 }, false},
-		"former tenant": {func(_ *Eraser, of *Erasure) { of.Target.Incarnation, of.Deletions[0].NodesErasedMs = 2, 0 }, false},
-		"other bucket":  {func(_ *Eraser, of *Erasure) { of.Bucket = "other" }, true},
-		"unconfirmed":   {func(e *Eraser, _ *Erasure) { e.Confirm = func(context.Context, Erasure) error { return os.ErrInvalid } }, true},
+		"dry run":      {func(e *Eraser, _ *Erasure) { e.DryRun = true }, false},
+		"pending":      {func(_ *Eraser, of *Erasure) { of.Deletions[0].Final = 0 }, false},
+		"other tenant": {func(_ *Eraser, of *Erasure) { of.Target.Tenant, of.Deletions[0].NodesErasedMs = "b", 0 }, false},
+		"former tenant": {func(_ *Eraser, of *Erasure) {
+			of.Target.Incarnation = 2
+			of.NotBeforeMs = 1
+			of.Deletions[0].NodesErasedMs = 0
+		}, false},
+		"other bucket": {func(_ *Eraser, of *Erasure) { of.Bucket = "other" }, true},
+		"unconfirmed":  {func(e *Eraser, _ *Erasure) { e.Confirm = func(context.Context, Erasure) error { return os.ErrInvalid } }, true},
 	} {
 		e, of := newEraser(b.bucket, t.TempDir()), erasureOf(secretDeletion)
 		c.change(e, &of)

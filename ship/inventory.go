@@ -284,7 +284,8 @@ func (n *Inventory) describe(ctx context.Context, c *catalogue.Catalogue, tenant
 	if err := n.readMarks(ctx, c.Blocks); err != nil {
 		return err
 	}
-	err := each(ctx, tenants, func(ctx context.Context, tenant string) error { return n.attribute(ctx, c.Of(tenant)) })
+	c.Copies = c.CopiesIn(c.Blocks)
+	err := each(ctx, tenants, func(ctx context.Context, tenant string) error { return n.attribute(ctx, c, tenant) })
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,8 @@ func (n *Inventory) sourcesOf(ctx context.Context, b *catalogue.Block) (catalogu
 
 // attribute sets the owners of one tenant's blocks from the upload records. A block without an owner is
 // read from the bucket at any age, so a missing record hides nothing.
-func (n *Inventory) attribute(ctx context.Context, blocks []catalogue.Block) error {
+func (n *Inventory) attribute(ctx context.Context, c *catalogue.Catalogue, tenant string) error {
+	blocks := c.Of(tenant)
 	var open []*catalogue.Block
 	span := catalogue.Block{FirstMs: math.MaxInt64}
 	n.mu.Lock()
@@ -44,6 +45,12 @@ func (n *Inventory) attribute(ctx context.Context, blocks []catalogue.Block) err
 	known, err := n.Uploads.readRecords(ctx, blocks[0].Tenant, 0, func(name string) bool { return mayList(name, []catalogue.Block{span}) })
 	if err != nil && !errors.Is(err, errBadRecord) {
 		return err
+	}
+	recordErr := err
+	if recordErr != nil {
+		n.mu.Lock()
+		c.BadRecord = max(c.BadRecord, recordErr.Error())
+		n.mu.Unlock()
 	}
 	for _, b := range open {
 		if len(known.owner) > 0 {
@@ -61,7 +68,7 @@ func (n *Inventory) attribute(ctx context.Context, blocks []catalogue.Block) err
 			b.Owner, b.Imported = known.ownerOf(m.SourceIDs)
 		}
 		n.mu.Lock()
-		n.examined[b.ID] = true
+		n.examined[b.ID] = recordErr == nil
 		n.mu.Unlock()
 	}
 	return nil

@@ -3,17 +3,21 @@ package ship
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 const (
 	// maxAcceptedLosses is the number of a tenant's accepted losses above which the oldest are joined.
 	maxAcceptedLosses = 256
+	// expiredLossMs is how long a loss is remembered after it has expired, as long as a marked block stays.
+	expiredLossMs = int64(48 * time.Hour / time.Millisecond)
 	// reuploadMarginMs is how long before a loss was noticed an upload that replaces it may have begun.
 	reuploadMarginMs = int64(time.Hour / time.Millisecond)
 )
@@ -29,6 +33,12 @@ func (a *tenantAudit) findLosses(ctx context.Context, uploads []catalogue.Block)
 		was, known := former[l.ID]
 		l.NoticedMs = min(cmp.Or(was.NoticedMs, a.listed.ListedMs), a.listed.ListedMs)
 		l.FinalMs = was.FinalMs
+		if !a.isWanted(&l.Block) {
+			l.ExpiredMs = cmp.Or(was.ExpiredMs, a.listed.ListedMs)
+			if !known || a.listed.ListedMs > l.ExpiredMs+expiredLossMs {
+				continue
+			}
+		}
 		over, err := a.settle(ctx, &l)
 		if err != nil {
 			return nil, err
@@ -45,9 +55,9 @@ func (a *tenantAudit) findLosses(ctx context.Context, uploads []catalogue.Block)
 	return a.joinOldest(losses), ctx.Err()
 }
 
-// counts reports whether queries would lack samples without a block.
+// counts reports whether queries would lack samples without a block, unless it has expired.
 func (a *tenantAudit) counts(b *catalogue.Block) bool {
-	return (!b.Marked || b.Orphaned) && b.Resolution == 0 && !a.listed.IsCopy(b.Author) && a.isWanted(b)
+	return (!b.Marked || b.Orphaned) && b.Resolution == 0 && a.isOfTenant(b)
 }
 
 // missing returns the expected blocks that the listing lacks.
@@ -87,6 +97,14 @@ func (a *tenantAudit) damaged(ctx context.Context, former map[ulid.ULID]catalogu
 				damage = max(damage, r.Damaged[b.ID])
 			}
 		}
+		// A member's report lasts until the files change, even if the member forgets it.
+		files := l.filesMs + int64(l.files)
+		reportedFor := former[b.ID].ReportedFor
+		if damage != "" {
+			reportedFor = cmp.Or(reportedFor, files)
+		} else if reportedFor != 0 && reportedFor == files {
+			damage = former[b.ID].Damage
+		}
 		changed := l.filesMs > l.modifiedMs && l.filesMs != b.CheckedMs
 		suspect := changed || !l.hasMeta || l.damaged || l.files < b.Files
 		if (damage == "" && !suspect) || b.Marked || !a.counts(b) {
@@ -101,7 +119,7 @@ func (a *tenantAudit) damaged(ctx context.Context, former map[ulid.ULID]catalogu
 			b.CheckedMs = l.filesMs
 		}
 		if damage != "" {
-			found = append(found, catalogue.Loss{Block: *b, Damage: damage})
+			found = append(found, catalogue.Loss{Block: *b, Damage: damage, ReportedFor: reportedFor})
 		}
 	}
 	return found
@@ -161,7 +179,7 @@ func (a *tenantAudit) hasSourcesOf(ctx context.Context, b *catalogue.Block) (boo
 	var sources []ulid.ULID
 	for i := range a.blocks {
 		part := &a.blocks[i]
-		if part.ID == b.ID || part.Marked || part.Imported != b.Imported || !mayReplace(b, part) || !a.counts(part) {
+		if part.ID == b.ID || part.Marked || part.Imported != b.Imported || !mayReplace(b, part) || !a.counts(part) || a.listed.IsCopy(part.Author) {
 			continue
 		}
 		m, err := a.sourcesOf(ctx, part)
@@ -173,7 +191,7 @@ func (a *tenantAudit) hasSourcesOf(ctx context.Context, b *catalogue.Block) (boo
 	return len(sources) > 0 && catalogue.DigestOf(sortedIDs(sources)) == b.Digest, nil
 }
 
-// isUploadedAgain reports whether later uploads or imports of a lost block's time have as many samples. Of overlapping
+// isUploadedAgain reports whether later uploads or imports of a lost block's time have its samples. Of overlapping
 // blocks, only the largest counts.
 func (a *tenantAudit) isUploadedAgain(l *catalogue.Loss, fromNodes bool) bool {
 	var later, counted []catalogue.Block
@@ -186,22 +204,42 @@ func (a *tenantAudit) isUploadedAgain(l *catalogue.Loss, fromNodes bool) bool {
 	}
 	slices.SortFunc(later, func(x, y catalogue.Block) int { return cmp.Compare(y.Samples, x.Samples) })
 	var samples uint64
+	span := ring.Period{Begin: math.MaxInt64, End: math.MinInt64}
 	for _, b := range later {
 		if !slices.ContainsFunc(counted, func(o catalogue.Block) bool { return o.Form == b.Form && o.Period().Touches(b.Period()) }) {
 			counted = append(counted, b)
 			samples += b.Samples
+			span = ring.Period{Begin: min(span.Begin, b.MinTime), End: max(span.End, b.MaxTime-1)}
 		}
 	}
+	equal := samples == l.Samples && span == l.Period()
 	switch {
 	case samples == 0:
 		return false
 	case !fromNodes: // an import may have any samples
-		return samples == l.Samples && l.Damage == "" && slices.ContainsFunc(counted, func(b catalogue.Block) bool { return b.UploadedMs >= l.NoticedMs })
-	case l.Samples > 0 && samples >= l.Samples:
+		return equal && l.Damage == "" && slices.ContainsFunc(counted, func(b catalogue.Block) bool { return b.UploadedMs >= l.NoticedMs })
+	case equal:
 		return true
 	}
-	uncountable := l.Samples == 0 || DeletionsOf(a.tenant).mayRemainIn(&l.Block)
-	return uncountable && a.State.ExpiredBefore(a.tenant, a.listed.ListedMs) <= l.MinTime
+	filtered := slices.ContainsFunc(DeletionsOf(a.tenant), func(d Deletion) bool { return d.isFinalFor(&l.Block) })
+	return a.wasOnNodes(l) && (samples >= l.Samples || filtered)
+}
+
+// wasOnNodes reports whether the members had all samples of a block when its loss was noticed.
+func (a *tenantAudit) wasOnNodes(l *catalogue.Loss) bool {
+	for _, r := range a.Members {
+		if r == nil || slices.Contains(r.Lacks, l.ID) {
+			return false
+		}
+	}
+	for _, lost := range a.State.Cluster().GetAcceptedLosses() {
+		ofTenant := lost.GetTenant() == "" || lost.GetTenant() == l.Tenant
+		laterThanUpload := lost.GetNoticedMs() == 0 || lost.GetNoticedMs() >= l.FirstMs
+		if ofTenant && laterThanUpload && l.Period().Touches(ring.Period{Begin: lost.GetBeginMs(), End: lost.GetEndMs()}) {
+			return false
+		}
+	}
+	return a.State.ExpiredBefore(a.tenant, l.NoticedMs) <= l.MinTime
 }
 
 // joinOldest bounds the accepted losses of a bucket whose blocks a lifecycle rule deletes. The losses are sorted by time.

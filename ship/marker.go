@@ -155,6 +155,7 @@ const pastRetention = "past the bucket_retention of tenant "
 func (d deletion) entry(cluster string, modifiedMs int64) catalogue.Mark {
 	out := catalogue.Mark{ModifiedMs: modifiedMs}
 	if d.Cluster != cluster {
+		out.Unproven = d.isReplaced()
 		return out
 	}
 	out.Author = d.Instance

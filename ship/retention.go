@@ -183,7 +183,8 @@ func (p *Purger) PruneRecords(ctx context.Context, now time.Time) error {
 	var unused []string
 	err := p.Bucket.Iter(ctx, folder, func(name string) error {
 		tenant, _, _ := strings.Cut(strings.TrimPrefix(name, folder), "/")
-		if _, end, ok := monthOf(name); ok && now.Sub(end) > recordGracePeriod && !mayList(name, p.Inventory.Catalogue().Of(tenant)) {
+		listsLoss := slices.ContainsFunc(p.Inventory.Catalogue().LossesOf(tenant), func(l catalogue.Loss) bool { return mayList(name, []catalogue.Block{l.Block}) })
+		if _, end, ok := monthOf(name); ok && !listsLoss && now.Sub(end) > recordGracePeriod && !mayList(name, p.Inventory.Catalogue().Of(tenant)) {
 			unused = append(unused, name)
 		}
 		return nil

@@ -27,6 +27,8 @@ type UploadReport struct {
 	// has blocks to upload.
 	AppliedMs int64    `json:"applied_ms"`
 	Busy      []string `json:"busy,omitempty"`
+	// Lacks lists the losses whose samples the nodes lack because of a restore or a wrong clock.
+	Lacks []ulid.ULID `json:"lacks,omitempty"`
 	// Damaged holds the errors of the blocks in which queries or compactions have recently found damage.
 	Damaged map[ulid.ULID]string `json:"damaged,omitempty"`
 }
@@ -69,6 +71,13 @@ func (s *Shipper) Report(heardMs int64) *UploadReport {
 		return out
 	}
 	out.AppliedMs = applied.ListedMs
+	for _, losses := range applied.Losses {
+		for _, l := range losses {
+			if s.cfg.Lacks(&l.Block) {
+				out.Lacks = append(out.Lacks, l.ID)
+			}
+		}
+	}
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
 	for _, state := range s.states {

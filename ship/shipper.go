@@ -63,6 +63,8 @@ type Config struct {
 	Catalogue func() *catalogue.Catalogue
 	Claim     func() error
 	Damaged   func() map[ulid.ULID]string
+	// Lacks selects UploadReport.Lacks. It is required with Catalogue.
+	Lacks func(*catalogue.Block) bool
 	// Every is the interval between scans for new blocks. Default 30s.
 	Every time.Duration
 	// Drain is how long running uploads may continue after Run's context has ended. Default

@@ -210,8 +210,8 @@ func (u *Uploads) readRecords(ctx context.Context, tenant string, through uint64
 			return nil
 		}
 		r, err := u.read(ctx, name)
-		if bucket.IsArchived(err) {
-			err = fmt.Errorf("%w %s: %w", errBadRecord, name, err)
+		if bucket.IsUnreadable(err) {
+			err = fmt.Errorf("unreadable or %w %s: %w", errBadRecord, name, err)
 		}
 		if errors.Is(err, errBadRecord) {
 			corrupt, r = err, uploadRecord{}
@@ -254,7 +254,7 @@ func (u *Uploads) filter(ctx context.Context, blocks []catalogue.Block) (map[uli
 	var mu sync.Mutex
 	return recorded, each(ctx, names, func(ctx context.Context, name string) error {
 		r, err := u.read(ctx, name)
-		if errors.Is(err, errBadRecord) || bucket.IsArchived(err) {
+		if errors.Is(err, errBadRecord) || bucket.IsUnreadable(err) {
 			return nil
 		}
 		mu.Lock()

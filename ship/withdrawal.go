@@ -43,16 +43,22 @@ func (a *tenantAudit) isMarkObsolete(ctx context.Context, b *catalogue.Block) (b
 		return false, nil
 	case b.Mark.Reason == catalogue.Expired:
 		return true, nil
-	case b.Mark.Replacement.IsZero(), !a.inventory.listed[b.ID].hasMeta:
+	case !a.inventory.listed[b.ID].hasMeta:
+		return false, nil
+	case b.Mark.Unproven && b.Owner != 0 && b.Resolution == 0:
+	case b.Mark.Replacement.IsZero():
 		return false, nil
 	case a.inventory.listed[b.Mark.Replacement].hasMeta: // even if it is damaged, a Thanos Compactor would mark the inputs again
 		return false, nil
 	}
 	inner, err := a.sourcesOf(ctx, b)
-	if err != nil {
+	if err != nil || inner.Sources == 0 {
 		return false, err
 	}
 	replaced, err := a.hasReplacement(ctx, b, func(outer catalogue.Meta) bool { return outer.Contains(inner) })
+	if replaced { // from now on, the catalogue misses the replacement itself
+		b.Mark.Unproven = false
+	}
 	return !replaced, err
 }
 
@@ -66,9 +72,10 @@ func (a *tenantAudit) withdraw(ctx context.Context, b *catalogue.Block) error {
 		return err
 	}
 	reason := b.Mark.Reason
+	ofFormerTenant := b.Owner != a.tenant.GetIncarnation() && b.Mark.ModifiedMs < a.tenant.GetCreatedMs()
 	switch {
 	case !b.Marked: // a copy's mark
-	case undone, damage != "" && reason == catalogue.Expired:
+	case undone, (damage != "" || ofFormerTenant) && reason == catalogue.Expired:
 		b.Mark = catalogue.Mark{ModifiedMs: b.Mark.ModifiedMs} // lets the sweep delete the block
 		return nil
 	case damage != "", reason != catalogue.Expired && reason != catalogue.Merged:

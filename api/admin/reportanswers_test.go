@@ -45,7 +45,7 @@ func TestReportsFitOpenAPI(t *testing.T) {
 		"POST /api/v1/imports/{id}/runs":    admin.StartedImport{},
 		admin.TakeOverRoute:                 admin.TakeOver{Other: "x", OtherAlive: true, DryRun: true},
 		admin.UndoImportRoute:               admin.UndoneImport{},
-		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Instance: 1, Target: ship.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
+		"GET /api/v1/erasures":              admin.Erasures{Tenants: []ship.Erasure{{Instance: 1, Copies: []int64{2}, Target: ship.ImportTarget{LastFinal: 1, BlockForms: true}, Deletions: ship.Deletions{{Selectors: [][]ship.Matcher{{{}}}}}}}},
 		"POST /api/v1/erasures/{id}":        admin.ErasureReport{Erased: []uint64{1}},
 		"GET /api/v1/usage":                 usage.List{Tenants: []usage.Tenant{one}, Missing: missing},
 		"GET /api/v1/tenants/{id}/usage": usage.OneTenant{

@@ -83,7 +83,10 @@ func (o *Status) addBlockFaults(st *state.State, healths []*clusterpb.Health) {
 	add(o.problem, takeOverSteps, s.GetMarkedByCopy(),
 		"a copy of this cluster has marked %s for deletion, such as %s; the nodes ignore these marks, but Thanos follows them: stop the copy, and take over to remove them")
 	add(o.warn, log, s.GetWrittenByCopy(),
-		"a copy of this cluster has written %s from other blocks, such as %s, possibly without series that it has deleted: delete them unless the status reports a loss")
+		"a copy of this cluster has written %s from other blocks, such as %s, possibly without series that it has deleted: move them out of the bucket, and back if the status then reports a loss")
+	if s.GetBadRecord() != "" {
+		o.warn(log, "some blocks in the bucket are not compacted: %s", s.GetBadRecord())
+	}
 	add(o.warn, log, s.GetUnreadable(),
 		"the bucket does not return the meta.json of %s, such as %s, so queries of earlier times get a warning: restore the file from its archive class, allow reading it, or move the block away")
 }

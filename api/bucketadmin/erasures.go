@@ -43,7 +43,7 @@ func (h *handlers) tenants(r *http.Request) (any, error) {
 	isWanted := func(d *clusterpb.SeriesDeletion) bool { return id != "" || d.GetBucketErasedMs() == 0 }
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		if (id == "" || id == t.GetId()) && slices.ContainsFunc(t.GetDeletions().GetRecords(), isWanted) {
-			out.Tenants = append(out.Tenants, ship.ErasureOf(st, t, h.Bucket.ID()))
+			out.Tenants = append(out.Tenants, ship.ErasureOf(st, t, h.Bucket.ID(), h.Catalogue.Latest()))
 		}
 	})
 	return out, nil

@@ -117,7 +117,7 @@ const (
 	SharedOutages Feature = 8
 	// BucketClaims enables the record in the bucket that tells a cluster from its copies.
 	BucketClaims Feature = 8
-	// MissingBlocks lets an operator accept the loss of blocks in the bucket.
+	// MissingBlocks lets an operator accept the loss of blocks in the bucket, and reopens an erasure when a block returns.
 	MissingBlocks Feature = 8
 	// PrunedTenants lets a file or a snapshot undelete the tenants that --prune has deleted.
 	PrunedTenants Feature = 8

@@ -34,6 +34,8 @@ const (
 	ChangeDeletion_FORGET        ChangeDeletion_Action = 2
 	ChangeDeletion_NODES_ERASED  ChangeDeletion_Action = 3
 	ChangeDeletion_BUCKET_ERASED ChangeDeletion_Action = 4
+	// Takes BUCKET_ERASED back. Requires cluster version 8.
+	ChangeDeletion_REOPEN ChangeDeletion_Action = 5
 )
 
 // Enum value maps for ChangeDeletion_Action.
@@ -44,6 +46,7 @@ var (
 		2: "FORGET",
 		3: "NODES_ERASED",
 		4: "BUCKET_ERASED",
+		5: "REOPEN",
 	}
 	ChangeDeletion_Action_value = map[string]int32{
 		"NONE":          0,
@@ -51,6 +54,7 @@ var (
 		"FORGET":        2,
 		"NODES_ERASED":  3,
 		"BUCKET_ERASED": 4,
+		"REOPEN":        5,
 	}
 )
 
@@ -5528,18 +5532,20 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\tselectors\x18\x02 \x03(\v2!.muster.cluster.v1.SeriesSelectorR\tselectors\x12\x19\n" +
 	"\bstart_ms\x18\x03 \x01(\x03R\astartMs\x12\x15\n" +
 	"\x06end_ms\x18\x04 \x01(\x03R\x05endMs\x12\x10\n" +
-	"\x03now\x18\x05 \x01(\bR\x03now\"\xc9\x01\n" +
+	"\x03now\x18\x05 \x01(\bR\x03now\"\xd5\x01\n" +
 	"\x0eChangeDeletion\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12@\n" +
-	"\x06action\x18\x03 \x01(\x0e2(.muster.cluster.v1.ChangeDeletion.ActionR\x06action\"M\n" +
+	"\x06action\x18\x03 \x01(\x0e2(.muster.cluster.v1.ChangeDeletion.ActionR\x06action\"Y\n" +
 	"\x06Action\x12\b\n" +
 	"\x04NONE\x10\x00\x12\b\n" +
 	"\x04UNDO\x10\x01\x12\n" +
 	"\n" +
 	"\x06FORGET\x10\x02\x12\x10\n" +
 	"\fNODES_ERASED\x10\x03\x12\x11\n" +
-	"\rBUCKET_ERASED\x10\x04\"\x8f\x01\n" +
+	"\rBUCKET_ERASED\x10\x04\x12\n" +
+	"\n" +
+	"\x06REOPEN\x10\x05\"\x8f\x01\n" +
 	"\rRecordUploads\x12=\n" +
 	"\bprogress\x18\x01 \x01(\v2!.muster.cluster.v1.UploadProgressR\bprogress\x12?\n" +
 	"\atenants\x18\x02 \x03(\v2%.muster.cluster.v1.TenantBucketLossesR\atenants\"\x85\x01\n" +

@@ -2228,6 +2228,8 @@ type BucketSummary struct {
 	Orphaned *SomeBlocks `protobuf:"bytes,14,opt,name=orphaned,proto3" json:"orphaned,omitempty"`
 	// Blocks of an unknown tenant whose meta.json the bucket does not return.
 	Unreadable *SomeBlocks `protobuf:"bytes,15,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
+	// The error of an upload record that the listing could not read.
+	BadRecord string `protobuf:"bytes,16,opt,name=bad_record,json=badRecord,proto3" json:"bad_record,omitempty"`
 	// The first few tenants to whose series the blocks of other systems add external labels.
 	AddedLabels   []*AddedLabels `protobuf:"bytes,20,rep,name=added_labels,json=addedLabels,proto3" json:"added_labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2367,6 +2369,13 @@ func (x *BucketSummary) GetUnreadable() *SomeBlocks {
 		return x.Unreadable
 	}
 	return nil
+}
+
+func (x *BucketSummary) GetBadRecord() string {
+	if x != nil {
+		return x.BadRecord
+	}
+	return ""
 }
 
 func (x *BucketSummary) GetAddedLabels() []*AddedLabels {
@@ -5628,7 +5637,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x11cache_limit_bytes\x18\x02 \x01(\x03R\x0fcacheLimitBytes\x12=\n" +
 	"\n" +
 	"unreadable\x18\x03 \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\n" +
-	"unreadable\"\x91\a\n" +
+	"unreadable\"\xb0\a\n" +
 	"\rBucketSummary\x12\x16\n" +
 	"\x06blocks\x18\x01 \x01(\x03R\x06blocks\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12T\n" +
@@ -5647,7 +5656,9 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\borphaned\x18\x0e \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\borphaned\x12=\n" +
 	"\n" +
 	"unreadable\x18\x0f \x01(\v2\x1d.muster.cluster.v1.SomeBlocksR\n" +
-	"unreadable\x12A\n" +
+	"unreadable\x12\x1d\n" +
+	"\n" +
+	"bad_record\x18\x10 \x01(\tR\tbadRecord\x12A\n" +
 	"\fadded_labels\x18\x14 \x03(\v2\x1e.muster.cluster.v1.AddedLabelsR\vaddedLabels\x1a>\n" +
 	"\x10TenantBytesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/thanos-io/objstore"
@@ -22,7 +21,7 @@ func (f *folder) Iter(ctx context.Context, dir string, visit func(string) error,
 // may not read, such as lost+found, and lists that directory by its name and Unlisted.
 func (f *folder) IterWithAttributes(ctx context.Context, dir string, visit func(objstore.IterObjectAttributes) error, opts ...objstore.IterOption) error {
 	entries, err := os.ReadDir(filepath.Join(f.root, dir))
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return ctx.Err()
 	}
 	if err != nil {

@@ -53,11 +53,11 @@ type Block struct {
 	Compacted bool `json:"compacted,omitzero"`
 	// Marked is true if the block has a deletion mark.
 	Marked bool `json:"marked,omitzero"`
-	// Mark describes the deletion mark if this cluster or a copy of it wrote it. A copy's mark does not set Marked.
+	// Mark describes the deletion mark. The mark of a copy of the cluster does not set Marked.
 	Mark Mark `json:"mark,omitzero"`
 	// Orphaned is true if the block is marked, although no other block has its samples and they have not expired.
 	Orphaned bool `json:"orphaned,omitzero"`
-	// UnwantedMs is since when the block has been waiting for its deletion mark, or 0.
+	// UnwantedMs is since when a full bucket has kept the block from being marked, or 0.
 	UnwantedMs int64 `json:"unwanted_ms,omitzero"`
 	// Author is the instance of the cluster that wrote the block from other blocks, or 0.
 	Author int64 `json:"author,omitzero"`
@@ -84,6 +84,8 @@ type Mark struct {
 	Author      int64     `json:"author,omitzero"`
 	Reason      Reason    `json:"reason,omitzero"`
 	Replacement ulid.ULID `json:"replacement,omitzero"`
+	// Unproven is true if Thanos has marked the block in favor of another, which no listing has found yet.
+	Unproven bool `json:"unproven,omitzero"`
 }
 
 // Reason is the reason for a deletion mark.

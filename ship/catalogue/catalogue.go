@@ -36,6 +36,10 @@ type Header struct {
 	Unreadable []ulid.ULID `json:"unreadable,omitempty"`
 	// Instance is the instance of the cluster that listed the bucket; see package claim. Release 0.6.0 omits it.
 	Instance int64 `json:"instance,omitzero"`
+	// Copies lists the copies of the cluster whose marks or blocks the bucket has. It outlasts a recovery.
+	Copies []int64 `json:"copies,omitempty"`
+	// BadRecord is the error of an upload record that could not be read.
+	BadRecord string `json:"bad_record,omitzero"`
 	// Losses holds the missing and damaged blocks of each tenant.
 	Losses map[string][]Loss `json:"losses,omitempty"`
 	// Heard holds, for each member, the time by its clock before which the listings have checked its uploads.
@@ -43,13 +47,31 @@ type Header struct {
 }
 
 // IsCopy reports whether the author of a mark or block is a copy of the cluster. Its predecessors began earlier.
-func (h *Header) IsCopy(author int64) bool { return h.Instance != 0 && author > h.Instance }
+func (h *Header) IsCopy(author int64) bool {
+	return h.Instance != 0 && (author > h.Instance || (author != h.Instance && slices.Contains(h.Copies, author)))
+}
+
+// CopiesIn returns the copies among the authors of some blocks and their marks.
+func (h *Header) CopiesIn(blocks []Block) (copies []int64) {
+	for i := range blocks {
+		for _, author := range [...]int64{blocks[i].Author, blocks[i].Mark.Author} {
+			if h.IsCopy(author) && !slices.Contains(copies, author) {
+				copies = append(copies, author)
+			}
+		}
+	}
+	return copies
+}
 
 // Loss is a block that has vanished from the bucket or is damaged, although its samples are still wanted.
 type Loss struct {
 	Block
 	// Damage describes the damage. It is empty if the block is missing.
 	Damage string `json:"damage,omitzero"`
+	// ReportedFor identifies the state of the files in which a member has found the damage, or is 0.
+	ReportedFor int64 `json:"reported_for,omitzero"`
+	// ExpiredMs is since when the block has been past the bucket retention, which may still be raised, or 0.
+	ExpiredMs int64 `json:"expired_ms,omitzero"`
 	// NoticedMs is the first listing that had the loss. FinalMs is the first listing after all members had uploaded the
 	// samples that they still had, or 0.
 	NoticedMs int64 `json:"noticed_ms"`

@@ -134,7 +134,7 @@ func (c *Cache) StoredHeader(ctx context.Context) (*Header, error) {
 		name = overflow[len(overflow)-1]
 	}
 	body, err := c.Bucket.Get(ctx, name)
-	if err != nil && (c.Bucket.IsObjNotFoundErr(err) || bucket.IsArchived(err)) {
+	if err != nil && (c.Bucket.IsObjNotFoundErr(err) || bucket.IsUnreadable(err)) {
 		return nil, nil
 	}
 	if err != nil {

@@ -40,6 +40,8 @@ type reading struct {
 	// held is the claim in the control state, and claim the claim that follows from it.
 	held, claim *clusterpb.BucketClaim
 	behind      string // see ClaimStatus.Behind
+	// movedAt is when a single node found its own record with another address.
+	movedAt time.Time
 }
 
 // refusal returns nil if the access is allowed. delay is the deletion_delay in milliseconds.
@@ -54,7 +56,12 @@ func (r *reading) refusal(access Access, now, delay int64) error {
 	case other != nil:
 		return Refusal(fmt.Sprintf("this cluster only reads the bucket until %s, because another instance with the same cluster ID may still run (%s)",
 			state.TimeText(resumesAt(other)), other.GetRenewal()))
-	case access == Destroy && resumed != 0 && now < resumed+delay:
+	case access == Upload:
+	case time.Since(r.movedAt) < 2*pollInterval:
+		return Refusal("this node has a new address, and does not mark, rewrite or delete blocks for two minutes, because it may be a clone")
+	case resumed != 0 && !r.record.belongsTo(r.claim): // in a full bucket, a running original cannot renew either
+		return Refusal("this cluster does not mark, rewrite or delete blocks, because it has not replaced the record of another instance in the bucket (" + r.claim.GetReplaces() + ")")
+	case resumed != 0 && now < resumed+delay:
 		return Refusal("this cluster has taken over the bucket from another instance, and does not mark, rewrite or delete blocks until " + state.TimeText(resumed+delay))
 	}
 	return nil

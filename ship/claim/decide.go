@@ -30,6 +30,8 @@ type facts struct {
 	// it started, or 0.
 	directory uint64
 	savedMs   int64
+	// runningSinceMs is the start of a single node whose last read found its own latest renewal, or 0.
+	runningSinceMs int64
 	// record and listing are nil if the bucket has none.
 	record  *record
 	listing *catalogue.Header
@@ -59,8 +61,13 @@ func (f facts) isRestored(c *clusterpb.BucketClaim) bool {
 	case c.GetIncarnation() != f.cluster.GetIncarnation():
 		return true
 	case c.GetDirectory() != 0 && f.directory != 0 && c.GetDirectory() != f.directory:
-		return true
+		return f.record == nil || f.record.Instance <= c.GetInstance() // a new instance would trust the copy that has the bucket
 	}
+	return f.hasForked(c) && f.record.String() != c.GetReplaces()
+}
+
+// hasForked reports whether the claim's instance has made a renewal that this control state lacks.
+func (f facts) hasForked(c *clusterpb.BucketClaim) bool {
 	return f.record != nil && f.record.Instance == c.GetInstance() && !f.record.belongsTo(c)
 }
 
@@ -79,6 +86,9 @@ func (f facts) decide(held *clusterpb.BucketClaim) *clusterpb.BucketClaim {
 	next := proto.CloneOf(held)
 	if held == nil {
 		next = &clusterpb.BucketClaim{Instance: firstInstance(f.cluster), Incarnation: f.cluster.GetIncarnation()}
+	}
+	if f.hasForked(next) && f.runningSinceMs != 0 && f.runningSinceMs < f.record.StartedMs {
+		next.Replaces = f.record.String() // an image of this node's disk has started, and yields at the next renewal
 	}
 	restored := f.isRestored(next) || (held == nil && f.isCopiedFromOldRelease())
 	if restored {

@@ -8,7 +8,8 @@
 //
 // A renewal is committed first, and written second. After a crash or a failed write in between, the bucket has a
 // lower counter, which is still the cluster's own, and the write is repeated. If two identical copies commit the same
-// counter, their nonces differ, and the last writer keeps the bucket.
+// counter, their nonces differ, and the last writer keeps the bucket. Of two single nodes, the one that has been
+// running for longer takes it back.
 //
 // Members also compare the counters that they have read. A node whose bucket lacks a renewal that another member has
 // read uses a different copy of the bucket, and does not change it.

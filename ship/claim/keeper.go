@@ -45,6 +45,7 @@ type Cluster interface {
 // Config holds the dependencies of a Keeper. Only Timing is optional.
 type Config struct {
 	Node    string
+	Address string // the advertised address
 	Cluster Cluster
 	Bucket  objstore.Bucket
 	// BucketID returns the bucket's ID, which its copies share. Location is a hash of its address.
@@ -61,16 +62,17 @@ type Config struct {
 
 // Keeper reads and renews the cluster's claim. It is safe for concurrent use.
 type Keeper struct {
-	cfg  Config
-	turn *semaphore.Weighted // orders the reads
-	last atomic.Pointer[reading]
+	cfg       Config
+	startedMs int64
+	turn      *semaphore.Weighted // orders the reads
+	last      atomic.Pointer[reading]
 	// renewedFor holds the members' locations at this process' last renewal. Only Run uses it.
 	renewedFor []string
 }
 
 // New returns a Keeper.
 func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, turn: semaphore.NewWeighted(1)}
+	k := &Keeper{cfg: cfg, startedMs: time.Now().UnixMilli(), turn: semaphore.NewWeighted(1)}
 	k.last.Store(&reading{})
 	return k
 }
@@ -158,13 +160,18 @@ func (k *Keeper) renew(ctx context.Context, r *reading, next *clusterpb.BucketCl
 			Counter:   next.GetCounter(),
 			Nonce:     next.GetNonce(),
 			Node:      k.cfg.Node,
+			Address:   k.cfg.Address,
+			StartedMs: k.startedMs,
 			RenewedMs: k.cfg.Cluster.Time().UnixMilli(),
 		}
 		if err := renewal.write(ctx, k.cfg.Bucket, k.cfg.Cluster.State().Cluster().GetId(), r.record); err != nil {
 			return fmt.Errorf("write the claim on the bucket: %w", err)
 		}
 	}
-	_, err := k.read(ctx, 0)
+	after, err := k.read(ctx, 0)
+	if err == nil && writes && !after.record.belongsTo(after.claim) {
+		return Refusal("the bucket did not return the claim that this node has written")
+	}
 	return err
 }
 
@@ -227,7 +234,7 @@ func (k *Keeper) read(ctx context.Context, maxAge time.Duration) (*reading, erro
 }
 
 func (k *Keeper) readBucket(ctx context.Context, c *clusterpb.Cluster, last *reading) (_ *reading, err error) {
-	r := &reading{at: time.Now()}
+	r := &reading{at: time.Now(), movedAt: last.movedAt}
 	members := k.cfg.Cluster.Health() // their counters must be older than this read
 	r.record, err = readRecord(ctx, k.cfg.Bucket, c.GetId())
 	if err != nil {
@@ -265,6 +272,12 @@ func (k *Keeper) decide(r *reading, f facts, last *reading) {
 	if len(st.Members()) == 1 && st.Member(k.cfg.Node) != nil {
 		f.directory = k.cfg.Directory
 		f.savedMs = k.cfg.Catalogue.SavedMs()
+		if last.record.isLatestOf(last.claim) {
+			f.runningSinceMs = k.startedMs
+		}
+		if last.claim == nil && r.record != nil && r.record.Node == k.cfg.Node && r.record.Address != k.cfg.Address {
+			r.movedAt = r.at
+		}
 	}
 	r.held = st.Cluster().GetBucketClaim()
 	base := r.held

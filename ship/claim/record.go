@@ -25,13 +25,16 @@ type record struct {
 	Nonce     string `json:"nonce"`
 	Node      string `json:"node"`
 	RenewedMs int64  `json:"renewed_ms"`
+	// Address and StartedMs describe the process that wrote the record.
+	Address   string `json:"address"`
+	StartedMs int64  `json:"started_ms"`
 
 	object string
 }
 
 func (r *record) String() string {
 	if r.Instance == 0 {
-		return "an unreadable object in " + Prefix
+		return fmt.Sprintf("the object %.200q is corrupt or cannot be read", r.object)
 	}
 	return fmt.Sprintf("renewal %d by node %.64q at %s", r.Counter, r.Node, state.TimeText(r.RenewedMs))
 }
@@ -60,7 +63,7 @@ func readRecord(ctx context.Context, b objstore.Bucket, cluster string) (*record
 	}
 	text, err := bucket.Read(ctx, b, last)
 	switch {
-	case err == nil, bucket.IsArchived(err):
+	case err == nil, bucket.IsUnreadable(err):
 	case b.IsObjNotFoundErr(err): // a listing may include deleted objects
 		return nil, nil
 	default:

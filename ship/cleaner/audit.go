@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
@@ -66,12 +67,14 @@ func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalog
 		return nil
 	}
 	now := p.cfg.Catalogue.Now()
+	full := p.isBucketFull()
 	return &ship.Audit{
-		State:      st,
-		Former:     former,
-		Members:    p.cfg.Reports(ctx, cmp.Or(former, &catalogue.Catalogue{}).Heard),
-		IsUnwanted: func(b *catalogue.Block) bool { return isUnwanted(st, b, now) },
-		Log:        p.cfg.Log,
+		State:       st,
+		Former:      former,
+		Members:     p.cfg.Reports(ctx, cmp.Or(former, &catalogue.Catalogue{}).Heard),
+		IsUnwanted:  func(b *catalogue.Block) bool { return full && isUnwanted(st, b, now) },
+		AllClusters: p.cfg.AllClusters,
+		Log:         p.cfg.Log,
 	}
 }
 
@@ -86,4 +89,33 @@ func isUnwanted(st *state.State, b *catalogue.Block, now time.Time) bool {
 	}
 	t := st.Tenant(b.Tenant)
 	return b.Owner == t.GetIncarnation() && b.MaxTime > 0 && b.MaxTime <= st.BucketLimit(t, now.UnixMilli())
+}
+
+// reopenErasures takes back that a deletion is erased if the last listing has a new block that may have its samples. It
+// runs before the catalogue is published, so a failure is repeated.
+func (p *Cleaner) reopenErasures(ctx context.Context) error {
+	audit, listed := p.cfg.Marker.Inventory.Audit, p.cfg.Marker.Inventory.Catalogue()
+	st := p.cfg.Cluster.State()
+	if audit == nil || audit.Former == nil || !st.Supports(state.MissingBlocks) {
+		return nil
+	}
+	var changes []*clusterpb.ChangeDeletion
+	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
+		for _, d := range t.GetDeletions().GetRecords() {
+			mayHaveSamples := func(b catalogue.Block) bool {
+				unfiltered := b.UploadedMs < d.GetFinalMs() || (b.Owner == 0 && !b.Compacted && !b.IsOfOtherCluster(listed.Cluster))
+				return unfiltered && d.GetStartMs() < b.MaxTime && b.MinTime <= d.GetEndMs() && audit.Former.Find(b.Tenant, b.ID) == nil
+			}
+			if d.GetBucketErasedMs() != 0 && slices.ContainsFunc(listed.Of(t.GetId()), mayHaveSamples) {
+				changes = append(changes, &clusterpb.ChangeDeletion{Tenant: t.GetId(), Id: d.GetId(), Action: clusterpb.ChangeDeletion_REOPEN})
+			}
+		}
+	})
+	for _, change := range changes {
+		command := &clusterpb.Command{Actor: "node", Source: p.cfg.Node, Change: &clusterpb.Command_ChangeDeletion{ChangeDeletion: change}}
+		if _, err := p.cfg.Cluster.Propose(ctx, command); err != nil { // a refusal means that the deletion is gone
+			return err
+		}
+	}
+	return nil
 }

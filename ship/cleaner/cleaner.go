@@ -79,6 +79,8 @@ type Config struct {
 	// are not audited. Both may be nil.
 	Claim   *claim.Keeper
 	Reports func(ctx context.Context, heard map[string]int64) map[string]*ship.UploadReport
+	// AllClusters is true if queries also read the blocks of other clusters.
+	AllClusters bool
 	// MayDelete reports whether this node may delete blocks now. Only RunSweeps needs it and the next two
 	// fields; see ship.Sweeper.
 	MayDelete  func() bool

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
 )
@@ -23,10 +24,19 @@ const (
 	firstWait = 250 * time.Millisecond
 )
 
-// Lists reports whether this node lists the bucket. While the cluster only reads the bucket, each node lists it for
-// itself.
+// Lists reports whether this node lists the bucket. While the cluster only reads the bucket, or the bucket is full,
+// each node lists it for itself.
 func (p *Cleaner) Lists() bool {
-	return p.cfg.Claim.Doubt() == nil && (p.IsLister() || p.cfg.Claim.Refusal(claim.Upload) != nil)
+	return p.cfg.Claim.Doubt() == nil && (p.IsLister() || p.cfg.Claim.Refusal(claim.Upload) != nil || p.isBucketFull())
+}
+
+func (p *Cleaner) isBucketFull() bool {
+	monitored, ok := p.cfg.Marker.Bucket.(*ship.MonitoredBucket)
+	if !ok {
+		return false
+	}
+	_, err := monitored.Failing()
+	return bucket.IsFull(err)
 }
 
 // IsLister reports whether this node writes the catalogue. That is the BucketWorker, unless it runs an older release,
@@ -63,6 +73,7 @@ func (p *Cleaner) list(ctx context.Context, now time.Time, imported string) erro
 	if p.cfg.Claim != nil {
 		h.Instance = p.cfg.Claim.Instance()
 	}
+	h.Copies = cmp.Or(latest, &catalogue.Catalogue{}).Copies
 	inventory.Resume(latest)
 	inventory.Header = h
 	inventory.Marker = p.cfg.Marker
@@ -108,6 +119,9 @@ func (p *Cleaner) recentImports(latest *catalogue.Catalogue, imported string, no
 func (p *Cleaner) publish(ctx, counting context.Context) error {
 	if !p.counted {
 		if err := p.cfg.Marker.Inventory.Count(counting); err != nil {
+			return err
+		}
+		if err := p.reopenErasures(ctx); err != nil {
 			return err
 		}
 	}

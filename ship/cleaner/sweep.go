@@ -65,7 +65,7 @@ func (p *Cleaner) RunSweeps(ctx context.Context) error {
 			s.failures.Store(nil)
 			return
 		}
-		if listed.ListedMs == sweptMs || s.sweeper.Now().IsZero() || !p.Lists() {
+		if listed.ListedMs == sweptMs || s.sweeper.Now().IsZero() || !p.IsLister() {
 			return
 		}
 		sweptMs = listed.ListedMs

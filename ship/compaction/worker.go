@@ -241,5 +241,5 @@ func (w *Worker) erasureOf(id string) ship.Erasure {
 	if t == nil {
 		return ship.Erasure{}
 	}
-	return ship.ErasureOf(st, t, w.cfg.Bucket.ID())
+	return ship.ErasureOf(st, t, w.cfg.Bucket.ID(), w.cfg.Catalogue.Latest())
 }

@@ -1,6 +1,7 @@
 package bucketwatch
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,6 +16,9 @@ import (
 
 // addFaults adds the blocks that need an operator's attention.
 func (s *summary) addFaults(st *state.State, c *catalogue.Catalogue) {
+	if c.BadRecord != "" {
+		s.BadRecord = reports.Excerpt(errors.New(c.BadRecord))
+	}
 	for _, id := range c.Damaged {
 		if _, found := slices.BinarySearchFunc(c.Unreadable, id, ulid.ULID.Compare); found {
 			count(&s.Unreadable, id.String())
@@ -34,17 +38,21 @@ func (s *summary) addFaults(st *state.State, c *catalogue.Catalogue) {
 	}
 	for _, tenant := range slices.Sorted(maps.Keys(c.Losses)) {
 		for _, l := range c.Losses[tenant] {
-			s.addLoss(st, &l)
+			s.addLoss(st, c, &l)
 		}
 	}
 }
 
-func (s *summary) addLoss(st *state.State, l *catalogue.Loss) {
+func (s *summary) addLoss(st *state.State, c *catalogue.Catalogue, l *catalogue.Loss) {
 	text := describe(&l.Block) + " is missing"
 	if l.Damage != "" {
 		text = describe(&l.Block) + " is damaged (" + l.Damage + ")"
+		if slices.ContainsFunc(c.Of(l.Tenant), func(b catalogue.Block) bool { return b.Mark.Replacement == l.ID && b.Mark.Reason == catalogue.Merged }) {
+			text += ", and its inputs return if you delete it"
+		}
 	}
 	switch {
+	case l.ExpiredMs != 0:
 	case l.FinalMs == 0:
 		count(&s.Restoring, text)
 	case !l.IsAccepted(st.Cluster()):

@@ -113,6 +113,18 @@ func TestNodesUploadALostBlockAgain(t *testing.T) {
 	}
 }
 
+func TestASecondUploadOmitsDeletedSeries(t *testing.T) {
+	withHistory(t, 1, func(t *testing.T, b *historyBed) {
+		block := b.upload(5 * time.Hour)
+		b.awaitListing()
+		require.NoError(t, os.RemoveAll(block))
+		b.cli(0, "series", "delete", "-t", "a", "--now", `old{instance="host-0000"}`)
+		b.await("the other samples are in the bucket", func() bool { return b.liveSamples() > 0 })
+		require.Equal(t, 49, b.liveSamples())
+		b.await("the loss is over", func() bool { return !strings.Contains(b.alarms(0), "has lost") })
+	})
+}
+
 func TestNodesNoticeThatTheyUseDifferentCopiesOfTheBucket(t *testing.T) {
 	withHistory(t, 3, func(t *testing.T, b *historyBed) {
 		b.upload(5 * time.Hour)

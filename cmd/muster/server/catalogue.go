@@ -39,6 +39,7 @@ func (n *Node) catalogueForShipper() *catalogue.Catalogue {
 func (n *Node) newClaim() *claim.Keeper {
 	return claim.New(claim.Config{
 		Node:      n.cfg.Name,
+		Address:   n.cfg.Advertise,
 		Cluster:   n.Cluster,
 		Bucket:    n.bucket,
 		BucketID:  n.bucket.ID,

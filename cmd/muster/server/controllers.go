@@ -55,6 +55,7 @@ func (n *Node) newControllers() {
 	if n.bucket != nil {
 		n.claim = n.newClaim()
 		purge.Claim = n.claim
+		purge.AllClusters = n.cfg.StoreGateway.AllClusters
 		purge.Reports = n.shipMembers.Reports
 		purge.Marker = &ship.Purger{
 			Bucket:    n.bucket,

@@ -47,3 +47,8 @@ func (n *Node) clusterHasBucket() bool {
 	}
 	return slices.ContainsFunc(n.Cluster.Health(), func(h *clusterpb.Health) bool { return h.GetReport().GetHasBucket() })
 }
+
+// lacksSamplesOf implements ship.Config.Lacks.
+func (n *Node) lacksSamplesOf(b *catalogue.Block) bool {
+	return n.holdings.Missed(b) || n.holdings.ExpiredBefore(tsdb.Key{Tenant: b.Tenant, Incarnation: b.Owner}) > b.MinTime
+}
