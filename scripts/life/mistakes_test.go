@@ -115,7 +115,7 @@ func (x *chaos) runCopy() {
 func (x *chaos) revertRetention() {
 	t, block := x.tenantWithOldBlock()
 	awaitMark := func(want bool) {
-		x.await(fmt.Sprint("the mark's existence is ", want), 2*listingTimeout, func() error {
+		x.await(fmt.Sprint("the mark's existence is ", want), deletionDelay+2*listingTimeout, func() error { // A recovery suspends the retention.
 			if exists(filepath.Join(block, "deletion-mark.json")) != want {
 				return errors.New("it is not")
 			}
