@@ -149,6 +149,10 @@ func (g *Governor) Open(name string, head Head) *Tenant {
 	if size.Series > 0 {
 		t.usualSeries = min(size.Series, t.usual/max(size.Bytes/size.Series, 1))
 	}
+	// The last update has not measured this head.
+	g.pressure.belowCeiling = max(g.pressure.belowCeiling-size.Bytes, 0)
+	g.pressure.belowTight = max(g.pressure.belowTight-size.Bytes, 0)
+	g.pressure.belowCritical = max(g.pressure.belowCritical-size.Bytes, 0)
 	p := g.pressure
 	if sole := g.published.Load().sole; sole != "" && sole != name {
 		p.shared = true
