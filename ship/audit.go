@@ -44,10 +44,14 @@ type tenantAudit struct {
 func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) error {
 	c.Losses = map[string][]catalogue.Loss{}
 	c.Heard = map[string]int64{}
+	for node, heardMs := range cmp.Or(a.Former, c).Heard { // a former member may rejoin after a restore
+		if c.ListedMs-heardMs < forgetAfter.Milliseconds() {
+			c.Heard[node] = heardMs
+		}
+	}
 	uploads := map[string][]catalogue.Block{}
 	for node, r := range a.Members {
 		if r == nil {
-			c.Heard[node] = cmp.Or(a.Former, c).Heard[node]
 			continue
 		}
 		c.Heard[node] = r.UntilMs

@@ -234,10 +234,13 @@ func (a *tenantAudit) wasOnNodes(l *catalogue.Loss) bool {
 	}
 	for _, lost := range a.State.Cluster().GetAcceptedLosses() {
 		ofTenant := lost.GetTenant() == "" || lost.GetTenant() == l.Tenant
-		laterThanUpload := lost.GetNoticedMs() == 0 || lost.GetNoticedMs() >= l.FirstMs
+		laterThanUpload := max(lost.GetNoticedMs(), lost.GetEndMs()) >= l.FirstMs
 		if ofTenant && laterThanUpload && l.Period().Touches(ring.Period{Begin: lost.GetBeginMs(), End: lost.GetEndMs()}) {
 			return false
 		}
+	}
+	if l.WasYoung() {
+		return a.tenant.GetDrops().GetEarlyMs() < l.FirstMs || a.tenant.GetDrops().GetBeforeMs() <= l.MinTime
 	}
 	return a.State.ExpiredBefore(a.tenant, l.NoticedMs) <= l.MinTime
 }

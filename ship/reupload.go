@@ -73,7 +73,7 @@ func (s *Shipper) Report(heardMs int64) *UploadReport {
 	out.AppliedMs = applied.ListedMs
 	for _, losses := range applied.Losses {
 		for _, l := range losses {
-			if s.cfg.Lacks(&l.Block) {
+			if s.cfg.Lacks(&l) {
 				out.Lacks = append(out.Lacks, l.ID)
 			}
 		}

@@ -64,7 +64,7 @@ type Config struct {
 	Claim     func() error
 	Damaged   func() map[ulid.ULID]string
 	// Lacks selects UploadReport.Lacks. It is required with Catalogue.
-	Lacks func(*catalogue.Block) bool
+	Lacks func(*catalogue.Loss) bool
 	// Every is the interval between scans for new blocks. Default 30s.
 	Every time.Duration
 	// Drain is how long running uploads may continue after Run's context has ended. Default

@@ -83,6 +83,11 @@ func (l *Loss) IsAccepted(c *clusterpb.Cluster) bool {
 	return l.FinalMs != 0 && l.FinalMs <= c.GetAcceptedBlocksMs()
 }
 
+// WasYoung reports whether the loss was noticed while nodes keep an upload regardless of the retention.
+func (l *Loss) WasYoung() bool {
+	return !l.Compacted && l.NoticedMs-l.UploadedMs < MaxAge.Milliseconds()
+}
+
 // LossesOf returns a tenant's losses. A nil catalogue has none.
 func (c *Catalogue) LossesOf(tenant string) []Loss {
 	if c == nil {

@@ -49,6 +49,7 @@ func (n *Node) clusterHasBucket() bool {
 }
 
 // lacksSamplesOf implements ship.Config.Lacks.
-func (n *Node) lacksSamplesOf(b *catalogue.Block) bool {
-	return n.holdings.Missed(b) || n.holdings.ExpiredBefore(tsdb.Key{Tenant: b.Tenant, Incarnation: b.Owner}) > b.MinTime
+func (n *Node) lacksSamplesOf(l *catalogue.Loss) bool {
+	expired := n.holdings.ExpiredBefore(tsdb.Key{Tenant: l.Tenant, Incarnation: l.Owner}) > l.MinTime
+	return n.holdings.Missed(&l.Block) || (expired && !l.WasYoung())
 }
