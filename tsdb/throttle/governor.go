@@ -153,12 +153,27 @@ func (g *Governor) Open(name string, head Head) *Tenant {
 	g.pressure.belowCeiling = max(g.pressure.belowCeiling-size.Bytes, 0)
 	g.pressure.belowTight = max(g.pressure.belowTight-size.Bytes, 0)
 	g.pressure.belowCritical = max(g.pressure.belowCritical-size.Bytes, 0)
+	g.shareAfterReplay(t)
 	p := g.pressure
 	if sole := g.published.Load().sole; sole != "" && sole != name {
 		p.shared = true
 	}
 	t.setLimits(time.Now(), p)
 	return t
+}
+
+// shareAfterReplay limits all tenants once a second head has series, instead of from the next update on.
+func (g *Governor) shareAfterReplay(opened *Tenant) {
+	measured := g.pressure.burst > 0
+	if g.pressure.shared || !measured || opened.size.Series == 0 {
+		return
+	}
+	for _, t := range g.tenants {
+		if t != opened && t.size.Series > 0 {
+			g.pressure.shared = true
+			t.setLimits(time.Now(), g.pressure)
+		}
+	}
 }
 
 func (g *Governor) add(name string, usual int64) *Tenant {
