@@ -19,7 +19,7 @@ race() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 "$@"; }
 
 scripts/toolchain.sh
 if [ "$tier" = short ]; then
-  race "${run[@]}" -race -short $e2e $with_race
+  race "${run[@]}" -race -short $with_race # the stories of e2e are slow, and `make test` has run them
   exit
 fi
 
