@@ -145,7 +145,7 @@ func (x TenantLoss_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantLoss_Kind.Descriptor instead.
 func (TenantLoss_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27, 0}
 }
 
 type Dismissal_Kind int32
@@ -208,7 +208,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{60, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{64, 0}
 }
 
 type ProposeRequest struct {
@@ -618,7 +618,11 @@ type Report struct {
 	TakenAddresses []*TakenAddress `protobuf:"bytes,160,rep,name=taken_addresses,json=takenAddresses,proto3" json:"taken_addresses,omitempty"`
 	// For a day after --init-single created the cluster: the object names of the newest backups of a
 	// few older clusters in the bucket.
-	OtherBackups  []string `protobuf:"bytes,161,rep,name=other_backups,json=otherBackups,proto3" json:"other_backups,omitempty"`
+	OtherBackups []string `protobuf:"bytes,161,rep,name=other_backups,json=otherBackups,proto3" json:"other_backups,omitempty"`
+	// Absent if the node runs an older release.
+	SelfCheck *SelfCheck `protobuf:"bytes,250,opt,name=self_check,json=selfCheck,proto3" json:"self_check,omitempty"`
+	// Whether /-/ready succeeds. Unlike `ready`, this is also true if only some tenants are refused.
+	Serves        bool `protobuf:"varint,251,opt,name=serves,proto3" json:"serves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1171,6 +1175,356 @@ func (x *Report) GetOtherBackups() []string {
 	return nil
 }
 
+func (x *Report) GetSelfCheck() *SelfCheck {
+	if x != nil {
+		return x.SelfCheck
+	}
+	return nil
+}
+
+func (x *Report) GetServes() bool {
+	if x != nil {
+		return x.Serves
+	}
+	return false
+}
+
+// SelfCheck has a node's own findings about its disk, its control state and its links.
+type SelfCheck struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	DiskHangs bool                   `protobuf:"varint,1,opt,name=disk_hangs,json=diskHangs,proto3" json:"disk_hangs,omitempty"`
+	// A revision that the node should have applied by now; 0 if its control state is not stale.
+	MissingRevision uint64 `protobuf:"varint,2,opt,name=missing_revision,json=missingRevision,proto3" json:"missing_revision,omitempty"`
+	// The links that are broken, lack a response to the last ping, or lead to a hung disk.
+	FaultyLinks []*Link `protobuf:"bytes,3,rep,name=faulty_links,json=faultyLinks,proto3" json:"faulty_links,omitempty"`
+	// Whether faulty_links is incomplete.
+	Truncated     bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SelfCheck) Reset() {
+	*x = SelfCheck{}
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SelfCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SelfCheck) ProtoMessage() {}
+
+func (x *SelfCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SelfCheck.ProtoReflect.Descriptor instead.
+func (*SelfCheck) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SelfCheck) GetDiskHangs() bool {
+	if x != nil {
+		return x.DiskHangs
+	}
+	return false
+}
+
+func (x *SelfCheck) GetMissingRevision() uint64 {
+	if x != nil {
+		return x.MissingRevision
+	}
+	return 0
+}
+
+func (x *SelfCheck) GetFaultyLinks() []*Link {
+	if x != nil {
+		return x.FaultyLinks
+	}
+	return nil
+}
+
+func (x *SelfCheck) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+// Link describes the connections between the reporting node and another member.
+type Link struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The member's Report.process to which the findings apply; 0 if unknown.
+	Process uint64 `protobuf:"varint,2,opt,name=process,proto3" json:"process,omitempty"`
+	// Why the last ping has no response; empty if it has one.
+	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// Whether most recent pings to the member, and from the member, have failed.
+	Broken        bool `protobuf:"varint,4,opt,name=broken,proto3" json:"broken,omitempty"`
+	BrokenInbound bool `protobuf:"varint,5,opt,name=broken_inbound,json=brokenInbound,proto3" json:"broken_inbound,omitempty"`
+	DiskHangs     bool `protobuf:"varint,6,opt,name=disk_hangs,json=diskHangs,proto3" json:"disk_hangs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Link) Reset() {
+	*x = Link{}
+	mi := &file_clusterpb_control_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Link) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Link) ProtoMessage() {}
+
+func (x *Link) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Link.ProtoReflect.Descriptor instead.
+func (*Link) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Link) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Link) GetProcess() uint64 {
+	if x != nil {
+		return x.Process
+	}
+	return 0
+}
+
+func (x *Link) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *Link) GetBroken() bool {
+	if x != nil {
+		return x.Broken
+	}
+	return false
+}
+
+func (x *Link) GetBrokenInbound() bool {
+	if x != nil {
+		return x.BrokenInbound
+	}
+	return false
+}
+
+func (x *Link) GetDiskHangs() bool {
+	if x != nil {
+		return x.DiskHangs
+	}
+	return false
+}
+
+// Impairment is the reason why a running member counts as failed.
+type Impairment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "disk", "link" or "state".
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// A phrase that follows the member's name.
+	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Impairment) Reset() {
+	*x = Impairment{}
+	mi := &file_clusterpb_control_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Impairment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Impairment) ProtoMessage() {}
+
+func (x *Impairment) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Impairment.ProtoReflect.Descriptor instead.
+func (*Impairment) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Impairment) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Impairment) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// Condition describes the sender of a ping or of its response.
+type Condition struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Process            uint64                 `protobuf:"varint,1,opt,name=process,proto3" json:"process,omitempty"`
+	ClusterIncarnation uint64                 `protobuf:"varint,2,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
+	Applied            uint64                 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`
+	// Whether a disk operation has been unfinished for a few seconds, and for so long that the disk hangs.
+	DiskStalls bool `protobuf:"varint,4,opt,name=disk_stalls,json=diskStalls,proto3" json:"disk_stalls,omitempty"`
+	DiskHangs  bool `protobuf:"varint,5,opt,name=disk_hangs,json=diskHangs,proto3" json:"disk_hangs,omitempty"`
+	Stale      bool `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
+	HasLeader  bool `protobuf:"varint,7,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
+	// Whether the sender and most members serve requests, so that another node may become unready.
+	Vouches bool `protobuf:"varint,8,opt,name=vouches,proto3" json:"vouches,omitempty"`
+	// Whether the sender has working links to a majority of the voters, including itself.
+	ReachesVoters bool `protobuf:"varint,9,opt,name=reaches_voters,json=reachesVoters,proto3" json:"reaches_voters,omitempty"`
+	// The receiver's process if the sender's link to it is broken, and 0 otherwise.
+	UnreachableProcess uint64 `protobuf:"varint,10,opt,name=unreachable_process,json=unreachableProcess,proto3" json:"unreachable_process,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *Condition) Reset() {
+	*x = Condition{}
+	mi := &file_clusterpb_control_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Condition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Condition) ProtoMessage() {}
+
+func (x *Condition) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Condition.ProtoReflect.Descriptor instead.
+func (*Condition) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Condition) GetProcess() uint64 {
+	if x != nil {
+		return x.Process
+	}
+	return 0
+}
+
+func (x *Condition) GetClusterIncarnation() uint64 {
+	if x != nil {
+		return x.ClusterIncarnation
+	}
+	return 0
+}
+
+func (x *Condition) GetApplied() uint64 {
+	if x != nil {
+		return x.Applied
+	}
+	return 0
+}
+
+func (x *Condition) GetDiskStalls() bool {
+	if x != nil {
+		return x.DiskStalls
+	}
+	return false
+}
+
+func (x *Condition) GetDiskHangs() bool {
+	if x != nil {
+		return x.DiskHangs
+	}
+	return false
+}
+
+func (x *Condition) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+func (x *Condition) GetHasLeader() bool {
+	if x != nil {
+		return x.HasLeader
+	}
+	return false
+}
+
+func (x *Condition) GetVouches() bool {
+	if x != nil {
+		return x.Vouches
+	}
+	return false
+}
+
+func (x *Condition) GetReachesVoters() bool {
+	if x != nil {
+		return x.ReachesVoters
+	}
+	return false
+}
+
+func (x *Condition) GetUnreachableProcess() uint64 {
+	if x != nil {
+		return x.UnreachableProcess
+	}
+	return 0
+}
+
 // TakenAddress is a member's address at which a node of another cluster responds.
 type TakenAddress struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1184,7 +1538,7 @@ type TakenAddress struct {
 
 func (x *TakenAddress) Reset() {
 	*x = TakenAddress{}
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1550,7 @@ func (x *TakenAddress) String() string {
 func (*TakenAddress) ProtoMessage() {}
 
 func (x *TakenAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1563,7 @@ func (x *TakenAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakenAddress.ProtoReflect.Descriptor instead.
 func (*TakenAddress) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TakenAddress) GetMember() string {
@@ -1255,7 +1609,7 @@ type RulerStatus struct {
 
 func (x *RulerStatus) Reset() {
 	*x = RulerStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1621,7 @@ func (x *RulerStatus) String() string {
 func (*RulerStatus) ProtoMessage() {}
 
 func (x *RulerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1634,7 @@ func (x *RulerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulerStatus.ProtoReflect.Descriptor instead.
 func (*RulerStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RulerStatus) GetReady() bool {
@@ -1353,7 +1707,7 @@ type RuleGroupProblem struct {
 
 func (x *RuleGroupProblem) Reset() {
 	*x = RuleGroupProblem{}
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1719,7 @@ func (x *RuleGroupProblem) String() string {
 func (*RuleGroupProblem) ProtoMessage() {}
 
 func (x *RuleGroupProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1732,7 @@ func (x *RuleGroupProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleGroupProblem.ProtoReflect.Descriptor instead.
 func (*RuleGroupProblem) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RuleGroupProblem) GetTenant() string {
@@ -1430,7 +1784,7 @@ type UndeliveredAlerts struct {
 
 func (x *UndeliveredAlerts) Reset() {
 	*x = UndeliveredAlerts{}
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1796,7 @@ func (x *UndeliveredAlerts) String() string {
 func (*UndeliveredAlerts) ProtoMessage() {}
 
 func (x *UndeliveredAlerts) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1809,7 @@ func (x *UndeliveredAlerts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeliveredAlerts.ProtoReflect.Descriptor instead.
 func (*UndeliveredAlerts) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UndeliveredAlerts) GetTenant() string {
@@ -1509,7 +1863,7 @@ type ThrottledTenant struct {
 
 func (x *ThrottledTenant) Reset() {
 	*x = ThrottledTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1875,7 @@ func (x *ThrottledTenant) String() string {
 func (*ThrottledTenant) ProtoMessage() {}
 
 func (x *ThrottledTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1888,7 @@ func (x *ThrottledTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ThrottledTenant.ProtoReflect.Descriptor instead.
 func (*ThrottledTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ThrottledTenant) GetTenant() string {
@@ -1614,7 +1968,7 @@ type MemoryShortage struct {
 
 func (x *MemoryShortage) Reset() {
 	*x = MemoryShortage{}
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1980,7 @@ func (x *MemoryShortage) String() string {
 func (*MemoryShortage) ProtoMessage() {}
 
 func (x *MemoryShortage) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +1993,7 @@ func (x *MemoryShortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryShortage.ProtoReflect.Descriptor instead.
 func (*MemoryShortage) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MemoryShortage) GetAgoMs() int64 {
@@ -1677,7 +2031,7 @@ type RecentDrops struct {
 
 func (x *RecentDrops) Reset() {
 	*x = RecentDrops{}
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +2043,7 @@ func (x *RecentDrops) String() string {
 func (*RecentDrops) ProtoMessage() {}
 
 func (x *RecentDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +2056,7 @@ func (x *RecentDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentDrops.ProtoReflect.Descriptor instead.
 func (*RecentDrops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RecentDrops) GetBlocks() int64 {
@@ -1745,7 +2099,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1757,7 +2111,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1770,7 +2124,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Erasure) GetThrough() uint64 {
@@ -1801,7 +2155,7 @@ type UnfinishedErasure struct {
 
 func (x *UnfinishedErasure) Reset() {
 	*x = UnfinishedErasure{}
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +2167,7 @@ func (x *UnfinishedErasure) String() string {
 func (*UnfinishedErasure) ProtoMessage() {}
 
 func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +2180,7 @@ func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedErasure.ProtoReflect.Descriptor instead.
 func (*UnfinishedErasure) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UnfinishedErasure) GetIncarnation() uint64 {
@@ -1871,7 +2225,7 @@ type CatalogueStatus struct {
 
 func (x *CatalogueStatus) Reset() {
 	*x = CatalogueStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1883,7 +2237,7 @@ func (x *CatalogueStatus) String() string {
 func (*CatalogueStatus) ProtoMessage() {}
 
 func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1896,7 +2250,7 @@ func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueStatus.ProtoReflect.Descriptor instead.
 func (*CatalogueStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CatalogueStatus) GetListedMs() int64 {
@@ -1967,7 +2321,7 @@ type ClaimStatus struct {
 
 func (x *ClaimStatus) Reset() {
 	*x = ClaimStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2333,7 @@ func (x *ClaimStatus) String() string {
 func (*ClaimStatus) ProtoMessage() {}
 
 func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2346,7 @@ func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStatus.ProtoReflect.Descriptor instead.
 func (*ClaimStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClaimStatus) GetCounter() uint64 {
@@ -2055,7 +2409,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2421,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2434,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Compaction) GetReady() bool {
@@ -2152,7 +2506,7 @@ type DirectReads struct {
 
 func (x *DirectReads) Reset() {
 	*x = DirectReads{}
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2164,7 +2518,7 @@ func (x *DirectReads) String() string {
 func (*DirectReads) ProtoMessage() {}
 
 func (x *DirectReads) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2177,7 +2531,7 @@ func (x *DirectReads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReads.ProtoReflect.Descriptor instead.
 func (*DirectReads) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DirectReads) GetCacheBytes() int64 {
@@ -2238,7 +2592,7 @@ type BucketSummary struct {
 
 func (x *BucketSummary) Reset() {
 	*x = BucketSummary{}
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2604,7 @@ func (x *BucketSummary) String() string {
 func (*BucketSummary) ProtoMessage() {}
 
 func (x *BucketSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2617,7 @@ func (x *BucketSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketSummary.ProtoReflect.Descriptor instead.
 func (*BucketSummary) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BucketSummary) GetBlocks() int64 {
@@ -2396,7 +2750,7 @@ type AddedLabels struct {
 
 func (x *AddedLabels) Reset() {
 	*x = AddedLabels{}
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2408,7 +2762,7 @@ func (x *AddedLabels) String() string {
 func (*AddedLabels) ProtoMessage() {}
 
 func (x *AddedLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2421,7 +2775,7 @@ func (x *AddedLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddedLabels.ProtoReflect.Descriptor instead.
 func (*AddedLabels) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AddedLabels) GetTenant() string {
@@ -2448,7 +2802,7 @@ type SomeBlocks struct {
 
 func (x *SomeBlocks) Reset() {
 	*x = SomeBlocks{}
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2460,7 +2814,7 @@ func (x *SomeBlocks) String() string {
 func (*SomeBlocks) ProtoMessage() {}
 
 func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2473,7 +2827,7 @@ func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SomeBlocks.ProtoReflect.Descriptor instead.
 func (*SomeBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SomeBlocks) GetCount() int64 {
@@ -2505,7 +2859,7 @@ type StoreGateway struct {
 
 func (x *StoreGateway) Reset() {
 	*x = StoreGateway{}
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2871,7 @@ func (x *StoreGateway) String() string {
 func (*StoreGateway) ProtoMessage() {}
 
 func (x *StoreGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2884,7 @@ func (x *StoreGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreGateway.ProtoReflect.Descriptor instead.
 func (*StoreGateway) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StoreGateway) GetAddress() string {
@@ -2575,7 +2929,7 @@ type TenantLoss struct {
 
 func (x *TenantLoss) Reset() {
 	*x = TenantLoss{}
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2941,7 @@ func (x *TenantLoss) String() string {
 func (*TenantLoss) ProtoMessage() {}
 
 func (x *TenantLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2954,7 @@ func (x *TenantLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantLoss.ProtoReflect.Descriptor instead.
 func (*TenantLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TenantLoss) GetTenant() string {
@@ -2644,7 +2998,7 @@ type UnpromotedAttributes struct {
 
 func (x *UnpromotedAttributes) Reset() {
 	*x = UnpromotedAttributes{}
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +3010,7 @@ func (x *UnpromotedAttributes) String() string {
 func (*UnpromotedAttributes) ProtoMessage() {}
 
 func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +3023,7 @@ func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpromotedAttributes.ProtoReflect.Descriptor instead.
 func (*UnpromotedAttributes) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UnpromotedAttributes) GetTenant() string {
@@ -2698,7 +3052,7 @@ type TenantMetric struct {
 
 func (x *TenantMetric) Reset() {
 	*x = TenantMetric{}
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +3064,7 @@ func (x *TenantMetric) String() string {
 func (*TenantMetric) ProtoMessage() {}
 
 func (x *TenantMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +3077,7 @@ func (x *TenantMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantMetric.ProtoReflect.Descriptor instead.
 func (*TenantMetric) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TenantMetric) GetTenant() string {
@@ -2755,7 +3109,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2767,7 +3121,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2780,7 +3134,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -2834,7 +3188,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +3200,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +3213,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -2941,7 +3295,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +3307,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +3320,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -3055,7 +3409,7 @@ type Watermark struct {
 
 func (x *Watermark) Reset() {
 	*x = Watermark{}
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3421,7 @@ func (x *Watermark) String() string {
 func (*Watermark) ProtoMessage() {}
 
 func (x *Watermark) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3434,7 @@ func (x *Watermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
 func (*Watermark) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Watermark) GetRevision() uint64 {
@@ -3110,14 +3464,20 @@ type MissedStore struct {
 	// Store ID, 16 bytes.
 	Store []byte `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 	// Number of minutes with missing samples.
-	Minutes       int64 `protobuf:"varint,2,opt,name=minutes,proto3" json:"minutes,omitempty"`
+	Minutes int64 `protobuf:"varint,2,opt,name=minutes,proto3" json:"minutes,omitempty"`
+	// The overall range of the samples' timestamps, and the period in which they were written, in Unix
+	// milliseconds. They serve a store that cannot reach the reporting node. Older releases send 0.
+	MinTime       int64 `protobuf:"varint,3,opt,name=min_time,json=minTime,proto3" json:"min_time,omitempty"`
+	MaxTime       int64 `protobuf:"varint,4,opt,name=max_time,json=maxTime,proto3" json:"max_time,omitempty"`
+	WrittenFrom   int64 `protobuf:"varint,5,opt,name=written_from,json=writtenFrom,proto3" json:"written_from,omitempty"`
+	WrittenTo     int64 `protobuf:"varint,6,opt,name=written_to,json=writtenTo,proto3" json:"written_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3129,7 +3489,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3142,7 +3502,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -3155,6 +3515,34 @@ func (x *MissedStore) GetStore() []byte {
 func (x *MissedStore) GetMinutes() int64 {
 	if x != nil {
 		return x.Minutes
+	}
+	return 0
+}
+
+func (x *MissedStore) GetMinTime() int64 {
+	if x != nil {
+		return x.MinTime
+	}
+	return 0
+}
+
+func (x *MissedStore) GetMaxTime() int64 {
+	if x != nil {
+		return x.MaxTime
+	}
+	return 0
+}
+
+func (x *MissedStore) GetWrittenFrom() int64 {
+	if x != nil {
+		return x.WrittenFrom
+	}
+	return 0
+}
+
+func (x *MissedStore) GetWrittenTo() int64 {
+	if x != nil {
+		return x.WrittenTo
 	}
 	return 0
 }
@@ -3173,7 +3561,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3185,7 +3573,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3198,7 +3586,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -3240,7 +3628,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3640,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3653,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -3308,7 +3696,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3320,7 +3708,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3333,7 +3721,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -3414,7 +3802,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3426,7 +3814,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3439,7 +3827,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -3506,7 +3894,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3518,7 +3906,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3531,7 +3919,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -3596,7 +3984,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3608,7 +3996,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3621,7 +4009,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -3646,7 +4034,7 @@ type Guards struct {
 	RaftFreeBytes   int64 `protobuf:"varint,1,opt,name=raft_free_bytes,json=raftFreeBytes,proto3" json:"raft_free_bytes,omitempty"`
 	RaftWantedBytes int64 `protobuf:"varint,2,opt,name=raft_wanted_bytes,json=raftWantedBytes,proto3" json:"raft_wanted_bytes,omitempty"`
 	BallastGivenUp  bool  `protobuf:"varint,3,opt,name=ballast_given_up,json=ballastGivenUp,proto3" json:"ballast_given_up,omitempty"`
-	// How long Raft's main loop has been unresponsive; 0 if it is responsive.
+	// Age of the oldest unfinished disk write or probe of Raft's main loop.
 	StalledMs int64 `protobuf:"varint,4,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"`
 	// Describes the Raft log entry that the node cannot apply because its binary is too old.
 	Halted string `protobuf:"bytes,5,opt,name=halted,proto3" json:"halted,omitempty"`
@@ -3662,7 +4050,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +4062,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +4075,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -3756,7 +4144,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3768,7 +4156,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3781,7 +4169,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -3811,7 +4199,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3823,7 +4211,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3836,7 +4224,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -3861,7 +4249,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3873,7 +4261,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3886,7 +4274,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 type LogResponse struct {
@@ -3909,7 +4297,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3921,7 +4309,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3934,7 +4322,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -4006,7 +4394,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4018,7 +4406,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4031,7 +4419,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -4086,7 +4474,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4486,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4499,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -4212,14 +4600,16 @@ type Health struct {
 	Disputed string `protobuf:"bytes,51,opt,name=disputed,proto3" json:"disputed,omitempty"`
 	// How long the member counts as live after its last contact, in milliseconds; 0 selects the
 	// default.
-	FreshMs       int64 `protobuf:"varint,52,opt,name=fresh_ms,json=freshMs,proto3" json:"fresh_ms,omitempty"`
+	FreshMs int64 `protobuf:"varint,52,opt,name=fresh_ms,json=freshMs,proto3" json:"fresh_ms,omitempty"`
+	// Set if the member runs, but counts as failed.
+	Impaired      *Impairment `protobuf:"bytes,53,opt,name=impaired,proto3" json:"impaired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4621,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4634,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Health) GetReport() *Report {
@@ -4296,17 +4686,26 @@ func (x *Health) GetFreshMs() int64 {
 	return 0
 }
 
+func (x *Health) GetImpaired() *Impairment {
+	if x != nil {
+		return x.Impaired
+	}
+	return nil
+}
+
 type PingRequest struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId          string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ClusterIncarnation uint64                 `protobuf:"varint,30,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Absent if the node runs an older release.
+	Condition     *Condition `protobuf:"bytes,40,opt,name=condition,proto3" json:"condition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4318,7 +4717,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4331,7 +4730,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -4348,19 +4747,28 @@ func (x *PingRequest) GetClusterIncarnation() uint64 {
 	return 0
 }
 
+func (x *PingRequest) GetCondition() *Condition {
+	if x != nil {
+		return x.Condition
+	}
+	return nil
+}
+
 type PingResponse struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Node               string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Incarnation        uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	ClusterId          string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ClusterIncarnation uint64                 `protobuf:"varint,30,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Absent if the node runs an older release.
+	Condition     *Condition `protobuf:"bytes,40,opt,name=condition,proto3" json:"condition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4372,7 +4780,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4385,7 +4793,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -4416,6 +4824,13 @@ func (x *PingResponse) GetClusterIncarnation() uint64 {
 	return 0
 }
 
+func (x *PingResponse) GetCondition() *Condition {
+	if x != nil {
+		return x.Condition
+	}
+	return nil
+}
+
 type HandOverRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CaKey         []byte                 `protobuf:"bytes,1,opt,name=ca_key,json=caKey,proto3" json:"ca_key,omitempty"`
@@ -4425,7 +4840,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +4852,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,7 +4865,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -4468,7 +4883,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4480,7 +4895,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4493,7 +4908,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 type HandLeadershipRequest struct {
@@ -4508,7 +4923,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4520,7 +4935,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4533,7 +4948,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -4560,7 +4975,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4572,7 +4987,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4585,7 +5000,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -4615,7 +5030,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4627,7 +5042,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4640,7 +5055,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -4673,7 +5088,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4685,7 +5100,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4698,7 +5113,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -4720,7 +5135,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4732,7 +5147,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4745,7 +5160,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -4773,7 +5188,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4785,7 +5200,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4798,7 +5213,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -4852,7 +5267,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4864,7 +5279,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4877,7 +5292,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -5024,7 +5439,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5451,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5464,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -5122,7 +5537,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5134,7 +5549,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5147,7 +5562,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Announcement) GetNode() string {
@@ -5191,7 +5606,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5203,7 +5618,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5216,7 +5631,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -5261,7 +5676,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5273,7 +5688,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5286,7 +5701,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -5336,7 +5751,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5348,7 +5763,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5361,7 +5776,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -5457,7 +5872,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\x8b\x1b\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xe2\x1b\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
@@ -5546,7 +5961,43 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\frecent_drops\x18\xe8\x01 \x01(\v2\x1e.muster.cluster.v1.RecentDropsR\vrecentDrops\x125\n" +
 	"\x05ruler\x18\xf0\x01 \x01(\v2\x1e.muster.cluster.v1.RulerStatusR\x05ruler\x12I\n" +
 	"\x0ftaken_addresses\x18\xa0\x01 \x03(\v2\x1f.muster.cluster.v1.TakenAddressR\x0etakenAddresses\x12$\n" +
-	"\rother_backups\x18\xa1\x01 \x03(\tR\fotherBackupsJ\x04\b\\\x10]\"Z\n" +
+	"\rother_backups\x18\xa1\x01 \x03(\tR\fotherBackups\x12<\n" +
+	"\n" +
+	"self_check\x18\xfa\x01 \x01(\v2\x1c.muster.cluster.v1.SelfCheckR\tselfCheck\x12\x17\n" +
+	"\x06serves\x18\xfb\x01 \x01(\bR\x06servesJ\x04\b\\\x10]\"\xaf\x01\n" +
+	"\tSelfCheck\x12\x1d\n" +
+	"\n" +
+	"disk_hangs\x18\x01 \x01(\bR\tdiskHangs\x12)\n" +
+	"\x10missing_revision\x18\x02 \x01(\x04R\x0fmissingRevision\x12:\n" +
+	"\ffaulty_links\x18\x03 \x03(\v2\x17.muster.cluster.v1.LinkR\vfaultyLinks\x12\x1c\n" +
+	"\ttruncated\x18\x04 \x01(\bR\ttruncated\"\xa8\x01\n" +
+	"\x04Link\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
+	"\aprocess\x18\x02 \x01(\x04R\aprocess\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x16\n" +
+	"\x06broken\x18\x04 \x01(\bR\x06broken\x12%\n" +
+	"\x0ebroken_inbound\x18\x05 \x01(\bR\rbrokenInbound\x12\x1d\n" +
+	"\n" +
+	"disk_hangs\x18\x06 \x01(\bR\tdiskHangs\":\n" +
+	"\n" +
+	"Impairment\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xd7\x02\n" +
+	"\tCondition\x12\x18\n" +
+	"\aprocess\x18\x01 \x01(\x04R\aprocess\x12/\n" +
+	"\x13cluster_incarnation\x18\x02 \x01(\x04R\x12clusterIncarnation\x12\x18\n" +
+	"\aapplied\x18\x03 \x01(\x04R\aapplied\x12\x1f\n" +
+	"\vdisk_stalls\x18\x04 \x01(\bR\n" +
+	"diskStalls\x12\x1d\n" +
+	"\n" +
+	"disk_hangs\x18\x05 \x01(\bR\tdiskHangs\x12\x14\n" +
+	"\x05stale\x18\x06 \x01(\bR\x05stale\x12\x1d\n" +
+	"\n" +
+	"has_leader\x18\a \x01(\bR\thasLeader\x12\x18\n" +
+	"\avouches\x18\b \x01(\bR\avouches\x12%\n" +
+	"\x0ereaches_voters\x18\t \x01(\bR\rreachesVoters\x12/\n" +
+	"\x13unreachable_process\x18\n" +
+	" \x01(\x04R\x12unreachableProcess\"Z\n" +
 	"\fTakenAddress\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +
@@ -5726,10 +6177,15 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\afrom_ms\x18\x02 \x01(\x03H\x00R\x06fromMs\x88\x01\x01\x12*\n" +
 	"\x04gaps\x18\x03 \x03(\v2\x16.muster.cluster.v1.GapR\x04gapsB\n" +
 	"\n" +
-	"\b_from_ms\"=\n" +
+	"\b_from_ms\"\xb5\x01\n" +
 	"\vMissedStore\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
-	"\aminutes\x18\x02 \x01(\x03R\aminutes\"j\n" +
+	"\aminutes\x18\x02 \x01(\x03R\aminutes\x12\x19\n" +
+	"\bmin_time\x18\x03 \x01(\x03R\aminTime\x12\x19\n" +
+	"\bmax_time\x18\x04 \x01(\x03R\amaxTime\x12!\n" +
+	"\fwritten_from\x18\x05 \x01(\x03R\vwrittenFrom\x12\x1d\n" +
+	"\n" +
+	"written_to\x18\x06 \x01(\x03R\twrittenTo\"j\n" +
 	"\fDamagedBlock\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
 	"\x05block\x18\x02 \x01(\tR\x05block\x12\x14\n" +
@@ -5812,7 +6268,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\ftoken_leases\x18] \x03(\v2\x1d.muster.cluster.v1.TokenLeaseR\vtokenLeases\x12\x12\n" +
 	"\x04list\x18d \x01(\x04R\x04list\x12\x18\n" +
 	"\achanges\x18e \x01(\bR\achanges\x128\n" +
-	"\x05known\x18n \x01(\v2\".muster.cluster.v1.KnownGenerationR\x05known\"\xf2\x01\n" +
+	"\x05known\x18n \x01(\v2\".muster.cluster.v1.KnownGenerationR\x05known\"\xad\x02\n" +
 	"\x06Health\x121\n" +
 	"\x06report\x18\x01 \x01(\v2\x19.muster.cluster.v1.ReportR\x06report\x12&\n" +
 	"\x0flast_contact_ms\x18\x02 \x01(\x03R\rlastContactMs\x12\x12\n" +
@@ -5820,17 +6276,20 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x0fclock_offset_ms\x18\x04 \x01(\x03R\rclockOffsetMs\x12\x1a\n" +
 	"\bdiverged\x182 \x01(\tR\bdiverged\x12\x1a\n" +
 	"\bdisputed\x183 \x01(\tR\bdisputed\x12\x19\n" +
-	"\bfresh_ms\x184 \x01(\x03R\afreshMs\"]\n" +
+	"\bfresh_ms\x184 \x01(\x03R\afreshMs\x129\n" +
+	"\bimpaired\x185 \x01(\v2\x1d.muster.cluster.v1.ImpairmentR\bimpaired\"\x99\x01\n" +
 	"\vPingRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12/\n" +
-	"\x13cluster_incarnation\x18\x1e \x01(\x04R\x12clusterIncarnation\"\x94\x01\n" +
+	"\x13cluster_incarnation\x18\x1e \x01(\x04R\x12clusterIncarnation\x12:\n" +
+	"\tcondition\x18( \x01(\v2\x1c.muster.cluster.v1.ConditionR\tcondition\"\xd0\x01\n" +
 	"\fPingResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12/\n" +
-	"\x13cluster_incarnation\x18\x1e \x01(\x04R\x12clusterIncarnation\"(\n" +
+	"\x13cluster_incarnation\x18\x1e \x01(\x04R\x12clusterIncarnation\x12:\n" +
+	"\tcondition\x18( \x01(\v2\x1c.muster.cluster.v1.ConditionR\tcondition\"(\n" +
 	"\x0fHandOverRequest\x12\x15\n" +
 	"\x06ca_key\x18\x01 \x01(\fR\x05caKey\"\x12\n" +
 	"\x10HandOverResponse\"@\n" +
@@ -5945,7 +6404,7 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_clusterpb_control_proto_goTypes = []any{
 	(Refusal_Kind)(0),              // 0: muster.cluster.v1.Refusal.Kind
 	(TenantLoss_Kind)(0),           // 1: muster.cluster.v1.TenantLoss.Kind
@@ -5956,172 +6415,181 @@ var file_clusterpb_control_proto_goTypes = []any{
 	(*BarrierRequest)(nil),         // 6: muster.cluster.v1.BarrierRequest
 	(*BarrierResponse)(nil),        // 7: muster.cluster.v1.BarrierResponse
 	(*Report)(nil),                 // 8: muster.cluster.v1.Report
-	(*TakenAddress)(nil),           // 9: muster.cluster.v1.TakenAddress
-	(*RulerStatus)(nil),            // 10: muster.cluster.v1.RulerStatus
-	(*RuleGroupProblem)(nil),       // 11: muster.cluster.v1.RuleGroupProblem
-	(*UndeliveredAlerts)(nil),      // 12: muster.cluster.v1.UndeliveredAlerts
-	(*ThrottledTenant)(nil),        // 13: muster.cluster.v1.ThrottledTenant
-	(*MemoryShortage)(nil),         // 14: muster.cluster.v1.MemoryShortage
-	(*RecentDrops)(nil),            // 15: muster.cluster.v1.RecentDrops
-	(*Erasure)(nil),                // 16: muster.cluster.v1.Erasure
-	(*UnfinishedErasure)(nil),      // 17: muster.cluster.v1.UnfinishedErasure
-	(*CatalogueStatus)(nil),        // 18: muster.cluster.v1.CatalogueStatus
-	(*ClaimStatus)(nil),            // 19: muster.cluster.v1.ClaimStatus
-	(*Compaction)(nil),             // 20: muster.cluster.v1.Compaction
-	(*DirectReads)(nil),            // 21: muster.cluster.v1.DirectReads
-	(*BucketSummary)(nil),          // 22: muster.cluster.v1.BucketSummary
-	(*AddedLabels)(nil),            // 23: muster.cluster.v1.AddedLabels
-	(*SomeBlocks)(nil),             // 24: muster.cluster.v1.SomeBlocks
-	(*StoreGateway)(nil),           // 25: muster.cluster.v1.StoreGateway
-	(*TenantLoss)(nil),             // 26: muster.cluster.v1.TenantLoss
-	(*UnpromotedAttributes)(nil),   // 27: muster.cluster.v1.UnpromotedAttributes
-	(*TenantMetric)(nil),           // 28: muster.cluster.v1.TenantMetric
-	(*RefusedTenant)(nil),          // 29: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                 // 30: muster.cluster.v1.Repair
-	(*Gap)(nil),                    // 31: muster.cluster.v1.Gap
-	(*Watermark)(nil),              // 32: muster.cluster.v1.Watermark
-	(*MissedStore)(nil),            // 33: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),           // 34: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),           // 35: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),        // 36: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),              // 37: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),           // 38: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),             // 39: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                 // 40: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),      // 41: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),     // 42: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),             // 43: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),            // 44: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),       // 45: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 46: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                 // 47: muster.cluster.v1.Health
-	(*PingRequest)(nil),            // 48: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),           // 49: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),        // 50: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),       // 51: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),  // 52: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil), // 53: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),           // 54: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),          // 55: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),       // 56: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),      // 57: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),            // 58: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),           // 59: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),           // 60: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),           // 61: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),          // 62: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),              // 63: muster.cluster.v1.Dismissal
-	nil,                            // 64: muster.cluster.v1.CatalogueStatus.ImportsEntry
-	nil,                            // 65: muster.cluster.v1.BucketSummary.TenantBytesEntry
-	(*Command)(nil),                // 66: muster.cluster.v1.Command
-	(*UploadProgress)(nil),         // 67: muster.cluster.v1.UploadProgress
-	(*ShardCount)(nil),             // 68: muster.cluster.v1.ShardCount
-	(*Member)(nil),                 // 69: muster.cluster.v1.Member
+	(*SelfCheck)(nil),              // 9: muster.cluster.v1.SelfCheck
+	(*Link)(nil),                   // 10: muster.cluster.v1.Link
+	(*Impairment)(nil),             // 11: muster.cluster.v1.Impairment
+	(*Condition)(nil),              // 12: muster.cluster.v1.Condition
+	(*TakenAddress)(nil),           // 13: muster.cluster.v1.TakenAddress
+	(*RulerStatus)(nil),            // 14: muster.cluster.v1.RulerStatus
+	(*RuleGroupProblem)(nil),       // 15: muster.cluster.v1.RuleGroupProblem
+	(*UndeliveredAlerts)(nil),      // 16: muster.cluster.v1.UndeliveredAlerts
+	(*ThrottledTenant)(nil),        // 17: muster.cluster.v1.ThrottledTenant
+	(*MemoryShortage)(nil),         // 18: muster.cluster.v1.MemoryShortage
+	(*RecentDrops)(nil),            // 19: muster.cluster.v1.RecentDrops
+	(*Erasure)(nil),                // 20: muster.cluster.v1.Erasure
+	(*UnfinishedErasure)(nil),      // 21: muster.cluster.v1.UnfinishedErasure
+	(*CatalogueStatus)(nil),        // 22: muster.cluster.v1.CatalogueStatus
+	(*ClaimStatus)(nil),            // 23: muster.cluster.v1.ClaimStatus
+	(*Compaction)(nil),             // 24: muster.cluster.v1.Compaction
+	(*DirectReads)(nil),            // 25: muster.cluster.v1.DirectReads
+	(*BucketSummary)(nil),          // 26: muster.cluster.v1.BucketSummary
+	(*AddedLabels)(nil),            // 27: muster.cluster.v1.AddedLabels
+	(*SomeBlocks)(nil),             // 28: muster.cluster.v1.SomeBlocks
+	(*StoreGateway)(nil),           // 29: muster.cluster.v1.StoreGateway
+	(*TenantLoss)(nil),             // 30: muster.cluster.v1.TenantLoss
+	(*UnpromotedAttributes)(nil),   // 31: muster.cluster.v1.UnpromotedAttributes
+	(*TenantMetric)(nil),           // 32: muster.cluster.v1.TenantMetric
+	(*RefusedTenant)(nil),          // 33: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                 // 34: muster.cluster.v1.Repair
+	(*Gap)(nil),                    // 35: muster.cluster.v1.Gap
+	(*Watermark)(nil),              // 36: muster.cluster.v1.Watermark
+	(*MissedStore)(nil),            // 37: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),           // 38: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),           // 39: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),        // 40: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),              // 41: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),           // 42: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),             // 43: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                 // 44: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),      // 45: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),     // 46: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),             // 47: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),            // 48: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),       // 49: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 50: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                 // 51: muster.cluster.v1.Health
+	(*PingRequest)(nil),            // 52: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),           // 53: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),        // 54: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),       // 55: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),  // 56: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil), // 57: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),           // 58: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),          // 59: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),       // 60: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),      // 61: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),            // 62: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),           // 63: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),           // 64: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),           // 65: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),          // 66: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),              // 67: muster.cluster.v1.Dismissal
+	nil,                            // 68: muster.cluster.v1.CatalogueStatus.ImportsEntry
+	nil,                            // 69: muster.cluster.v1.BucketSummary.TenantBytesEntry
+	(*Command)(nil),                // 70: muster.cluster.v1.Command
+	(*UploadProgress)(nil),         // 71: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),             // 72: muster.cluster.v1.ShardCount
+	(*Member)(nil),                 // 73: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	66, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	70, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
 	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	40, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	38, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	34, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	35, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	67, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
-	37, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	30, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	33, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	31, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	32, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	29, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	26, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	27, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	28, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
-	28, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
-	25, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	68, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
-	18, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
-	16, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
-	13, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
-	14, // 23: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
-	15, // 24: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
-	10, // 25: muster.cluster.v1.Report.ruler:type_name -> muster.cluster.v1.RulerStatus
-	9,  // 26: muster.cluster.v1.Report.taken_addresses:type_name -> muster.cluster.v1.TakenAddress
-	11, // 27: muster.cluster.v1.RulerStatus.failing:type_name -> muster.cluster.v1.RuleGroupProblem
-	11, // 28: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
-	12, // 29: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
-	17, // 30: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
-	64, // 31: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	22, // 32: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	21, // 33: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
-	20, // 34: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
-	19, // 35: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
-	24, // 36: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 37: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 38: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 39: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	65, // 40: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	24, // 41: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 42: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 43: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 44: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 45: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 46: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 47: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 48: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
-	24, // 49: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	23, // 50: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
-	1,  // 51: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	31, // 52: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	31, // 53: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 54: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	36, // 55: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	47, // 56: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	63, // 57: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	39, // 58: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	36, // 59: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 60: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	5,  // 61: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 62: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	69, // 63: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	69, // 64: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 65: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	60, // 66: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	60, // 67: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	60, // 68: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	60, // 69: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	63, // 70: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 71: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 72: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 73: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 74: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	45, // 75: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	48, // 76: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	50, // 77: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	52, // 78: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	54, // 79: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	43, // 80: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	41, // 81: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	58, // 82: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	61, // 83: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	56, // 84: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 85: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 86: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 87: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	46, // 88: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	49, // 89: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	51, // 90: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	53, // 91: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	55, // 92: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	44, // 93: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	42, // 94: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	59, // 95: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	62, // 96: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	57, // 97: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	85, // [85:98] is the sub-list for method output_type
-	72, // [72:85] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	44, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	42, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	38, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	39, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	71, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	41, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	34, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	37, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	35, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	36, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	33, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	30, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	31, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
+	32, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
+	32, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
+	29, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	72, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	22, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
+	20, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
+	17, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
+	18, // 23: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
+	19, // 24: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
+	14, // 25: muster.cluster.v1.Report.ruler:type_name -> muster.cluster.v1.RulerStatus
+	13, // 26: muster.cluster.v1.Report.taken_addresses:type_name -> muster.cluster.v1.TakenAddress
+	9,  // 27: muster.cluster.v1.Report.self_check:type_name -> muster.cluster.v1.SelfCheck
+	10, // 28: muster.cluster.v1.SelfCheck.faulty_links:type_name -> muster.cluster.v1.Link
+	15, // 29: muster.cluster.v1.RulerStatus.failing:type_name -> muster.cluster.v1.RuleGroupProblem
+	15, // 30: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
+	16, // 31: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
+	21, // 32: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
+	68, // 33: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	26, // 34: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	25, // 35: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
+	24, // 36: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
+	23, // 37: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
+	28, // 38: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 39: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 40: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 41: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	69, // 42: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	28, // 43: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 44: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 45: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 46: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 47: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 48: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 49: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 50: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 51: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	27, // 52: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
+	1,  // 53: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	35, // 54: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	35, // 55: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 56: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	40, // 57: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	51, // 58: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	67, // 59: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	43, // 60: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	40, // 61: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 62: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	11, // 63: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
+	12, // 64: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
+	12, // 65: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
+	5,  // 66: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 67: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	73, // 68: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	73, // 69: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 70: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	64, // 71: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	64, // 72: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	64, // 73: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	64, // 74: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	67, // 75: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 76: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 77: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 78: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 79: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	49, // 80: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	52, // 81: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	54, // 82: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	56, // 83: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	58, // 84: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	47, // 85: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	45, // 86: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	62, // 87: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	65, // 88: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	60, // 89: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 90: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 91: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 92: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	50, // 93: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	53, // 94: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	55, // 95: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	57, // 96: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	59, // 97: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	48, // 98: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	46, // 99: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	63, // 100: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	66, // 101: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	61, // 102: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	90, // [90:103] is the sub-list for method output_type
+	77, // [77:90] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -6131,14 +6599,14 @@ func file_clusterpb_control_proto_init() {
 	}
 	file_clusterpb_state_proto_init()
 	file_clusterpb_command_proto_init()
-	file_clusterpb_control_proto_msgTypes[29].OneofWrappers = []any{}
+	file_clusterpb_control_proto_msgTypes[33].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   63,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
