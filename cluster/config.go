@@ -38,6 +38,8 @@ type Config struct {
 	Local Local
 	// NewestSample returns the timestamp of the newest sample that this node has stored, or 0. It may be nil.
 	NewestSample func() int64
+	// DiskStall returns the age of the oldest unfinished operation on the samples' disk. It may be nil.
+	DiskStall func() time.Duration
 	// Clock is this node's wall clock, which is compared with the other members' clocks. Default
 	// time.Now.
 	Clock   func() time.Time

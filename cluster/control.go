@@ -104,22 +104,26 @@ func (c *control) Heartbeat(ctx context.Context, r *clusterpb.HeartbeatRequest) 
 	if d != nil {
 		return &clusterpb.HeartbeatResponse{Revision: st.Revision(), Dismissal: d}, nil
 	}
+	c.node.links.Called(id.Name, nil)
 	c.node.generation.Hear(r.GetKnown(), id.Name)
 	return c.node.heartbeats.receive(e, report, r.GetList()), nil
 }
 
-// Ping returns this node's name and cluster ID.
-func (c *control) Ping(ctx context.Context, _ *clusterpb.PingRequest) (*clusterpb.PingResponse, error) {
-	if _, ok := door.Peer(ctx); !ok {
+// Ping returns this node's name, cluster ID and condition.
+func (c *control) Ping(ctx context.Context, r *clusterpb.PingRequest) (*clusterpb.PingResponse, error) {
+	id, ok := door.Peer(ctx)
+	if !ok || id.Role != pki.RoleNode {
 		return nil, status.Error(codes.PermissionDenied, "members only")
 	}
 	creds := c.node.Credentials()
 	if creds == nil {
 		return nil, status.Error(codes.FailedPrecondition, state.ErrNoCluster.Error())
 	}
+	c.node.links.Called(id.Name, r.GetCondition())
 	return &clusterpb.PingResponse{
 		Node: creds.Identity.Name, Incarnation: creds.Identity.Incarnation, ClusterId: creds.Identity.Cluster,
 		ClusterIncarnation: c.node.State().Cluster().GetIncarnation(),
+		Condition:          c.node.links.ConditionFor(id.Name),
 	}, nil
 }
 

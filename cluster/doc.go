@@ -26,6 +26,7 @@
 //
 //   - consensus runs Raft and builds the control state from its log.
 //   - roster tracks the members, their addresses and their liveness.
+//   - links detects broken links, a hung disk and a stale control state.
 //   - certs manages this node's certificate and the CA.
 //   - leader runs the leader's tasks.
 //   - entry creates, joins and recovers clusters.

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/generation"
 	"github.com/muster-metrics/muster/cluster/leader"
+	"github.com/muster-metrics/muster/cluster/links"
 	"github.com/muster-metrics/muster/cluster/news"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/roster"
@@ -33,6 +34,7 @@ type heartbeats struct {
 	members  *roster.Members
 	gather   func(*consensus.Engine) *leader.Facts
 	news     news.News
+	links    *links.Monitor
 
 	generation *generation.Directory
 
@@ -138,7 +140,10 @@ func (h *heartbeats) reportLocally(e *consensus.Engine) {
 		takeLeases(h.cfg.Local, reported.tokens, leases, now)
 	}
 	h.clock.Compare()
-	h.view.Take(&clusterpb.HeartbeatResponse{Members: h.gather(e).Healths()}, now)
+	members := h.gather(e).Healths()
+	h.contacts.SetImpaired(members, now)
+	h.links.HearLeader(members)
+	h.view.Take(&clusterpb.HeartbeatResponse{Members: members}, now)
 }
 
 // send sends a heartbeat to a node and processes the response.
@@ -167,6 +172,7 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 	members := h.view.Take(answer, now)
 	fromLeader := answer.GetClockMs() != 0 // only the leader's response has a clock reading; followers relay cached health
 	if fromLeader {
+		h.links.HearLeader(members)
 		h.clock.Hear(answer, now, now.Sub(began))
 		h.generation.HearLeader(answer.GetKnown(), node)
 		h.raft.Judged(e, h.reportedDivergence(answer))

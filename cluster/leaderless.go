@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +47,8 @@ type NoLeaderError struct {
 	Revision uint64
 	// Writes describes the effect of the outage on sample writes.
 	Writes string
+	// LedPeer is a member that does have a leader, or "".
+	LedPeer string
 }
 
 func (e *NoLeaderError) Unwrap() error { return consensus.ErrNoLeader }
@@ -103,6 +106,8 @@ func (e *NoLeaderError) Next() string {
 		}
 	}
 	switch {
+	case e.LedPeer != "":
+		return fmt.Sprintf("%s has a leader, which %s cannot reach: run `muster cluster status` on %s", e.LedPeer, e.Node, e.LedPeer)
 	case len(e.Voters) == 0:
 		return "start another member: this node does not know any voter yet"
 	case len(e.Voters)-len(e.Missing()) >= e.Needed():
@@ -120,7 +125,7 @@ func (n *Node) noLeader() error {
 	if outside != nil {
 		return outside
 	}
-	err := &NoLeaderError{Since: n.sightings.LastLeader(), Node: n.cfg.Name, Revision: n.fsm.Applied()}
+	err := &NoLeaderError{Since: n.sightings.LastLeader(), Node: n.cfg.Name, Revision: n.fsm.Applied(), LedPeer: n.links.PeerWithLeader()}
 	now := time.Now()
 	for _, server := range e.Servers() {
 		if server.Suffrage != raft.Voter {
@@ -164,7 +169,7 @@ func absentWith(missing []Voter, healths []*clusterpb.Health, fresh time.Duratio
 // a revocation that only it and a missing voter had stored.
 func (n *Node) MissesRevocations() string {
 	e := n.raft.Engine()
-	if why := n.generation.Outdated(); why != "" || e == nil {
+	if why := cmp.Or(n.generation.Outdated(), n.Stale()); why != "" || e == nil {
 		return why
 	}
 	if _, led := n.finder.Of(e); led {
@@ -231,6 +236,7 @@ func (n *Node) healthWithoutLeader(e *consensus.Engine) []*clusterpb.Health {
 		}
 		out = append(out, h)
 	}
+	health.MarkImpaired(st, out, true)
 	return out
 }
 

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/muster-metrics/muster/cluster/health"
 )
 
 // collectorsOf returns a node's cluster metrics. Their values are computed at scrape time.
@@ -47,11 +49,11 @@ func collectorsOf(n *Node) []prometheus.Collector {
 		gauge("muster_cluster_version", "Active cluster version, which all members support.",
 			func() float64 { return float64(n.State().Version()) }),
 		gauge("muster_cluster_disk_free_bytes", "Free disk space for the control state, not counting the space reserved for the ballast file.",
-			func() float64 { return float64(max(n.disk.Left(), 0)) }),
+			func() float64 { return float64(n.disk.Space().Left) }),
 		gauge("muster_cluster_disk_wanted_bytes", "Free disk space below which a leader refuses changes.",
 			func() float64 { return float64(n.disk.FullBytes) }),
 		gauge("muster_cluster_ballast_bytes", "Size of the ballast file that reserves disk space for the control state. 0 while it is deleted to free space.",
-			func() float64 { return float64(n.disk.BallastBytes - n.disk.Missing()) }),
+			func() float64 { return float64(n.disk.BallastBytes - n.disk.Space().Missing) }),
 		gauge("muster_cluster_raft_silent_seconds", "How long Raft's main loop has been unresponsive.",
 			func() float64 { return n.watchdog.Silent(time.Now()).Seconds() }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
@@ -67,9 +69,23 @@ func collectorsOf(n *Node) []prometheus.Collector {
 		gauge("muster_cluster_clock_offset_seconds", "This node's clock minus the median of the members' clocks.",
 			func() float64 { return n.ClockOffset().Seconds() }),
 	}
+	out = append(out, impairedGauges(n)...)
 	out = append(out, n.tasks.Metrics.Steps, n.tasks.Metrics.StepsLeft)
 	out = append(out, n.certs.Collectors(gauge)...)
 	return append(out, n.schedule.Collectors()...)
+}
+
+// impairedGauges returns one gauge for each cause. Every node reports all members, because an impaired node may
+// not be scraped.
+func impairedGauges(n *Node) (out []prometheus.Collector) {
+	for _, cause := range []string{health.CauseDisk, health.CauseLink, health.CauseState} {
+		out = append(out, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name:        "muster_cluster_impaired",
+			Help:        "Number of members that run but count as failed, because of a hung disk, a broken link or a stale control state.",
+			ConstLabels: prometheus.Labels{"cause": cause},
+		}, func() float64 { return float64(n.view.Impaired(cause)) }))
+	}
+	return out
 }
 
 // register registers all collectors or none.

@@ -21,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/generation"
 	"github.com/muster-metrics/muster/cluster/leader"
+	"github.com/muster-metrics/muster/cluster/links"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
@@ -62,6 +63,7 @@ type Node struct {
 	finder     roster.LeaderFinder
 	heartbeats *heartbeats
 	reports    *reporter
+	links      *links.Monitor
 
 	// Components for this node's duties as a member and as the leader.
 	generation *generation.Directory
@@ -146,14 +148,15 @@ func (n *Node) assemble() {
 		leader, known := n.Leader()
 		return n.State().Cluster().GetId(), known && leader == n.cfg.Name
 	}, n.log)
+	n.links = n.newLinks()
 	n.reports = &reporter{
-		cfg: &n.cfg, raft: n.raft, process: n.process, disk: n.disk, schedule: n.schedule, watchdog: n.watchdog,
+		cfg: &n.cfg, raft: n.raft, process: n.process, disk: n.disk, schedule: n.schedule, stall: n.diskStall, links: n.links,
 		members: n.members, certs: n.certs, problems: n.Problems, generation: n.generation,
 	}
 	observer := &leader.Observer{Name: name, Process: n.process, Timing: t, FSM: n.fsm, Contacts: n.contacts, Clock: n.clock, Sightings: n.sightings}
 	n.gather = observer.Gather
 	n.heartbeats = &heartbeats{
-		cfg: &n.cfg, log: log, raft: n.raft, contacts: n.contacts, view: n.view, clock: n.clock, demand: newDemand(t),
+		cfg: &n.cfg, log: log, raft: n.raft, contacts: n.contacts, view: n.view, clock: n.clock, demand: newDemand(t), links: n.links,
 		reports: n.reports, finder: n.finder, gather: n.gather, members: n.members, due: n.reporting, work: n.rounds, generation: n.generation,
 	}
 	n.proposals = &proposals{
@@ -221,6 +224,7 @@ func (n *Node) startLoops(e *consensus.Engine) {
 	e.Go(func(ctx context.Context) { n.tasks.Run(ctx, e) })
 	e.Go(func(ctx context.Context) { n.members.Seek(ctx, n.Leader) })
 	e.Go(n.proposals.keepAddress)
+	e.Go(func(ctx context.Context) { n.links.Run(ctx, e) })
 	e.Go(func(ctx context.Context) { n.ReportFormerState(ctx, n) })
 	e.Go(func(ctx context.Context) { n.disk.Run(ctx, t.Report, n.log) })
 	e.Go(func(ctx context.Context) { consensus.SuspectLeader(ctx, e, t.Heartbeat, n.log) })

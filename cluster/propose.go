@@ -54,6 +54,9 @@ type proposals struct {
 // The caller may set a 16-byte request ID to make retries idempotent. It also sets
 // expected_version, actor and source. The leader sets the time.
 func (n *Node) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
+	if err := n.recheckCaller(ctx); err != nil {
+		return nil, err
+	}
 	return n.proposals.Propose(ctx, cmd)
 }
 

@@ -32,7 +32,7 @@ func (n *Node) EarliestTime() time.Time { return n.clock.Earliest() }
 // or this node's control state cannot be trusted, it returns the zero time, at which nothing has
 // expired.
 func (n *Node) DeletionTime() time.Time {
-	if n.Doubt() != "" || n.Outdated() != "" {
+	if n.Doubt() != "" || n.Outdated() != "" || n.Stale() != "" {
 		return time.Time{}
 	}
 	return n.clock.DeletionTime()
@@ -92,6 +92,9 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 // voter, or to a voter of its choice. The request is not retried. It returns the new leader's name
 // once this node has seen the change. In a dry run it only returns the chosen successor.
 func (n *Node) HandLeadership(ctx context.Context, to string, dry bool) (string, error) {
+	if err := n.recheckCaller(ctx); err != nil {
+		return "", err
+	}
 	return n.transfers.Request(ctx, to, dry)
 }
 

@@ -10,9 +10,11 @@ import (
 	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/generation"
 	"github.com/muster-metrics/muster/cluster/leader"
+	"github.com/muster-metrics/muster/cluster/links"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/field"
 )
 
 // reporter builds the report that this node sends with each heartbeat.
@@ -22,7 +24,8 @@ type reporter struct {
 	process    uint64
 	disk       *consensus.Disk
 	schedule   *backup.Schedule
-	watchdog   *consensus.Watchdog
+	stall      func() time.Duration
+	links      *links.Monitor
 	members    *roster.Members
 	certs      *certs.Keeper
 	problems   func() []string
@@ -43,6 +46,8 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 		Version:   p.cfg.Version,
 		ClockMs:   clock.UnixMilli(),
 		Ready:     true,
+		Serves:    true,
+		SelfCheck: p.links.SelfCheck(),
 		Announced: applied,
 		Process:   p.process,
 
@@ -55,11 +60,11 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 	}
 	r.CheckRevision, r.CheckHash = p.raft.FSM.Checked()
 	r.ClusterVersionMin, r.ClusterVersionMax = p.raft.FSM.Versions.Oldest, p.raft.FSM.Versions.Newest
-	r.DiskFreeBytes = max(p.disk.Left(), 0)
 	if at, _ := p.schedule.Last(); !at.IsZero() {
 		r.SnapshotMs = at.UnixMilli()
 	}
-	r.Guards = p.guards(time.Now())
+	r.Guards = p.guards()
+	r.DiskFreeBytes = r.GetGuards().GetRaftFreeBytes()
 	r.TakenAddresses = p.members.TakenAddresses()
 	r.Processors = uint32(runtime.GOMAXPROCS(0))
 	if c := p.cfg.Door.Credentials(); c != nil {
@@ -75,15 +80,17 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 	}
 	if lines := p.problems(); len(lines) > 0 && r.GetReady() {
 		r.Ready, r.NotReadyReason = false, lines[0]
+		r.Serves = false
 	}
-	return r
+	return field.ValidText(r)
 }
 
 // guards returns the results of this node's self-checks for its report.
-func (p *reporter) guards(now time.Time) *clusterpb.Guards {
+func (p *reporter) guards() *clusterpb.Guards {
+	space := p.disk.Space()
 	g := &clusterpb.Guards{
-		RaftFreeBytes: max(p.disk.Left(), 0), RaftWantedBytes: p.disk.FullBytes, BallastGivenUp: p.disk.Missing() > 0,
-		StalledMs: p.watchdog.Silent(now).Milliseconds(), Halted: p.raft.FSM.Halted(), Healing: p.raft.FSM.Doubted(),
+		RaftFreeBytes: space.Left, RaftWantedBytes: p.disk.FullBytes, BallastGivenUp: space.Missing > 0,
+		StalledMs: p.stall().Milliseconds(), Halted: p.raft.FSM.Halted(), Healing: p.raft.FSM.Doubted(),
 		WentBack: p.generation.WentBack(),
 	}
 	if c := p.cfg.Door.Credentials(); c != nil {
@@ -107,11 +114,14 @@ func (n *Node) Problems() []string {
 	if why := n.generation.Outdated(); why != "" {
 		lines = append(lines, why)
 	}
-	if n.disk.Low() {
-		lines = append(lines, n.disk.Shortage())
+	if why := n.disk.Space().Shortage; why != "" {
+		lines = append(lines, why)
 	}
 	if address := n.unresolvedMember(); address != "" {
 		lines = append(lines, "cannot resolve the host name of any other member, such as "+address+": check this machine's DNS")
+	}
+	if why := n.links.Withdrawal(); why != nil {
+		lines = append(lines, why.GetReason())
 	}
 	return lines
 }

@@ -6,14 +6,18 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
+	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // disk tracks whether the file system of a directory accepts writes. After an I/O error a file
 // system becomes read-only, and may reveal that only by rejecting a write (ext4 since Linux 6.15).
 type disk struct {
-	dir string
+	dir     string
+	pending durable.Pending
+	refusal durable.Reading[error]
 
 	mu  sync.Mutex
 	err error // result of the last check that the disk accepts writes
@@ -23,6 +27,7 @@ var errDiskFailed = errors.New("the disk refuses writes: check the kernel log, t
 
 // probe checks whether the disk accepts writes. It may block on disk I/O.
 func (d *disk) probe() error {
+	defer d.pending.Begin()()
 	err := openToWrite(filepath.Join(d.dir, runName))
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -36,6 +41,9 @@ func (d *disk) last() error {
 	defer d.mu.Unlock()
 	return d.err
 }
+
+// DiskStall returns the age of the oldest unfinished fsync or probe of the disk, or 0.
+func (d *DB) DiskStall() time.Duration { return d.cfg.disk.pending.Age() }
 
 // openToWrite opens an existing file for writing. It returns only errors that indicate a failed or
 // read-only disk.

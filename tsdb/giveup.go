@@ -168,7 +168,8 @@ func (t *tenant) retryOpen() {
 // RefusalReason returns why this node refuses samples, or "" if it accepts them. The boolean result
 // is true if the refusal affects every tenant.
 func (d *DB) RefusalReason() (why string, all bool) {
-	if err := d.cfg.checkDisk(d.cfg.Dir, d.cfg.MinFree); err != nil {
+	err := d.cfg.disk.refusal.Get(func() error { return d.cfg.checkDisk(d.cfg.Dir, d.cfg.MinFree) })
+	if err != nil {
 		return fmt.Sprintf("refuses samples: %v", err), true
 	}
 	closed := d.ClosedTenants()

@@ -22,7 +22,9 @@ func (d *DB) syncAll() {
 	now := d.cfg.Now()
 	err := d.SyncLogs()
 	if err == nil {
+		end := d.cfg.disk.pending.Begin()
 		err = d.state.markSynced(now, false)
+		end()
 	}
 	if err != nil {
 		d.met.syncFailures.Inc()
@@ -231,6 +233,7 @@ func syncSegments(dir string, from int, fsync func(string) error) (last int, err
 }
 
 func (c *Config) fsync(path string) error {
+	defer c.disk.pending.Begin()()
 	if c.Fsync != nil {
 		return c.Fsync(path)
 	}

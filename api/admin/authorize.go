@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/console"
+	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -51,14 +52,21 @@ func callerOf(r *http.Request) caller {
 	return caller{actor: "unknown", source: r.RemoteAddr}
 }
 
+// Authority has the control state against which tokens are checked.
+type Authority interface {
+	State() *state.State
+	// Stale returns the reason why the state may lack a revocation, or "".
+	Stale() string
+}
+
 // Authorize enforces access control on the operator door. Requests over the Unix socket have full
 // access. Plain HTTP serves only metrics and health checks. Over TLS, every other route needs a
 // bearer token with a sufficient role, except for the console's static files, which contain no
 // data. Cross-origin browser requests cannot change anything. Tenants are referred to the port of writeAddress.
-func Authorize(state func() *state.State, now func() time.Time, writeAddress func() string, next http.Handler) http.Handler {
+func Authorize(node Authority, now func() time.Time, writeAddress func() string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		need := requiredRole(r)
-		switch {
+		switch stale := node.Stale(); {
 		case need > viewer && crossOrigin.Check(r) != nil:
 			send(w, http.StatusForbidden, &problem{
 				Message: "cross-origin browser requests may not change anything",
@@ -75,8 +83,14 @@ func Authorize(state func() *state.State, now func() time.Time, writeAddress fun
 			send(w, http.StatusForbidden, cmp.Or(wrongPort(r, writeAddress), &problem{Message: "use https or the unix socket"}))
 		case console.Serves(r):
 			next.ServeHTTP(w, r)
+		case stale != "":
+			w.Header().Set("Retry-After", "5")
+			send(w, http.StatusServiceUnavailable, &problem{
+				Message: "cannot verify that the token has not been revoked: " + stale,
+				Next:    "`muster cluster status` on another node shows the cause",
+			})
 		default:
-			has, c, why := identify(state(), r, now())
+			has, c, why := identify(node.State(), r, now())
 			switch {
 			case has == noRole:
 				w.Header().Set("WWW-Authenticate", `Bearer realm="muster"`)
@@ -90,10 +104,20 @@ func Authorize(state func() *state.State, now func() time.Time, writeAddress fun
 					Next:    "create a token with `muster token create --role " + need.String() + "` on a node, or as an admin",
 				})
 			default:
-				serveAs(w, r, next, c)
+				serveAs(w, withRecheck(r, node, now), next, c)
 			}
 		}
 	})
+}
+
+// withRecheck makes a request's changes depend on its token being valid in the cluster's current state.
+func withRecheck(r *http.Request, node Authority, now func() time.Time) *http.Request {
+	return r.WithContext(cluster.WithRecheck(r.Context(), func() error {
+		if has, _, why := identify(node.State(), r, now()); has == noRole {
+			return &problem{code: http.StatusUnauthorized, Message: why, Next: "use another token"}
+		}
+		return nil
+	}))
 }
 
 // wrongPort returns the error for a request with a tenant token, and nil for other requests. It does not verify the

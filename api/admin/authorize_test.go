@@ -51,7 +51,7 @@ func TestTheConsoleNeedsTLSAndNoToken(t *testing.T) {
 			r := httptest.NewRequest(method, path, nil)
 			r.Host, r.TLS = "n1:10902", conn
 			w := httptest.NewRecorder()
-			Authorize(b.node.State, time.Now, writeAddress, http.NotFoundHandler()).ServeHTTP(w, r)
+			Authorize(b.node, time.Now, writeAddress, http.NotFoundHandler()).ServeHTTP(w, r)
 			return w
 		}
 		overTLS := &tls.ConnectionState{}

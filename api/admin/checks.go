@@ -64,7 +64,7 @@ func (s clusterView) checkLeader() check {
 
 func (s clusterView) checkContact() check {
 	found := s.each(func(name string, h *clusterpb.Health) string {
-		if s.drained(name) {
+		if s.drained(name) || h.GetImpaired() != nil { // other checks name the cause of an impairment
 			return ""
 		}
 		return silentText(name, h)
@@ -137,7 +137,7 @@ func (s clusterView) checkState() check {
 	case at == "":
 		fine = fmt.Sprintf("equal on all responding nodes, according to the leader's checks after revision %d", s.checked)
 	}
-	return result("state", fine, append(s.found("state"), found...), next)
+	return result("state", fine, slices.Concat(s.found("state"), s.impairedBy(health.CauseState), found), next)
 }
 
 func (s clusterView) checkServers() check {
@@ -158,7 +158,7 @@ func (s clusterView) checkVoters() check {
 	for _, h := range s.healths {
 		switch {
 		case h.GetRole() != "leader" && h.GetRole() != "voter":
-		case alive(h):
+		case health.Works(h):
 			heard++
 		case s.drained(h.GetReport().GetNode()):
 			stopped++
@@ -181,7 +181,7 @@ func (s clusterView) checkVoters() check {
 		fine += fmt.Sprintf("; want %d, new members become voters within a minute of the last join", s.servers.Wanted)
 	}
 	return result("voters", fine, found,
-		"start the nodes that are not responding; a stable node becomes a voter automatically")
+		"start or repair the nodes that are not responding; a stable node becomes a voter automatically")
 }
 
 // justJoined reports whether a non-voter became active within voteDelay. Such a member is promoted

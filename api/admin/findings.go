@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -40,6 +41,9 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	case ends.Sub(now) < minCertificateLife:
 		add("certificates", "muster cert renew", "its certificate expires in %s: muster cert renew", daysText(ends.Sub(now)))
 	}
+	if h.GetImpaired().GetCause() == health.CauseDisk {
+		add("raft", "dmesg | tail -n 50", "its disk hangs")
+	}
 	if !alive(h) { // the rest of an unresponsive node's report may be outdated
 		return all
 	}
@@ -63,7 +67,7 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	near("file descriptors", "LimitNOFILE (ulimit -n)", r.GetDescriptors(), r.GetDescriptorsLimit())
 	near("memory maps", "the sysctl vm.max_map_count", r.GetMemoryMaps(), r.GetMemoryMapsLimit())
 	if stalled := time.Duration(g.GetStalledMs()) * time.Millisecond; stalled >= maxRaftStall {
-		add("raft", "dmesg | tail -n 50", "Raft has not responded for %s: the node's disk may be hanging", stalled.Round(time.Second))
+		add("raft", "dmesg | tail -n 50", "Raft or the disk has not responded for %s: the node's disk may be hanging", stalled.Round(time.Second))
 	}
 	if off := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; off.Abs() > roster.MaxClockOffset {
 		add("clocks", "timedatectl", "its clock is %s off", off.Round(time.Second))

@@ -105,6 +105,8 @@ type NodeStatus struct {
 	Version       string `json:"version"`
 	// Leaving describes the progress of draining or removing the node.
 	Leaving string `json:"leaving,omitempty"`
+	// Impaired is the reason why the node counts as failed although it runs.
+	Impaired string `json:"impaired,omitempty"`
 	// Repair is the node's progress in fetching missing samples; omitted if none are missing.
 	Repair *Repair `json:"repair,omitempty"`
 
@@ -224,6 +226,9 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	}
 	o.Outlook = o.outlookOf(st, sure, now)
 	o.ToleranceAdvice = o.adviseOnTolerance(st, sure)
+	if alone != nil && alone.LedPeer != "" && o.ToleranceAdvice != nil {
+		o.ToleranceAdvice.Next = missingVoters(alone)
+	}
 	o.Healthy = len(o.Problems) == 0
 	return o
 }
@@ -231,6 +236,9 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 // missingVoters returns the commands that an operator should run to restart the unresponsive
 // voters, so that a leader can be elected.
 func missingVoters(err *cluster.NoLeaderError) (next []Step) {
+	if err.LedPeer != "" {
+		return []Step{{When: "find the broken link", On: err.LedPeer, Command: "muster cluster status"}}
+	}
 	for _, v := range err.Voters {
 		if v.Missing {
 			next = append(next, reviveNode(v.Name, false)...)
@@ -282,6 +290,8 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 		}
 		if health.IsStoppedAfterDrain(st, m, healths) {
 			n.State = drained
+		} else if n.Impaired != "" {
+			o.problem(mendNode(m, h.GetImpaired()), "%s runs but counts as failed: it %s", n.Name, n.Impaired)
 		} else if line := silentText(n.Name, h); line != "" {
 			o.problem(reviveNode(n.Name, o.Leader != ""), "%s", line)
 		} else {
@@ -316,7 +326,7 @@ func nodeOf(st *state.State, m *clusterpb.Member, h *clusterpb.Health) NodeStatu
 	n := NodeStatus{
 		Name: m.GetName(), Address: m.GetAddress(), Zone: m.GetZone(), State: memberState(m.GetState()),
 		Role: h.GetRole(), LastContactMS: h.GetLastContactMs(), Applied: r.GetApplied(), Series: r.GetSeries(),
-		DiskFreeBytes: r.GetDiskFreeBytes(), Version: r.GetVersion(),
+		DiskFreeBytes: r.GetDiskFreeBytes(), Version: r.GetVersion(), Impaired: h.GetImpaired().GetReason(),
 	}
 	n.Ready, n.NotReadyReason, n.Diverged = r.GetReady(), r.GetNotReadyReason(), cmp.Or(h.GetDiverged(), h.GetDisputed())
 	n.ClockOffsetMS, n.CertificateDays = h.GetClockOffsetMs(), -1

@@ -55,7 +55,9 @@ func (c *toleranceCauses) addAbsentMembers(st *state.State, healths []*clusterpb
 	refusing := health.RefusingSamples(healths)
 	for _, m := range st.Members() {
 		name := m.GetName()
-		switch {
+		switch impaired := health.Of(healths, name).GetImpaired(); {
+		case impaired != nil:
+			c.add(name+" is impaired", mendNode(m, impaired)...)
 		case name != leader && silent(m) != "":
 			c.add(name+" is down", reviveNode(name, false)...)
 		case m.GetState() == clusterpb.MemberState_DRAINING:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -56,6 +57,7 @@ func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 	s := clusterView{}
 	if s.checked, s.stale = a.checkState(ctx, callerOf(r)); s.stale == nil {
 		a.awaitStateCheck(ctx, s.checked)
+		pollReports(ctx, a.node, func() bool { return len(failingLinks(a.node.Health())) == 0 }) // a node may just have started
 	}
 	s.leader, _ = a.node.Leader()
 	s.st, s.healths, s.servers, s.now = a.node.State(), healthsOf(a.node), a.node.Servers(), time.Now()
@@ -107,7 +109,7 @@ func (a *clusterAPI) checkState(ctx context.Context, c caller) (uint64, error) {
 func (a *clusterAPI) awaitStateCheck(ctx context.Context, revision uint64) {
 	pollReports(ctx, a.node, func() bool {
 		return !slices.ContainsFunc(a.node.Health(), func(h *clusterpb.Health) bool {
-			return alive(h) && h.GetReport().GetCheckRevision() < revision
+			return health.Works(h) && h.GetReport().GetCheckRevision() < revision
 		})
 	})
 }
@@ -116,7 +118,7 @@ func (a *clusterAPI) awaitStateCheck(ctx context.Context, revision uint64) {
 func (s clusterView) verify() Verification {
 	o := Verification{Cluster: s.st.Cluster().GetName(), Healthy: true, Revision: s.st.Revision()}
 	for _, look := range []func() check{
-		s.checkLeader, s.checkContact, s.checkReadiness, s.checkState, s.checkServers, s.checkVoters, s.checkRings, s.checkEpochs,
+		s.checkLeader, s.checkContact, s.checkLinks, s.checkReadiness, s.checkState, s.checkServers, s.checkVoters, s.checkRings, s.checkEpochs,
 		s.checkClocks, s.checkCertificates, s.checkDisks, s.checkBlocks, s.checkCopies, s.checkRepairs, s.checkBucket, s.checkHistory, s.checkGateways, s.checkRaft, s.checkVersions, s.checkSnapshots, s.checkTombstones,
 	} {
 		c := look()

@@ -84,7 +84,7 @@ func TestEachCheckCanFail(t *testing.T) {
 				r(*s).HasBucket = true
 				s.healths = append(s.healths, &clusterpb.Health{Report: &clusterpb.Report{Node: "n2"}})
 			}},
-			{"raft", "n1: Raft has not responded for 15s", func(s *clusterView) { r(*s).Guards.StalledMs = 15_000 }},
+			{"raft", "n1: Raft or the disk has not responded for 15s", func(s *clusterView) { r(*s).Guards.StalledMs = 15_000 }},
 			{"versions", "n1: log entry 5", func(s *clusterView) { r(*s).Guards.Halted = "log entry 5" }},
 			{"snapshots", "30h", func(s *clusterView) { r(*s).SnapshotMs = s.now.Add(-30 * time.Hour).UnixMilli() }},
 			{"snapshots", "no responding node has a snapshot", func(s *clusterView) {

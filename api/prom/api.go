@@ -44,8 +44,8 @@ type Config struct {
 	// call, and blocks until this node has applied it. If it fails, no query result counts as
 	// complete. If ReadPoint is nil, State is assumed to be current.
 	ReadPoint func(ctx context.Context) (uint64, error)
-	// Absent returns the other members that have stopped reporting to the leader. It may be nil.
-	Absent func() []string
+	// Awaited identifies the slow members, which a query asks only if its result is uncertain without them. It may be nil.
+	Awaited read.Awaited
 
 	// Timing scales the timeout for ReadPoint calls in simulation tests.
 	Timing timing.Timing

@@ -34,8 +34,6 @@ type scope struct {
 	membersOnly bool
 	// forRule is true if the caller has passed its own concurrency limit and obtained a read point.
 	forRule bool
-	// skipsAbsent keeps the query from waiting for the members that Config.Absent returns.
-	skipsAbsent bool
 }
 
 // query holds the state of one attempt to answer a request; a retry gets a new query. It bases all
@@ -67,16 +65,10 @@ type query struct {
 }
 
 func (a *API) newQuery(s scope, account *budget.Account) *query {
-	q := &query{
+	return &query{
 		api: a, scope: s, state: a.cfg.State(), failedMembers: map[string]error{}, oldest: coverage.FarTime,
 		account: account, patterns: budget.Patterns{Account: account},
 	}
-	if s.skipsAbsent {
-		for _, node := range a.cfg.Absent() {
-			q.failedMembers[node] = errAbsent
-		}
-	}
-	return q
 }
 
 // Querier returns a querier for an inclusive time range in Unix milliseconds.
@@ -122,7 +114,7 @@ func (q *query) memberFailed(ctx context.Context, node string, err error) {
 		q.localFailedAt = time.Now()
 	}
 	q.mu.Unlock()
-	if !again && !budget.IsBusyStatus(err) {
+	if !again && !budget.IsBusyStatus(err) && !isSkipped(err) {
 		q.api.log.Warn("read from member failed, continuing query without it", "node", node, "err", err)
 	}
 }
@@ -187,16 +179,18 @@ func (q *query) tenants(ms []*labels.Matcher) []*clusterpb.Tenant {
 
 // completeness is the result of checking whether a query result is complete.
 type completeness struct {
-	missing       []missingPart
-	powerCuts     map[powerCut]bool   // power failures that lost samples on every replica
-	damaged       map[ring.Store]bool // stores that responded but have lost samples in the queried range
-	accepted      acceptedLoss
-	dropped       droppedSamples
-	bucketLosses  []*clusterpb.BucketLoss
-	lost          bool     // whether some samples would be unreadable even if every member responded
-	unavailable   bool     // whether some samples are unreadable only until members respond
-	silent        []string // nodes that did not respond
-	memberBusy    bool     // whether other reads kept a member from responding, so that a later retry may help
+	missing      []missingPart
+	powerCuts    map[powerCut]bool   // power failures that lost samples on every replica
+	damaged      map[ring.Store]bool // stores that responded but have lost samples in the queried range
+	accepted     acceptedLoss
+	dropped      droppedSamples
+	bucketLosses []*clusterpb.BucketLoss
+	lost         bool     // whether some samples would be unreadable even if every member responded
+	unavailable  bool     // whether some samples are unreadable only until members respond
+	silent       []string // nodes that did not respond
+	memberBusy   bool     // whether other reads kept a member from responding, so that a later retry may help
+	// memberSkipped is true if the query did not wait for a slow member.
+	memberSkipped bool
 	outdated      bool     // whether the cluster changed during the query, so that a retry may help
 	disputed      bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
 	undecided     bool     // whether the result may contain a value whose write was refused
@@ -219,8 +213,9 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	need, all, readTenants, failedCount := max(q.revision, read.revision), q.reads, q.readTenants, len(q.failedMembers)
 	silent := slices.DeleteFunc(slices.Sorted(maps.Keys(q.failedMembers)), func(node string) bool { return status.Code(q.failedMembers[node]) == codes.Internal })
 	memberBusy := slices.ContainsFunc(slices.Collect(maps.Values(q.failedMembers)), budget.IsBusyStatus)
+	memberSkipped := slices.ContainsFunc(slices.Collect(maps.Values(q.failedMembers)), isSkipped)
 	q.mu.Unlock()
-	v := completeness{state: q.api.waitForRevision(ctx, need), silent: silent, memberBusy: memberBusy, powerCuts: map[powerCut]bool{}, damaged: map[ring.Store]bool{}}
+	v := completeness{state: q.api.waitForRevision(ctx, need), silent: silent, memberBusy: memberBusy, memberSkipped: memberSkipped, powerCuts: map[powerCut]bool{}, damaged: map[ring.Store]bool{}}
 	if !readTenants {
 		return v
 	}

@@ -19,8 +19,6 @@ import (
 	"github.com/muster-metrics/muster/tsdb/budget"
 )
 
-var errAbsent = errors.New("the member does not report to the leader")
-
 // RuleReads implements ruler.Reader. The ruler obtains one read point for all queries of a group, and has its own
 // concurrency limit. Memory is shared with other queries.
 type RuleReads struct{ API *API }
@@ -96,19 +94,9 @@ func (r RuleReads) Select(ctx context.Context, tenant string, mint, maxt int64, 
 	return nil
 }
 
-// run asks absent members only if the result is uncertain without them. A frozen member would otherwise delay
-// every rule by its timeout.
 func (r RuleReads) run(ctx context.Context, s scope, h handler, form url.Values) (*response, completeness, error) {
 	s.forRule = true
-	s.skipsAbsent = r.API.cfg.Absent != nil
-	request := &http.Request{Form: form}
-	out, v, err := r.API.run(ctx, s, endpoint{handler: h}, request, nil)
-	if err != nil || !s.skipsAbsent || len(v.silent) == 0 || len(v.missing) == 0 && len(v.powerCuts) == 0 && !v.undecided {
-		return out, v, err
-	}
-	out.close()
-	s.skipsAbsent = false
-	return r.API.run(ctx, s, endpoint{handler: h}, request, nil)
+	return r.API.run(ctx, s, endpoint{handler: h}, &http.Request{Form: form}, nil)
 }
 
 func unavailable(v completeness) error {

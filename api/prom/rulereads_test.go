@@ -101,7 +101,7 @@ func TestRuleReadsWithoutAQuorumAreNeverEmpty(t *testing.T) {
 
 func TestRuleReadsAskAbsentMembersOnlyIfNeeded(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b, r := newRuleReads(t, func(c *Config) { c.Absent = func() []string { return []string{"n3"} } })
+		b, r := newRuleReads(t, func(c *Config) { c.Awaited = slowAfter(t, "n3", 0) })
 		for _, m := range b.members[1:] {
 			m.write(b.AddTenant("a"), labels.FromStrings("__name__", "remote"), sample{ms(0), 7})
 		}

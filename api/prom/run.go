@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/read"
 	"github.com/muster-metrics/muster/tsdb/budget"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
@@ -30,22 +31,25 @@ type execution struct {
 // Range of the backoff before a query asks a member again that had no memory for it.
 const minMemberBackoff, maxMemberBackoff = 50 * time.Millisecond, 2 * time.Second
 
-// run computes the response and checks whether it is complete. It runs the query again if other
+// run computes the response and checks whether it is complete. It runs the query again if it needs a slow member, if other
 // reads kept a member from responding, if slots or tenants moved in the meantime, or if replicas have
 // conflicting values for a timestamp. The last argument is the query's entry in the list of running
 // queries, and may be nil.
 func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
 	x := &execution{api: a, scope: s, endpoint: e, request: r, listed: listed}
 	defer x.leaveGate()
+	awaited := a.cfg.Awaited
 	for retried, mode, backoff := false, dedup.DetectDisputes, minMemberBackoff; ; {
-		out, v, err := x.runWithMemory(ctx, mode)
+		out, v, err := x.runWithMemory(read.SkipSlow(ctx, awaited), mode)
 		switch {
 		case err != nil && mode == dedup.CountVotes && ctx.Err() == nil: // the rerun that resolves conflicting values by majority reads more data, and may have exceeded a limit
 			mode = dedup.SkipVotes
 			continue
 		case err != nil:
 			return out, v, err
-		case v.memberBusy && (len(v.missing) > 0 || len(v.powerCuts) > 0 || v.undecided) && hasTime(ctx, 2*backoff):
+		case v.memberSkipped && (v.isUncertain() || v.disputed):
+			awaited = nil
+		case v.memberBusy && v.isUncertain() && hasTime(ctx, 2*backoff):
 			out.close()
 			x.pause(ctx, backoff)
 			backoff = min(2*backoff, maxMemberBackoff)
@@ -61,6 +65,13 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 		out.close()
 	}
 }
+
+// isUncertain reports whether the response of another member could improve the result.
+func (v completeness) isUncertain() bool {
+	return len(v.missing) > 0 || len(v.powerCuts) > 0 || v.undecided
+}
+
+func isSkipped(err error) bool { return errors.Is(err, read.ErrSkipped) }
 
 // runWithMemory computes the response. While other reads leave too little memory, it discards the
 // attempt, waits for a reservation, and starts again. Memory is charged before the evaluation, so

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 // Free space thresholds that protect Raft from a full disk. Raft panics if it cannot write its
@@ -44,7 +45,8 @@ type Disk struct {
 	// FreeBytes returns the free space in a directory's file system.
 	FreeBytes func(dir string) (int64, error)
 
-	mu sync.Mutex // serializes creating and deleting the file that reserves disk space
+	space durable.Reading[*Space]
+	mu    sync.Mutex // serializes creating and deleting the file that reserves disk space
 }
 
 // NewDisk returns a Disk for dir. The ballast parameter is the size in bytes of the file that
@@ -85,6 +87,27 @@ func (d *Disk) Missing() int64 {
 	return max(d.BallastBytes-st.Size(), 0)
 }
 
+// Space is a measurement of Raft's disk.
+type Space struct {
+	// Left and Missing are the results of the Disk's methods, but are not negative.
+	Left, Missing int64
+	// Shortage is empty unless the disk is Low.
+	Shortage string
+}
+
+// Space returns the latest measurement. It does not block while the disk hangs.
+func (d *Disk) Space() Space {
+	latest := d.space.Get(func() *Space {
+		left := d.Left()
+		s := &Space{Left: max(left, 0), Missing: d.Missing()}
+		if left < d.LowBytes {
+			s.Shortage = d.shortage(left)
+		}
+		return s
+	})
+	return *cmp.Or(latest, &Space{Left: d.TightBytes})
+}
+
 // Full reports whether the disk is so full that a leader must refuse changes.
 func (d *Disk) Full() bool { return d.Left() < d.FullBytes }
 
@@ -92,8 +115,10 @@ func (d *Disk) Full() bool { return d.Left() < d.FullBytes }
 func (d *Disk) Low() bool { return d.Left() < d.LowBytes }
 
 // Shortage describes the free and the required disk space for an error message.
-func (d *Disk) Shortage() string {
-	return fmt.Sprintf("the disk of %s is nearly full: %s left, %s needed", d.dir, Mebibytes(d.Left()), Mebibytes(d.FullBytes))
+func (d *Disk) Shortage() string { return d.shortage(d.Left()) }
+
+func (d *Disk) shortage(left int64) string {
+	return fmt.Sprintf("the disk of %s is nearly full: %s left, %s needed", d.dir, Mebibytes(left), Mebibytes(d.FullBytes))
 }
 
 // Mebibytes formats a byte count in MiB.

@@ -46,8 +46,10 @@ func (e *Engine) Bootstrap(name string) error {
 	}}).Error()
 }
 
-// Leads reports whether this node is in Raft's leader state.
-func (e *Engine) Leads() bool { return e.Raft.State() == raft.Leader }
+// Leads reports whether this node is in Raft's leader state, and has not abandoned its term.
+func (e *Engine) Leads() bool {
+	return e.Raft.State() == raft.Leader && !e.transport.hasAbandoned(e.Raft.CurrentTerm())
+}
 
 // Servers returns the servers in Raft's latest configuration, which may be uncommitted.
 func (e *Engine) Servers() []raft.Server { return e.Raft.GetConfiguration().Configuration().Servers }
@@ -64,6 +66,9 @@ func (e *Engine) Voters() map[string]bool {
 // Leader returns the node name of the current Raft leader, or "" if it is unknown.
 func (e *Engine) Leader() string {
 	_, id := e.Raft.LeaderWithID()
+	if id == e.Local && e.transport.hasAbandoned(e.Raft.CurrentTerm()) {
+		return ""
+	}
 	return raftdir.NodeName(id)
 }
 

@@ -52,6 +52,7 @@ type transport struct {
 	raft atomic.Pointer[raft.Raft]
 	// transferred is the start time of the last leadership transfer, or nil.
 	transferred atomic.Pointer[time.Time]
+	abandoned   atomic.Pointer[abandonment]
 }
 
 // mayTalk is a callback that returns an error if the local Raft server must not exchange messages
@@ -116,6 +117,9 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // retried.
 func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
+		if t.hasAbandoned(req.Term) {
+			return errAbandoned
+		}
 		err := appendInParts(req, resp, func(part *raft.AppendEntriesRequest) error {
 			return t.NetworkTransport.AppendEntries(id, at, part, resp)
 		})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 // Config holds the node's settings and callbacks for a Directory.
@@ -46,6 +47,7 @@ type Directory struct {
 	number    atomic.Uint64 // current durable generation; 0 if it cannot be written, which disables rollback detection
 	confirmed atomic.Bool   // whether a peer has confirmed that it recorded the data directory's current generation
 	settled   atomic.Bool
+	writes    durable.Pending
 	back      atomic.Pointer[rollback] // nil unless the directory was rolled back
 
 	mu          sync.Mutex      // guards the fields below
@@ -117,11 +119,15 @@ func (g *Directory) Rise(now time.Time) {
 	g.write(max(g.number.Load()+1, uint64(max(now.UnixMilli(), 0))))
 }
 
+// Stall returns the age of an unfinished write of the generation, or 0.
+func (g *Directory) Stall() time.Duration { return g.writes.Age() }
+
 // write persists a generation. The caller holds mu.
 func (g *Directory) write(next uint64) {
 	if g.own == nil {
 		return
 	}
+	defer g.writes.Begin()()
 	if err := g.own.Write(next); err != nil {
 		g.cfg.Log.Warn("cannot write the counter that detects a rollback of the data directory", "err", err)
 		return

@@ -45,16 +45,16 @@ func HeardWithin(h *clusterpb.Health, maxAge time.Duration) bool {
 	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= maxAge.Milliseconds()
 }
 
-// AbsentOrDraining returns a function that treats members as unavailable if they are draining or
+// AbsentOrDraining returns a function that treats members as unavailable if they are impaired, are draining or
 // have been out of contact with the leader for longer than RecentContact.
 func AbsentOrDraining(healths []*clusterpb.Health) state.Absence {
 	return absentOrDrainingFor(healths, RecentContact(healths...))
 }
 
-// absentOrDrainingFor returns a function that treats members as unavailable if they are draining or
+// absentOrDrainingFor returns a function that treats members as unavailable if they are impaired, are draining or
 // have been out of contact with the leader for longer than maxAge.
 func absentOrDrainingFor(healths []*clusterpb.Health, maxAge time.Duration) state.Absence {
-	return NotHeardFor(healths, maxAge).OrElse(state.Draining)
+	return Impaired(healths).OrElse(NotHeardFor(healths, maxAge)).OrElse(state.Draining)
 }
 
 // NotHeardFor returns a function that treats members as unavailable if they have been out of

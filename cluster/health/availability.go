@@ -51,7 +51,7 @@ type service struct{ writes, reads bool }
 // NewShardChanges returns a ShardChanges for the members' current health. now is the cluster time in
 // Unix milliseconds.
 func NewShardChanges(s *state.State, healths []*clusterpb.Health, now int64) *ShardChanges {
-	return &ShardChanges{s, now, reportedCopies(s, healths, NotHeardFor(healths, ContactTimeout(healths...))), healths, map[shardsKey]service{}}
+	return &ShardChanges{s, now, reportedCopies(s, healths, NotHeardFor(healths, ContactTimeout(healths...)).OrElse(Impaired(healths))), healths, map[shardsKey]service{}}
 }
 
 // Harms reports whether a change from one number of shards to another would stop writes or queries of
@@ -68,7 +68,7 @@ func (c *ShardChanges) Harms(t *clusterpb.Tenant, from, to uint32) bool {
 func (c *ShardChanges) serviceOf(t *clusterpb.Tenant, r *state.Ring, shards uint32) service {
 	k := shardsKey{c.copies.classOf(t), r.Table.For(t.GetId(), int(shards)).Since(c.st.Revision())}
 	if _, ok := c.known[k]; !ok {
-		refusing := NotHeardFor(c.healths, ContactTimeout(c.healths...)).OrElse(RefusingSamples(c.healths)).OrElse(cannotOpen(c.healths, t.GetId()))
+		refusing := NotHeardFor(c.healths, ContactTimeout(c.healths...)).OrElse(Impaired(c.healths)).OrElse(RefusingSamples(c.healths)).OrElse(cannotOpen(c.healths, t.GetId()))
 		view := coverage.View{State: c.st, Now: c.now, Tenant: k.class, Copies: c.copies.of(k.class, r.Spec.GetId())}
 		recent := coverage.Source{Ring: r, Shards: k.table, After: c.st.Revision(), Period: view.Reach()(ring.Period{Begin: c.now, End: c.now})}
 		c.known[k] = service{
@@ -116,12 +116,12 @@ func DescribeWrites(s *state.State, absent state.Absence) string {
 // IsStoppedAfterDrain reports whether a member was drained and then stopped, in which case its
 // being down is expected. Restarting the member ends the drain.
 func IsStoppedAfterDrain(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) bool {
-	return m.GetState() == clusterpb.MemberState_DRAINING && NotHeardFor(healths, ContactTimeout(healths...))(m) != ""
+	return m.GetState() == clusterpb.MemberState_DRAINING && NotHeardFor(healths, ContactTimeout(healths...))(m) != "" && Impaired(healths)(m) == ""
 }
 
 // FailureTolerance returns how many more arbitrary nodes may fail before the control state can no
 // longer change, a write fails, or a query result is incomplete. That includes queries for samples
-// that were written to former members. A draining member counts as stopped. A member that refuses
+// that were written to former members. An impaired or draining member counts as stopped. A member that refuses
 // samples still votes and serves reads.
 func FailureTolerance(s *state.State, healths []*clusterpb.Health, now int64) int {
 	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))

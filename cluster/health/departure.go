@@ -199,6 +199,11 @@ type Drain struct {
 	Repairs []string
 }
 
+// RefuseDrain returns a refusal if a slot's write quorum needs the member, and nil otherwise.
+func RefuseDrain(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) *clusterpb.Refusal {
+	return s.CheckDrain(m, AbsentOrDraining(healths).OrElse(RefusingSamples(healths)))
+}
+
 // DrainProgress returns the progress of a member's drain, or nil if the member is not draining. now
 // is in Unix milliseconds.
 func DrainProgress(s *state.State, name string, healths []*clusterpb.Health, now int64) *Drain {
@@ -219,6 +224,9 @@ func DrainProgress(s *state.State, name string, healths []*clusterpb.Health, now
 		wait("%s has not received the drain command yet", name)
 	case h.GetRole() == state.RoleLeader && voters > 1: // a sole voter cannot transfer leadership
 		wait("%s is the leader and will transfer leadership as soon as another voter is ready", name)
+	}
+	if r := RefuseDrain(s, m, healths); r != nil { // another member may have failed since the drain began
+		wait("%s", r.GetMessage())
 	}
 	d.Repairs = repairsOnOtherNodes(s, name, healths)
 	if now-d.SinceMs < departureDelay.Milliseconds() {

@@ -146,7 +146,7 @@ func votersWithout(f *Facts, found finding, without string) (healthy, unhealthy 
 		if s.Suffrage != raft.Voter || name == without {
 			continue
 		}
-		if m := f.st.Member(name); m != nil && found.wrong(name) == "" && (name == f.node || f.heard.Live(m, f.now)) {
+		if m := f.st.Member(name); m != nil && found.wrong(name) == "" && (name == f.node || f.heard.Works(m, f.now)) {
 			healthy = append(healthy, name)
 		} else {
 			unhealthy = append(unhealthy, name)

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
@@ -70,10 +71,10 @@ func (f *Facts) contact(m *clusterpb.Member) (roster.Contact, bool) {
 // self returns this node's member entry, or nil if it is not a member.
 func (f *Facts) self() *clusterpb.Member { return f.st.Member(f.node) }
 
-// Away reports whether a member temporarily receives no slots because it is draining or silent. A
+// Away reports whether a member temporarily receives no slots because it is draining, silent or impaired. A
 // new leader does not yet consider any member silent.
 func (f *Facts) Away(m *clusterpb.Member) bool {
-	return m.GetState() == clusterpb.MemberState_DRAINING || f.heard.Silent(m, f.now)
+	return m.GetState() == clusterpb.MemberState_DRAINING || f.heard.Silent(m, f.now) || f.heard.IsImpaired(m)
 }
 
 // Healths returns the health of all members, as the leader sends it in heartbeat responses. The
@@ -101,5 +102,6 @@ func (f *Facts) Healths() []*clusterpb.Health {
 		}
 		out = append(out, h)
 	}
+	health.MarkImpaired(f.st, out, f.knowsAll())
 	return out
 }

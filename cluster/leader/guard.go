@@ -96,6 +96,8 @@ func checkReplace(heard *roster.Table, st *state.State, add *clusterpb.AddMember
 		c, _ := heard.Of(m)
 		return state.Unsafe(state.FieldReplace, "%s is still running with its other data directory (store %d) at %s: last seen %v ago, live since %s. Stop that server first, or give this node another --node-name",
 			name, m.GetStore(), m.GetAddress(), now.Sub(c.Heard).Round(time.Millisecond), c.Since.UTC().Format(time.RFC3339))
+	case heard.IsImpaired(m):
+		return state.Unsafe(state.FieldReplace, "%s is impaired, but was running with its other data directory a few seconds ago. Stop that server first, or give this node another --node-name", name)
 	case !heard.Silent(m, now):
 		return state.Unsafe(state.FieldReplace, "the leader was just elected and does not know yet whether %s is running with its other data directory: join again in %v", name, 2*heard.Fresh)
 	default:
@@ -148,7 +150,7 @@ func refuseRemove(f *Facts, c *clusterpb.RemoveMember) *clusterpb.Refusal {
 		return nil // the node is not a member, so applying the command will refuse it with a reason
 	case !c.GetForce():
 		return state.Unsafe("", "a graceful removal completes automatically: start it with `muster cluster remove %s`", m.GetName())
-	case f.heard.Live(m, f.now):
+	case f.heard.Live(m, f.now), f.heard.IsImpaired(m):
 		return state.Unsafe("", "node %s is running: stop it before removing it by force", state.Quote(c.GetName()))
 	case !f.heard.Silent(m, f.now):
 		return refuseIfJustElected(f, m)
@@ -168,6 +170,8 @@ func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 	case f.heard.Live(m, f.now):
 		contact, _ := f.heard.Of(m)
 		c.Process = contact.Report.GetProcess()
+	case f.heard.IsImpaired(m):
+		return state.Unsafe("", "%s runs, but has no contact with the leader and already counts as failed: stop it without a drain", m.GetName())
 	case !f.heard.Silent(m, f.now):
 		return refuseIfJustElected(f, m)
 	default:
@@ -177,7 +181,7 @@ func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 		return nil
 	}
 	healths := f.Healths()
-	if r := f.st.CheckDrain(m, health.AbsentOrDraining(healths).OrElse(health.RefusingSamples(healths))); r != nil {
+	if r := health.RefuseDrain(f.st, m, healths); r != nil {
 		return r
 	}
 	if repair := health.RepairNeeding(f.st, healths, m, f.now.Add(-f.clockOffset).UnixMilli()); repair != nil {
@@ -197,6 +201,8 @@ func refuseRemoval(f *Facts, c *clusterpb.BeginRemoval) *clusterpb.Refusal {
 	case m.GetActivated() == 0:
 		return nil // a member that was never activated holds no data
 	case f.heard.Live(m, f.now):
+	case f.heard.IsImpaired(m):
+		return state.Unsafe("", "%s runs, but has no contact with the leader and cannot hand over its data: see `muster cluster status`", m.GetName())
 	case !f.heard.Silent(m, f.now):
 		return refuseIfJustElected(f, m)
 	default:

@@ -64,15 +64,16 @@ func (l *Term) markAbsences(ctx context.Context) error {
 	return nil
 }
 
-// isAwayForLong reports whether a member has been silent for `dead_after` and enough other members
+// isAwayForLong reports whether a member has been silent or impaired for `dead_after` and enough other members
 // can take over its slots. A new leader restarts the timer. It returns false if the member's entire
 // zone is silent, because the zone is then probably partitioned and its nodes healthy.
 func isAwayForLong(f *Facts, m *clusterpb.Member) bool {
 	set := f.st.Settings()
-	if !f.st.Supports(state.Healing) || set.GetMaintenance() || !state.Eligible(m) || !f.heard.Silent(m, f.now) {
+	failed := f.heard.Silent(m, f.now) || (f.heard.IsImpaired(m) && f.mostWork())
+	if !f.st.Supports(state.Healing) || set.GetMaintenance() || !state.Eligible(m) || !failed {
 		return false
 	}
-	if f.now.Sub(f.heard.Heard(m)).Milliseconds() < set.GetDeadAfterMs() || isZoneSilent(f, m.GetZone()) {
+	if f.now.Sub(f.heard.Worked(m)).Milliseconds() < set.GetDeadAfterMs() || isZoneSilent(f, m.GetZone()) {
 		return false
 	}
 	return slices.ContainsFunc(f.st.Rings(), func(r *state.Ring) bool {
@@ -81,14 +82,25 @@ func isAwayForLong(f *Facts, m *clusterpb.Member) bool {
 	})
 }
 
-// isZoneSilent reports whether a zone has several nodes and none of them is live.
+// mostWork reports whether a majority of the members is live and unimpaired.
+func (f *Facts) mostWork() bool {
+	working := 0
+	for _, m := range f.st.Members() {
+		if f.heard.Works(m, f.now) {
+			working++
+		}
+	}
+	return 2*working > len(f.st.Members())
+}
+
+// isZoneSilent reports whether a zone has several nodes and none of them works.
 func isZoneSilent(f *Facts, zone string) bool {
 	nodes := 0
 	for _, m := range f.st.Members() {
 		if m.GetZone() != zone {
 			continue
 		}
-		if f.heard.Live(m, f.now) {
+		if f.heard.Works(m, f.now) {
 			return false
 		}
 		nodes++

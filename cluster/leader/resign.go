@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/health"
 )
 
 // resignReason is a reason why a node should not be the leader, ordered by severity. A leader
@@ -17,7 +18,7 @@ const (
 	tightDisk  resignReason = iota + 1 // the node is low on disk space but can keep leading for a long time
 	leaving                            // the node is draining or being removed and may stop at any moment
 	fullDisk                           // the node's disk is so full that it refuses changes
-	cannotLead                         // the node's state or clock is wrong; it is never chosen as a successor
+	cannotLead                         // the node's state or clock is wrong, or it is impaired; it is never chosen as a successor
 )
 
 // successorRequirements returns the strictest requirements for the next leader that some voter
@@ -80,6 +81,21 @@ func (l *Term) ResignIfClockWrong(ctx context.Context) error {
 		return nil
 	}
 	return l.resign(ctx, cannotLead, fmt.Sprintf("its clock is %v off the median of the members' clocks", l.clock.Offset().Round(time.Second)))
+}
+
+// resignIfImpaired transfers leadership if this node has more broken links than its peers. A leader that is too
+// impaired for a transfer abandons its term instead (package links).
+func (l *Term) resignIfImpaired(ctx context.Context) error {
+	f := l.gather()
+	since, impaired := f.heard.Impaired[f.node]
+	if !impaired || f.now.Sub(since) < f.timing.Fresh {
+		return nil
+	}
+	why := health.Of(f.Healths(), f.node).GetImpaired()
+	if why.GetCause() != health.CauseLink {
+		return nil
+	}
+	return l.resign(ctx, cannotLead, "it "+why.GetReason())
 }
 
 // resignIfLeaving transfers leadership to a remaining voter if this node is draining or being

@@ -170,7 +170,7 @@ func (l *Term) run(ctx context.Context) {
 			_, err := l.e.Barrier(ctx)
 			caughtUp = err == nil
 		}
-		if caughtUp {
+		if caughtUp && l.e.Leads() {
 			l.Report(l.e)
 			l.round(ctx)
 		}
@@ -200,6 +200,7 @@ func (l *Term) round(ctx context.Context) {
 		{"compare states", l.compareStates},
 		{"resign if the disk is nearly full", l.ResignIfDiskFull},
 		{"resign if the clock is wrong", l.ResignIfClockWrong},
+		{"resign if links are broken", l.resignIfImpaired},
 		{"resign before leaving", l.resignIfLeaving},
 		{"reconcile the raft configuration", l.reconcileServers},
 		{"activate joined nodes", l.activate},

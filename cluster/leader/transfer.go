@@ -200,6 +200,8 @@ func ineligibleReason(f *Facts, m *clusterpb.Member, want successorWanted, faile
 	switch {
 	case !f.heard.Live(m, f.now):
 		return fmt.Sprintf("has not responded in the last %s", f.timing.Fresh)
+	case f.heard.IsImpaired(m):
+		return "is impaired: see `muster cluster status`"
 	case guards.GetRaftFreeBytes() < want.minFreeBytes:
 		return fmt.Sprintf("has %d MiB of disk left", guards.GetRaftFreeBytes()>>20)
 	case guards.GetHalted() != "":

@@ -30,10 +30,10 @@ type candidate struct {
 	// Lasting is true if the member has been continuously live for long enough to become the second voter
 	// of a two-node cluster. After that long, the leader stops waiting for a third node to join.
 	Lasting bool
-	// Silent is true if the member has been unreachable for so long that another member should
+	// Silent is true if the member has been unreachable or impaired for so long that another member should
 	// replace it as a voter.
 	Silent bool
-	// Away is true if the member's vote does not count at the moment, because it is not live or its
+	// Away is true if the member's vote does not count at the moment, because it does not work or its
 	// data directory was rolled back.
 	Away bool
 }
@@ -179,13 +179,13 @@ func candidates(f *Facts) []candidate {
 			Leader: id == f.local, Leaving: m.GetState() == clusterpb.MemberState_REMOVING,
 		}
 		if h, ok := f.heard.Of(m); ok {
-			c.Stable = f.heard.Live(m, f.now) && f.now.Sub(h.Since) >= settled &&
+			c.Stable = f.heard.Works(m, f.now) && f.now.Sub(h.Since) >= settled &&
 				h.Report.GetApplied() >= changed && h.Report.GetApplied()+f.timing.SnapshotThreshold > f.st.Revision() &&
 				found.wrong(m.GetName())+h.Report.GetGuards().GetHealing()+h.Report.GetGuards().GetHalted() == ""
 			c.Lasting = f.now.Sub(h.Since) >= f.timing.Pair
 		}
-		c.Silent = f.now.Sub(f.heard.Heard(m)) > f.timing.Spare
-		c.Away = !c.Leader && (!f.heard.Live(m, f.now) || found.older[m.GetName()] != "")
+		c.Silent = f.now.Sub(f.heard.Worked(m)) > f.timing.Spare
+		c.Away = !c.Leader && (!f.heard.Works(m, f.now) || found.older[m.GetName()] != "")
 		out = append(out, c)
 	}
 	return out

@@ -39,11 +39,11 @@ type News struct {
 // condition is the part of a member's health whose changes are sent in deltas. Statistics that
 // change constantly are sent only in full lists.
 type condition struct {
-	live, ready, refuses                      bool
-	role, reason, trouble, diverged, disputed string
-	incarnation, process                      uint64
-	address                                   int64
-	changed                                   uint64
+	live, ready, refuses, serves, stalls                bool
+	role, reason, trouble, diverged, disputed, impaired string
+	incarnation, process                                uint64
+	address                                             int64
+	changed                                             uint64
 }
 
 func conditionOf(h *clusterpb.Health, fresh time.Duration) condition {
@@ -52,6 +52,7 @@ func conditionOf(h *clusterpb.Health, fresh time.Duration) condition {
 		live: health.HeardWithin(h, fresh), ready: r.GetReady(), refuses: r.GetRefusesSamples(),
 		role: h.GetRole(), reason: r.GetNotReadyReason(), trouble: r.GetStorageTrouble(), diverged: h.GetDiverged(), disputed: h.GetDisputed(),
 		incarnation: r.GetIncarnation(), process: r.GetProcess(), address: r.GetAddressStamp(),
+		serves: r.GetServes(), stalls: r.GetGuards().GetStalledMs() > fresh.Milliseconds(), impaired: h.GetImpaired().GetReason(),
 	}
 }
 
@@ -113,7 +114,7 @@ func Merge(old, changes []*clusterpb.Health, since, fresh time.Duration) []*clus
 		case h.GetLastContactMs() >= 0 && !health.HeardWithin(h, fresh):
 			h = &clusterpb.Health{
 				Report: h.GetReport(), Role: h.GetRole(), ClockOffsetMs: h.GetClockOffsetMs(), Diverged: h.GetDiverged(), Disputed: h.GetDisputed(),
-				LastContactMs: h.GetLastContactMs() + since.Milliseconds(), FreshMs: h.GetFreshMs(),
+				LastContactMs: h.GetLastContactMs() + since.Milliseconds(), FreshMs: h.GetFreshMs(), Impaired: h.GetImpaired(),
 			}
 		}
 		out = append(out, h)

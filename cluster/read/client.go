@@ -139,9 +139,10 @@ func call[T any](ctx context.Context, m *Client, node, method string, req any, h
 	defer cancel(nil)
 	timer := time.AfterFunc(m.TimeoutFor(node)+sendingTime(req), func() { cancel(errMemberTimeout) })
 	defer timer.Stop()
+	defer cancelIfSlow(ctx, node, cancel)()
 	alive, err := receive(ctx, m, node, method, req, timer, handle)
-	if err != nil && errors.Is(context.Cause(ctx), errMemberTimeout) {
-		err = errMemberTimeout
+	if cause := context.Cause(ctx); err != nil && (errors.Is(cause, errMemberTimeout) || errors.Is(cause, ErrSkipped)) {
+		err = cause
 	}
 	m.recordOutcome(node, alive, err)
 	if err != nil {
@@ -156,6 +157,9 @@ func call[T any](ctx context.Context, m *Client, node, method string, req any, h
 // older releases send it with the first response. The timeout is paused while the handle callback
 // runs.
 func receive[T any](ctx context.Context, m *Client, node, method string, req any, timer *time.Timer, handle func(*T) error) (alive bool, err error) {
+	if err := ctx.Err(); err != nil {
+		return false, err
+	}
 	conn, err := m.Dial(ctx, node)
 	if err != nil {
 		return false, err

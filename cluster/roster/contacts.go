@@ -2,6 +2,7 @@ package roster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -16,7 +17,7 @@ type Contact struct {
 	Report *clusterpb.Report
 	Heard  time.Time
 	// Since is the start of the period, ending at Heard, in which the member has been continuously
-	// live.
+	// live and unimpaired.
 	Since time.Time
 	// Offset is the member's clock minus this node's clock.
 	Offset time.Duration
@@ -29,6 +30,8 @@ type Table struct {
 	ByNode map[string]Contact
 	// Began is when the table was last cleared, which is when this node became the leader.
 	Began time.Time
+	// Impaired holds the start of each impaired member's impairment. The map is replaced, not modified.
+	Impaired map[string]time.Time
 }
 
 // Put records a member's heartbeat report, given its arrival time on the monotonic clock and on
@@ -85,6 +88,26 @@ func (h *Table) Live(m *clusterpb.Member, now time.Time) bool {
 	return ok && now.Sub(c.Heard) <= h.Fresh
 }
 
+// IsImpaired reports whether the member runs, but counts as failed.
+func (h *Table) IsImpaired(m *clusterpb.Member) bool {
+	_, impaired := h.Impaired[m.GetName()]
+	return impaired
+}
+
+// Works reports whether the member is live and not impaired.
+func (h *Table) Works(m *clusterpb.Member, now time.Time) bool {
+	return h.Live(m, now) && !h.IsImpaired(m)
+}
+
+// Worked is like Heard, but ignores the reports of a member while it is impaired.
+func (h *Table) Worked(m *clusterpb.Member) time.Time {
+	heard := h.Heard(m)
+	if since, impaired := h.Impaired[m.GetName()]; impaired && since.Before(heard) {
+		return since
+	}
+	return heard
+}
+
 // Contacts collects the reports that members send to this node. The leader bases its decisions on
 // them; they never enter the Raft log.
 type Contacts struct {
@@ -108,11 +131,30 @@ func (h *Contacts) Put(r *clusterpb.Report, now, clock time.Time) bool {
 	return h.table.Put(r, now, clock)
 }
 
+// SetImpaired records which members the leader has marked as impaired.
+func (h *Contacts) SetImpaired(healths []*clusterpb.Health, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	impaired := map[string]time.Time{}
+	for _, member := range healths {
+		if member.GetImpaired() == nil {
+			continue
+		}
+		name := member.GetReport().GetNode()
+		impaired[name] = cmp.Or(h.table.Impaired[name], now)
+		if c, ok := h.table.ByNode[name]; ok {
+			c.Since = now
+			h.table.ByNode[name] = c
+		}
+	}
+	h.table.Impaired = impaired
+}
+
 // Copy returns an immutable snapshot of the current reports.
 func (h *Contacts) Copy() *Table {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return &Table{Fresh: h.table.Fresh, ByNode: maps.Clone(h.table.ByNode), Began: h.table.Began}
+	return &Table{Fresh: h.table.Fresh, ByNode: maps.Clone(h.table.ByNode), Began: h.table.Began, Impaired: h.table.Impaired}
 }
 
 // Forget drops all reports, because a new leader trusts only reports that it receives itself.
@@ -120,6 +162,7 @@ func (h *Contacts) Forget() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.table.ByNode)
+	h.table.Impaired = nil
 	h.table.Began = time.Now()
 }
 
@@ -150,7 +193,7 @@ func (h *Contacts) MedianOffset(now time.Time, voters int) (median time.Duration
 	return median, near > max(len(offsets), voters)/2
 }
 
-// WaitApplied waits until all live members in the list have applied rev. It returns the names of
+// WaitApplied waits until all working members in the list have applied rev. It returns the names of
 // the members that have applied it and of the members that have not.
 func (h *Contacts) WaitApplied(ctx context.Context, rev uint64, members []*clusterpb.Member) (applied, pending []string) {
 	for {
@@ -166,7 +209,7 @@ func (h *Contacts) WaitApplied(ctx context.Context, rev uint64, members []*clust
 				applied = append(applied, m.GetName())
 			default:
 				pending = append(pending, m.GetName())
-				waiting = waiting || h.table.Live(m, now) && c.Report.GetGuards().GetHalted() == ""
+				waiting = waiting || (h.table.Works(m, now) && c.Report.GetGuards().GetHalted() == "")
 			}
 		}
 		h.mu.Unlock()

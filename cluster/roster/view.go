@@ -80,3 +80,15 @@ func (v *View) Leader(now time.Time, limit time.Duration) (string, bool) {
 	}
 	return v.leader, v.leader != ""
 }
+
+// Impaired returns the number of members that are impaired by a cause.
+func (v *View) Impaired(cause string) (n int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, h := range v.members {
+		if h.GetImpaired().GetCause() == cause {
+			n++
+		}
+	}
+	return n
+}

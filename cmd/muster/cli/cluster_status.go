@@ -108,6 +108,9 @@ func (s stdio) toleranceAdvice(c *cli.Context, advice *admin.ToleranceAdvice) {
 // shownState returns a member's state for a table. In JSON, the state is the membership alone, which
 // stays active while the node is down.
 func shownState(st admin.Status, node, membership string) string {
+	if membership == "active" && st.IsImpaired(node) {
+		return "impaired"
+	}
 	if membership == "active" && st.IsSilent(node) {
 		return "unreachable"
 	}

@@ -53,7 +53,7 @@ func (n *Node) newPorts() *ports.Ports {
 func (n *Node) attachServices() {
 	senders := reports.NewSenders(n.members, n.Cluster.State, writeStats{n.ingest.Account})
 	n.ports.Attach(ports.Services{
-		Write:        n.writeRoutes(senders),
+		Write:        n.Ready.closeIfWithdrawn(n.writeRoutes(senders)),
 		Operator:     n.operatorRoutes(senders),
 		Members:      n.newMemberServer(),
 		NewStore:     n.newStoreServer,

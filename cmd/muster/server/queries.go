@@ -59,7 +59,7 @@ func (n *Node) newQueries() {
 		Log:           log,
 		Reg:           n.Reg,
 		LogSlowerThan: n.cfg.SlowQuery,
-		Absent:        n.absentMembers(),
+		Awaited:       n.Cluster.Awaited,
 
 		ClusterHasBucket: n.clusterHasBucket,
 	})
@@ -68,7 +68,7 @@ func (n *Node) newQueries() {
 	storeConfig := store.Config{
 		Node:     n.cfg.Name,
 		State:    n.Cluster.State,
-		Ready:    n.Ready.refusesReads,
+		Ready:    n.Ready.refusesStoreCalls,
 		TenantOf: tlsconfig.CertificateTenant,
 		Adopted:  n.Custodian,
 		Memory:   memory,

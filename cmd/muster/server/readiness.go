@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -86,7 +87,7 @@ func (r *readiness) refusesWrites() string {
 	if why := r.cluster.Doubt(); why != "" {
 		return "the control state is being refetched from the leader: " + why
 	}
-	if why := r.cluster.Outdated(); why != "" {
+	if why := cmp.Or(r.cluster.Outdated(), r.cluster.Stale()); why != "" {
 		return why // a node with an outdated control state may have missed tenant deletions and token revocations
 	}
 	return r.clock()
@@ -121,6 +122,26 @@ func (r *readiness) refusesReads() error {
 		return errors.New("is stopping")
 	}
 	return nil
+}
+
+// refusesStoreCalls is like refusesReads, but also returns an error if the node may have missed the revocation of a
+// client certificate.
+func (r *readiness) refusesStoreCalls() error {
+	if why := r.cluster.Stale(); why != "" {
+		return errors.New(why)
+	}
+	return r.refusesReads()
+}
+
+// closeIfWithdrawn closes connections after the response while a partial failure makes this node unready. Otherwise
+// clients behind a TCP load balancer would stay connected to it.
+func (r *readiness) closeIfWithdrawn(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if r.cluster.IsWithdrawn() {
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, req)
+	})
 }
 
 // closeIfReadsRefused closes query connections after the response while this node refuses reads.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 	"github.com/muster-metrics/muster/tsdb/throttle"
 )
@@ -55,6 +57,7 @@ type localReport struct {
 	eraser     *deletedseries.Eraser
 	ruler      func() *clusterpb.RulerStatus
 
+	freeBytes    durable.Reading[int64]
 	otherBackups atomic.Pointer[[]string] // see warnOfSecondCluster
 }
 
@@ -96,9 +99,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	out.Replaying = !r.ready.replayed.Load() // read first: during the replay, the other fields are incomplete
 	out.Announced = r.ingest.Announced()
 	out.Series = int64(r.db.HeadSeries())
-	if _, free, err := r.dir.DiskUsage(); err == nil {
-		out.DiskFreeBytes = free
-	}
+	out.DiskFreeBytes = cmp.Or(r.freeBytes.Get(r.measureDisk), out.GetDiskFreeBytes())
 	if r.shipper != nil {
 		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, r.bucket.ID(), int64(r.shipper.Pending())
 		out.UnshippedExpiryMs, out.Catalogue = r.db.UnshippedExpiry(), r.catalogue.Status()
@@ -136,6 +137,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	r.reportLimits(out)
 	r.reportGateways(out)
 	lines := r.ready.Failed()
+	out.Serves = len(lines) == 0 && !out.GetRefusesSamples()
 	if out.StorageTrouble != "" {
 		lines = append(lines, out.StorageTrouble)
 	}
@@ -150,6 +152,12 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	}
 	out.Ruler = r.ruler()
 	out.RecentDrops = r.dropper.Recent(maxReportedTenants)
+}
+
+// measureDisk returns the free bytes in the data directory, or 0 if they are unknown.
+func (r *localReport) measureDisk() int64 {
+	_, free, _ := r.dir.DiskUsage()
+	return free
 }
 
 // reportLimits adds to a heartbeat how close the process is to its OS limits and whether this node

@@ -143,7 +143,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return admin.Authorize(n.Cluster.State, n.now, n.ports.Advertised("write"), admin.RejectUncleanPaths(mux))
+	return admin.Authorize(n.Cluster, n.now, n.ports.Advertised("write"), admin.RejectUncleanPaths(mux))
 }
 
 // newReports builds the admin API handlers that return runtime data, keyed by route.

@@ -1,14 +1,10 @@
 package server
 
 import (
-	"sync"
-	"time"
-
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cluster/consensus"
-	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/ruler"
 	"github.com/muster-metrics/muster/cluster/ruler/notify"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -53,26 +49,4 @@ func (n *Node) reportRuler() *clusterpb.RulerStatus {
 	status.Ready = n.Ready.Err() == nil && n.Ready.refusesWrites() == ""
 	n.notifier.Report(status)
 	return status
-}
-
-// absentMembers returns a function that lists the other members that have stopped reporting to the leader. It caches
-// the list, because the leader's view of the members is too costly for each query.
-func (n *Node) absentMembers() func() []string {
-	var mu sync.Mutex
-	var nodes []string
-	var listedAt time.Time
-	return func() []string {
-		mu.Lock()
-		defer mu.Unlock()
-		if time.Since(listedAt) < time.Second {
-			return nodes
-		}
-		nodes, listedAt = nil, time.Now()
-		for _, h := range n.Cluster.Health() {
-			if name := h.GetReport().GetNode(); name != n.cfg.Name && !health.HeardWithin(h, health.RecentContact(h)) {
-				nodes = append(nodes, name)
-			}
-		}
-		return nodes
-	}
 }

@@ -1,0 +1,64 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// IsImpaired reports whether the named node runs, but counts as failed.
+func (o *Status) IsImpaired(node string) bool {
+	return slices.ContainsFunc(o.Nodes, func(n NodeStatus) bool { return n.Name == node && n.Impaired != "" })
+}
+
+// mendNode returns the commands that the status suggests for an impaired member.
+func mendNode(m *clusterpb.Member, why *clusterpb.Impairment) []Step {
+	switch why.GetCause() {
+	case health.CauseDisk:
+		return []Step{{When: "check its disk", On: m.GetName(), Command: "dmesg | tail -n 50"}}
+	case health.CauseLink:
+		return []Step{{When: "list the failing links, and check the firewalls and routes between them", Command: "muster cluster verify"}}
+	default:
+		return []Step{{When: "if it does not catch up, check its link to the leader", On: m.GetName(), Command: "journalctl -u muster -n 50 --no-pager"}}
+	}
+}
+
+// impairedBy describes the members that are impaired by a cause.
+func (s clusterView) impairedBy(cause string) []string {
+	return s.each(func(name string, h *clusterpb.Health) string {
+		if h.GetImpaired().GetCause() != cause {
+			return ""
+		}
+		return name + " " + h.GetImpaired().GetReason()
+	})
+}
+
+// failingLinks describes the links between running members whose pings fail.
+func failingLinks(healths []*clusterpb.Health) (found []string) {
+	for _, h := range healths {
+		for _, l := range h.GetReport().GetSelfCheck().GetFaultyLinks() {
+			peer := health.Of(healths, l.GetNode())
+			runs := health.HeardWithin(peer, health.RecentContact(peer)) || peer.GetImpaired() != nil
+			if alive(h) && runs && (l.GetBroken() || l.GetError() != "") {
+				found = append(found, fmt.Sprintf("from %s to %s at %s: %s", h.GetReport().GetNode(), l.GetNode(),
+					cmp.Or(peer.GetReport().GetAddress(), "its member port"), cmp.Or(l.GetError(), "recent pings have failed")))
+			}
+		}
+	}
+	return found
+}
+
+func (s clusterView) checkLinks() check {
+	if len(s.st.Members()) < 2 {
+		return check{}
+	}
+	fine := "all responding nodes reach each other"
+	if slices.ContainsFunc(s.healths, func(h *clusterpb.Health) bool { return alive(h) && h.GetReport().GetSelfCheck() == nil }) {
+		fine = "no failing link is known; nodes with an older release do not check their links"
+	}
+	return result("links", fine, append(s.impairedBy(health.CauseLink), failingLinks(s.healths)...),
+		"every node must reach every other node's member port: check firewalls, routes and packet loss")
+}
