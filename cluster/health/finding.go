@@ -182,11 +182,24 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 	}
 	to.Stores, to.needed = union(to.Stores, f.stores...), union(to.needed, f.needed...)
 	for _, s := range f.damaged() {
-		to.losses = state.AddLoss(to.losses, &clusterpb.AcceptedLoss{
-			Ring: f.part.RingID(), Tenant: class, Store: uint32(s.store), Departed: c.st.IsGivenUp(s.store),
-			BeginMs: f.part.Period.Begin, EndMs: f.part.Period.End, NoticedMs: s.noticed,
-		})
+		to.losses = state.AddLoss(to.losses, c.lossOf(f.part, class, s))
 	}
+}
+
+// lossOf returns the record that accepts a store's loss. A store that has not returned after a recovery may have held
+// any tenant, so its record also covers tenants that are created later, whatever their retention.
+func (c *Coverage) lossOf(p coverage.Part, class string, s lostStore) *clusterpb.AcceptedLoss {
+	loss := &clusterpb.AcceptedLoss{
+		Ring: p.RingID(), Tenant: class, Store: uint32(s.store), Departed: c.st.IsGivenUp(s.store),
+		BeginMs: p.Period.Begin, EndMs: p.Period.End, NoticedMs: s.noticed,
+	}
+	if p.Lost != nil && (p.Kind == coverage.Unreported || c.st.Holder(s.store) == nil) {
+		lost := c.st.Reach()(coverage.PeriodOf(p.Lost.GetSinceMs(), p.Lost.GetTimeMs()))
+		loss.Tenant = ""
+		loss.BeginMs = -coverage.FarTime
+		loss.EndMs = max(p.Period.End, lost.End)
+	}
+	return loss
 }
 
 // willRepair reports whether a store will fetch at least some of its missing samples in a period.
