@@ -16,9 +16,9 @@ import (
 const (
 	// maxAcceptedLosses is the number of a tenant's accepted losses above which the oldest are joined.
 	maxAcceptedLosses = 256
-	// expiredLossMs is how long a loss is remembered after it has expired, as long as a marked block stays.
+	// expiredLossMs is the retention of the record of an expired loss. It equals the lifetime of a marked block.
 	expiredLossMs = int64(48 * time.Hour / time.Millisecond)
-	// reuploadMarginMs is how long before a loss was noticed an upload that replaces it may have begun.
+	// reuploadMarginMs is the maximum time from the start of a replacing upload to the detection of the loss.
 	reuploadMarginMs = int64(time.Hour / time.Millisecond)
 )
 

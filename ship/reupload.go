@@ -14,7 +14,7 @@ import (
 // before the node reports the catalogue as applied, so a crash only repeats the step. A build with such a block
 // subtracts no shipped block, because other members may not know of the loss yet.
 
-// uploadMemory is how long a node remembers an upload that a listing has checked. The next catalogue may continue from
+// uploadMemory is the retention of a node's record of an upload that a listing has checked. The next catalogue may continue from
 // an older one, as after a move to another bucket.
 const uploadMemory = 48 * time.Hour
 

@@ -57,7 +57,7 @@ type Block struct {
 	Mark Mark `json:"mark,omitzero"`
 	// Orphaned is true if the block is marked, although no other block has its samples and they have not expired.
 	Orphaned bool `json:"orphaned,omitzero"`
-	// UnwantedMs is since when a full bucket has kept the block from being marked, or 0.
+	// UnwantedMs is the time at which a full bucket first kept the block from being marked, or 0.
 	UnwantedMs int64 `json:"unwanted_ms,omitzero"`
 	// Author is the instance of the cluster that wrote the block from other blocks, or 0.
 	Author int64 `json:"author,omitzero"`

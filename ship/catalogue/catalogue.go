@@ -32,7 +32,7 @@ type Header struct {
 	Imports map[string]int64 `json:"imports,omitempty"`
 	// Damaged lists the unmarked blocks whose tenant is unknown, because their meta.json is corrupt.
 	Damaged []ulid.ULID `json:"damaged,omitempty"`
-	// Unreadable lists those of the Damaged blocks whose meta.json the bucket does not return at all.
+	// Unreadable lists the Damaged blocks whose meta.json the bucket does not return at all.
 	Unreadable []ulid.ULID `json:"unreadable,omitempty"`
 	// Instance is the instance of the cluster that listed the bucket; see package claim. Release 0.6.0 omits it.
 	Instance int64 `json:"instance,omitzero"`
@@ -70,7 +70,7 @@ type Loss struct {
 	Damage string `json:"damage,omitzero"`
 	// ReportedFor identifies the state of the files in which a member has found the damage, or is 0.
 	ReportedFor int64 `json:"reported_for,omitzero"`
-	// ExpiredMs is since when the block has been past the bucket retention, which may still be raised, or 0.
+	// ExpiredMs is the time at which the block passed the bucket retention, which may still be raised, or 0.
 	ExpiredMs int64 `json:"expired_ms,omitzero"`
 	// NoticedMs is the first listing that had the loss. FinalMs is the first listing after all members had uploaded the
 	// samples that they still had, or 0.

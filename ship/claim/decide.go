@@ -15,7 +15,7 @@ import (
 const (
 	// renewInterval is the time between two renewals, each of which is a Raft log entry.
 	renewInterval = 10 * time.Minute
-	// silence is how long another instance must not have renewed. It exceeds the 15 minutes between two catalogues.
+	// silence is the time without a renewal after which another instance counts as stopped. It exceeds the 15 minutes between two catalogues.
 	silence = 25 * time.Minute
 	// listingPrefix starts the description of a catalogue that counts as a renewal.
 	listingPrefix = "a catalogue of "

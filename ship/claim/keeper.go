@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// maxReadingAge is how long one read allows changes, and the time between two attempts after a failure.
+	// maxReadingAge is the period in which one read allows changes, and the retry interval after a failure.
 	maxReadingAge = 10 * time.Second
 	// pollInterval is the time between two reads while the node changes nothing.
 	pollInterval = time.Minute
