@@ -84,7 +84,12 @@ func TestRepairsOfOthersDelayADeparture(t *testing.T) {
 	all[0].Report.Repair = &clusterpb.Repair{SinceMs: h.now, Minutes: 14}
 	expect("n1 does", 1)
 	all[0].LastContactMs = 60_000
-	expect("n1 is away, and may be for long", 0)
+	if d := DrainProgress(h.state, "n2", all, h.now); len(d.WaitsFor) != 1 || !strings.Contains(d.WaitsFor[0], "that a write needs") {
+		t.Errorf("n1 is away: the drain must wait for the write quorum, and not for the repair: %q", d.WaitsFor)
+	}
+	if _, removal := waits(); removal != 0 {
+		t.Errorf("n1 is away, and may be for long: the removal waits for %d nodes", removal)
+	}
 	all[0].LastContactMs = 0
 	h.now += departureDelay.Milliseconds()
 	expect("n1 takes too long", 0)

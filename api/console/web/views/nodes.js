@@ -60,7 +60,7 @@ function Row({ n, now, most, points, me, onChange }) {
         <${Tag} kind=${kind} icon=${icon}>${text}<//>
         ${n.role === 'leader' && html`<${Tag} icon="leader">leader<//>`}${n.role === 'voter' && html`<${Tag}>voter<//>`}</div>
         <div class="small soft">${n.zone ? 'zone ' + n.zone + ', ' : ''}${n.address}</div>
-        ${(n.leaving || n.not_ready_reason || n.diverged) && html`<div class="small">${n.leaving || n.not_ready_reason || n.diverged}</div>`}</td>
+        ${(n.impaired || n.leaving || n.not_ready_reason || n.diverged) && html`<div class="small">${n.impaired || n.leaving || n.not_ready_reason || n.diverged}</div>`}</td>
       <td data-name="CPU" class="busy"><div class="num small">${silent || last(h?.cpu_cores) == null ? '–' : count(last(h.cpu_cores)) + ' cores'}</div>
         ${h?.cpu_cores && html`<${Spark} times=${timesOf(points, h.cpu_cores)} values=${h.cpu_cores} height=${22} />`}</td>
       <td data-name="Memory" class="num nowrap">${silent ? '–' : bytes(last(h?.memory_bytes))}</td>
