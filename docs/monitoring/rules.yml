@@ -28,6 +28,11 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} has no Raft leader: start the voters that are down, and check the network between members"}
+      - alert: MusterNodeImpaired
+        expr: max by (job, cause) (muster_cluster_impaired) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.job }}: a node runs, but counts as failed because of its {{ $labels.cause }}: muster cluster status"}
       - alert: MusterNoFailureTolerance
         expr: |
           max by (job) (muster_cluster_failure_tolerance) == 0

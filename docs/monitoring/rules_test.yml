@@ -107,6 +107,8 @@ tests:
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="bucket"}', values: 0+1x600}
       - {series: 'muster_rule_groups_failing{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_rule_groups_late{job="muster", instance="n1"}', values: 2x600}
+      - {series: 'muster_cluster_impaired{job="muster", instance="n1", cause="link"}', values: 1x600}
+      - {series: 'muster_cluster_impaired{job="muster", instance="n1", cause="disk"}', values: 0x600}
       - {series: 'muster_rule_notifications_failed_total{job="muster", instance="n1"}', values: 0+1x600}
       - {series: 'muster_repair_lacking_minutes{job="muster", instance="n3"}', values: 14x600}
       - {series: 'muster_backfill_progress_ratio{job="muster", instance="n3"}', values: 0.5x600}
@@ -117,6 +119,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="MusterNodeDown"}', value: 1}
           - {labels: '{alertname="MusterNoLeader"}', value: 1}
+          - {labels: '{alertname="MusterNodeImpaired"}', value: 1}
           - {labels: '{alertname="MusterDiskNearlyFull"}', value: 1}
           - {labels: '{alertname="MusterClockOff"}', value: 1}
           - {labels: '{alertname="MusterBucketBlocksUnreadable"}', value: 1}
@@ -128,6 +131,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="MusterNodeDown"}', value: 1}
           - {labels: '{alertname="MusterNoLeader"}', value: 1}
+          - {labels: '{alertname="MusterNodeImpaired"}', value: 1}
           - {labels: '{alertname="MusterNoFailureTolerance"}', value: 1}
           - {labels: '{alertname="MusterControlStateDiffers"}', value: 2}
           - {labels: '{alertname="MusterWritesFail"}', value: 1}
