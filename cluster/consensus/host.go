@@ -146,6 +146,10 @@ func (h *Host) RunRaft(store *raftdir.Store) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
+	fsm, err := newCompactor(h.FSM, store.Logs, store.Snapshots)
+	if err != nil {
+		return nil, err
+	}
 	e := &Engine{
 		Store:    store,
 		fsm:      h.FSM,
@@ -156,13 +160,15 @@ func (h *Host) RunRaft(store *raftdir.Store) (*Engine, error) {
 	}
 	e.transport = newTransport(h.Door, e.Local, h.checkPeerTraffic, h.Log)
 	e.transport.timing = h.Timing
+	e.transport.logs = store.Logs
 	e.ctx, e.end = context.WithCancel(h.Ctx)
-	if e.Raft, err = raft.NewRaft(raftConfig(h.Timing, e.Local, h.Log), h.FSM, store.Logs, store.Logs, store.Snapshots, e.transport); err != nil {
+	if e.Raft, err = raft.NewRaft(raftConfig(h.Timing, e.Local, h.Log), fsm, store.Logs, store.Logs, store.Snapshots, e.transport); err != nil {
 		e.end()
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), e.transport.Close())
 	}
 	e.transport.raft.Store(e.Raft)
 	e.Go(e.transport.closeUnused)
+	e.Go(func(ctx context.Context) { fsm.run(ctx, e.Raft, h.Log) })
 	return e, nil
 }
 

@@ -6,7 +6,7 @@ import "github.com/hashicorp/raft"
 const maxPartBytes = 1 << 20
 
 // appendInParts sends a request's entries in consecutive requests, and stops at the first failure. Raft batches
-// entries only by their number, so a batch of rule files might never arrive within raftTimeout.
+// entries only by their number, so a broken connection would otherwise repeat a whole batch of rule files.
 func appendInParts(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, send func(*raft.AppendEntriesRequest) error) error {
 	rest := *req
 	for {

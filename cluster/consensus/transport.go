@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	raftTimeout = 3 * time.Second // timeout of a Raft RPC; also limits how long a hung peer delays a leadership transfer
+	raftTimeout = 3 * time.Second // timeout of a small Raft RPC (see sendingConn); also limits how long a hung peer delays a leadership transfer
 	raftPool    = 3               // idle connections kept per peer
 	// raftInFlight is 1, which disables pipelining. In Raft v1.7.3, a leader that learns of a newer
 	// term from a follower stops reading pipeline responses. If the pipeline is full at that
@@ -48,11 +49,23 @@ type transport struct {
 	inbound *raft.NetworkTransport
 	door    *door.Door
 	timing  timing.Timing
+	// requests carries incoming requests to Raft, until closed is closed.
+	requests  chan raft.RPC
+	closed    chan struct{}
+	closeOnce sync.Once
+	receivers sync.WaitGroup
+	// logs is Raft's log. It must be set before raft.
+	logs raft.LogStore
 	// raft is nil until Raft has started.
 	raft atomic.Pointer[raft.Raft]
-	// transferred is the start time of the last leadership transfer, or nil.
-	transferred atomic.Pointer[time.Time]
+	// transferred is the last leadership transfer, or nil.
+	transferred atomic.Pointer[leadershipTransfer]
 	abandoned   atomic.Pointer[abandonment]
+}
+
+type leadershipTransfer struct {
+	to    raft.ServerID
+	began time.Time
 }
 
 // mayTalk is a callback that returns an error if the local Raft server must not exchange messages
@@ -68,22 +81,23 @@ var (
 // newTransport returns a transport that serves the Raft protocol on the door for the given local
 // server ID.
 func newTransport(d *door.Door, local raft.ServerID, may mayTalk, log *slog.Logger) *transport {
+	t := &transport{door: d, requests: make(chan raft.RPC), closed: make(chan struct{})}
 	over := func(l net.Listener) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			ServerAddressProvider:   byID{},
 			Logger:                  raftdir.NewLogger(log),
-			Stream:                  stream{Listener: l, door: d, local: local, may: may},
+			Stream:                  stream{Listener: l, door: d, local: local, may: may, mayContinue: t.mayContinue},
 			MaxPool:                 raftPool,
 			Timeout:                 raftTimeout,
 			MaxRPCsInFlight:         raftInFlight,
 			MsgpackUseNewTimeFormat: true,
 		})
 	}
-	return &transport{NetworkTransport: over(make(noListener)), inbound: over(d.Listener(door.ProtocolRaft)), door: d}
+	t.NetworkTransport = over(make(noListener))
+	t.inbound = over(d.Listener(door.ProtocolRaft))
+	t.receivers.Go(t.receive)
+	return t
 }
-
-// Consumer returns the channel of incoming Raft requests.
-func (t *transport) Consumer() <-chan raft.RPC { return t.inbound.Consumer() }
 
 // closeUnused periodically closes idle connections on a follower, and on a leader after a server
 // was removed. The Raft library would keep them forever, at 256 KiB on each end. Otherwise a leader
@@ -116,13 +130,21 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // ready but routes writes by an outdated slot table. Heartbeats are sent separately and are not
 // retried.
 func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	began := time.Now()
+	return appendInParts(req, resp, func(part *raft.AppendEntriesRequest) error {
+		if time.Since(began) >= raftTimeout && !t.mayContinue(id) {
+			return errCanceled
+		}
+		return t.appendWithRetries(id, at, part, resp)
+	})
+}
+
+func (t *transport) appendWithRetries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
 		if t.hasAbandoned(req.Term) {
 			return errAbandoned
 		}
-		err := appendInParts(req, resp, func(part *raft.AppendEntriesRequest) error {
-			return t.NetworkTransport.AppendEntries(id, at, part, resp)
-		})
+		err := t.NetworkTransport.AppendEntries(id, at, req, resp)
 		if err == nil || isHeartbeat(req) || !t.shouldRetry(id, req.Term) {
 			return err
 		}
@@ -141,8 +163,23 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 // the server must still be in the configuration. There are no retries during a leadership transfer,
 // which waits for the request and blocks all changes.
 func (t *transport) shouldRetry(id raft.ServerID, term uint64) bool {
-	r, transferred := t.raft.Load(), t.transferred.Load()
-	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || transferred != nil && time.Since(*transferred) < t.timing.Stretch(transferTime) {
+	return t.mayContinue(id) && t.raft.Load().CurrentTerm() == term && t.transferTarget() == ""
+}
+
+// transferTarget returns the target of a leadership transfer that may still be in progress, or "".
+func (t *transport) transferTarget() raft.ServerID {
+	last := t.transferred.Load()
+	if last == nil || time.Since(last.began) >= t.timing.Stretch(transferTime) {
+		return ""
+	}
+	return last.to
+}
+
+// mayContinue reports whether a request to a server may last longer than raftTimeout. Raft waits for the request when
+// it shuts down, and when it transfers leadership to that server.
+func (t *transport) mayContinue(id raft.ServerID) bool {
+	r := t.raft.Load()
+	if r == nil || r.State() != raft.Leader || t.hasAbandoned(r.CurrentTerm()) || t.transferTarget() == id {
 		return false
 	}
 	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
@@ -152,8 +189,7 @@ func (t *transport) shouldRetry(id raft.ServerID, term uint64) bool {
 // otherwise requests to a hung server would be retried forever, and a second transfer to that
 // server would never end (hashicorp/raft#696).
 func (t *transport) transfer(to raft.ServerID) raft.Future {
-	now := time.Now()
-	t.transferred.Store(&now)
+	t.transferred.Store(&leadershipTransfer{to: to, began: time.Now()})
 	return t.raft.Load().LeadershipTransferToServer(to, raft.ServerAddress(raftdir.NodeName(to)))
 }
 
@@ -161,7 +197,9 @@ func (t *transport) transfer(to raft.ServerID) raft.Future {
 // which matters because Raft may be restarted in this process.
 func (t *transport) Close() error {
 	err := errors.Join(t.NetworkTransport.Close(), t.inbound.Close())
+	t.closeOnce.Do(func() { close(t.closed) })
 	t.disconnect()
+	t.receivers.Wait()
 	return err
 }
 
@@ -187,9 +225,10 @@ func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // stream implements raft.StreamLayer on top of the member port.
 type stream struct {
 	net.Listener
-	door  *door.Door
-	local raft.ServerID
-	may   mayTalk
+	door        *door.Door
+	local       raft.ServerID
+	may         mayTalk
+	mayContinue func(raft.ServerID) bool
 }
 
 // Dial connects to the Raft server whose ID is given as address, at its node's current network
@@ -207,7 +246,16 @@ func (s stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	if err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
 	}
-	return conn, nil
+	if !acknowledgesChunks(conn) {
+		return conn, nil
+	}
+	return &sendingConn{Conn: conn, mayContinue: func() bool { return s.mayContinue(id) }}, nil
+}
+
+// acknowledgesChunks reports whether a connection uses raft/2. With older releases, the library's deadlines apply.
+func acknowledgesChunks(conn net.Conn) bool {
+	c, ok := conn.(*door.Conn)
+	return ok && c.ConnectionState().NegotiatedProtocol == door.ProtocolRaft2
 }
 
 // Accept returns the next Raft connection. It closes connections while this server must not
@@ -220,6 +268,9 @@ func (s stream) Accept() (net.Conn, error) {
 		}
 		c, ok := conn.(*door.Conn)
 		if (s.may == nil || s.may() == nil) && (!ok || c.TargetServer() == "" || c.TargetServer() == raftdir.HostName(s.local)) {
+			if acknowledgesChunks(conn) {
+				conn = &receivingConn{Conn: conn}
+			}
 			return conn, nil
 		}
 		_ = conn.Close()

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -31,6 +32,7 @@ type raftBed struct {
 	mu      sync.Mutex
 	members map[string][]byte // key hash by member name; other nodes are refused
 	hidden  bool              // if true, all address lookups fail
+	relays  map[string]string // address of the slow link to a node, by node name
 }
 
 type raftBedNode struct {
@@ -113,7 +115,7 @@ func (b *raftBed) address(name string) (string, bool) {
 	if n == nil || b.hidden {
 		return "", false
 	}
-	return n.door.Addr().String(), true
+	return cmp.Or(b.relays[name], n.door.Addr().String()), true
 }
 
 func (b *raftBed) allowed(name string, _ uint64, keyHash []byte) error {
@@ -167,6 +169,7 @@ func (b *raftBed) start(timeout time.Duration, plain bool, nonvoters ...string) 
 			b.t.Fatal(err)
 		}
 		n.raft = r
+		n.trans.logs = store
 		n.trans.raft.Store(r)
 		b.t.Cleanup(func() {
 			if err := r.Shutdown().Error(); err != nil {
@@ -196,7 +199,7 @@ func (b *raftBed) elect(name, by string) {
 func (b *raftBed) apply(name, command string) {
 	b.t.Helper()
 	if err := b.nodes[name].raft.Apply([]byte(command), 20*time.Second).Error(); err != nil {
-		b.t.Fatalf("apply %q on %s: %v", command, name, err)
+		b.t.Fatalf("apply %.40q on %s: %v", command, name, err)
 	}
 }
 

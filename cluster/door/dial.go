@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -50,6 +51,7 @@ func (d *Door) dial(ctx context.Context, protocol, address, node, server string)
 		c.peer, c.keyHash = id, pki.KeyHash(cs.PeerCertificates[0])
 		return d.checkMember(id, c.keyHash, true)
 	})
+	cfg.NextProtos = versionsOf(protocol)
 	cfg.ServerName = server
 	if err := d.connect(ctx, c, address, cfg); err != nil {
 		return nil, fmt.Errorf("dial %s at %s: %w", node, address, err)
@@ -116,9 +118,9 @@ func (c *Conn) handshake(ctx context.Context, address string, timeout time.Durat
 		_ = raw.Close()
 		return err
 	}
-	if got := conn.ConnectionState().NegotiatedProtocol; got != cfg.NextProtos[0] {
+	if got := conn.ConnectionState().NegotiatedProtocol; !slices.Contains(cfg.NextProtos, got) {
 		_ = raw.Close()
-		return fmt.Errorf("the server does not support %s", cfg.NextProtos[0])
+		return fmt.Errorf("the server does not support %s", cfg.NextProtos[len(cfg.NextProtos)-1])
 	}
 	c.Conn, c.buffered = conn, below
 	return nil

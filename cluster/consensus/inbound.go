@@ -1,0 +1,80 @@
+package consensus
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// Consumer returns the channel of incoming Raft requests.
+func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
+
+// receive passes incoming requests to Raft until the transport is closed.
+func (t *transport) receive() {
+	for {
+		select {
+		case <-t.closed:
+			return
+		case rpc := <-t.inbound.Consumer():
+			switch req := rpc.Command.(type) {
+			case *raft.InstallSnapshotRequest:
+				t.receivers.Go(func() { t.receiveSnapshot(rpc, req) })
+				continue
+			case *raft.AppendEntriesRequest:
+				t.skipCompacted(req)
+			}
+			t.deliver(rpc)
+		}
+	}
+}
+
+func (t *transport) deliver(rpc raft.RPC) {
+	select {
+	case t.requests <- rpc:
+	case <-t.closed:
+	}
+}
+
+// receiveSnapshot reads a snapshot into memory before it passes the request to Raft. Raft would read it in its main
+// loop, which meanwhile responds to no heartbeat, vote request or Watchdog probe. A crash loses only the transfer.
+func (t *transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
+	var data bytes.Buffer
+	if _, err := io.CopyN(&data, rpc.Reader, req.Size); err != nil {
+		rpc.Respond(&raft.InstallSnapshotResponse{}, fmt.Errorf("receive a snapshot: %w", err))
+		return
+	}
+	// Raft would go back to an older snapshot, and then need entries that may have been compacted.
+	if r := t.raft.Load(); r != nil && req.LastLogIndex <= r.AppliedIndex() {
+		term := r.CurrentTerm()
+		rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: term == req.Term}, nil)
+		return
+	}
+	rpc.Reader = &data
+	t.deliver(rpc)
+}
+
+// skipCompacted removes the applied entries from a request whose previous entry this node has compacted. A leader
+// sends such a request after a lost response, and Raft would reject it and every earlier request. Applied entries are
+// committed, so they match the log of any leader whose term Raft accepts.
+func (t *transport) skipCompacted(req *raft.AppendEntriesRequest) {
+	r := t.raft.Load()
+	if r == nil || isHeartbeat(req) || req.PrevLogEntry >= r.LastIndex() {
+		return
+	}
+	applied := r.AppliedIndex()
+	if req.PrevLogEntry > applied {
+		return
+	}
+	if err := t.logs.GetLog(max(req.PrevLogEntry, 1), &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) {
+		return
+	}
+	last := req.PrevLogEntry + uint64(len(req.Entries))
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, last) // this node's later entries may be stale
+	req.Entries = slices.DeleteFunc(req.Entries, func(entry *raft.Log) bool { return entry.Index <= applied })
+	req.PrevLogEntry = 0 // disables Raft's check of the previous entry
+	req.PrevLogTerm = 0
+}
