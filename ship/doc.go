@@ -13,7 +13,7 @@
 //     windows they offer to build (schedule.go).
 //  2. The builder is the first of these nodes by a hash of tenant, window and node, unless another has
 //     begun. It records a new block ID in the bucket (uploads.go), and confirms that the tenant still
-//     exists.
+//     exists. An impaired node makes no offers, and builds only the windows that no other node offers.
 //  3. It reads all members' blocks of the window, writes the series that have unshipped
 //     samples as one block, and verifies that block against its inputs (package merge). If series have
 //     exported_ labels, it splits the block by their form, and repeats step 2 for the parts.

@@ -91,16 +91,20 @@ type Notice struct {
 const maxHeld = 32
 
 // Offer returns the due windows in which this node has waiting blocks, unless the bucket fails or the
-// node has recently failed to build the window.
+// node has recently failed to build the window. An impaired node offers only the windows that it has begun.
 func (s *Shipper) Offer() Offer {
 	out := Offer{Bucket: s.bucketID(), Progress: s.progress.Load()}
 	if m := s.monitor(); m != nil && !m.reachable() {
 		return out
 	}
+	impaired := s.cfg.isImpaired()
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
 	for _, state := range s.states {
 		for w, a := range state.windows {
+			if impaired && w != state.building {
+				continue
+			}
 			if a.due && !state.unconfirmed && (a.err == nil || time.Since(a.failedAt) >= s.cfg.standBack()) {
 				out.Windows = append(out.Windows, w)
 				if w == state.building {

@@ -20,6 +20,8 @@ import (
 // minutes with two-hour blocks.
 func (c Config) standBack() time.Duration { return max(c.BlockDuration/12, 2*c.Every) }
 
+func (c Config) isImpaired() bool { return c.Impaired != nil && c.Impaired() }
+
 // builderTimeout returns how long a node waits for a builder that reports no progress: an hour with
 // two-hour blocks.
 func (c Config) builderTimeout() time.Duration { return max(c.BlockDuration/2, 4*c.Every) }
@@ -155,9 +157,10 @@ func (s *Shipper) isBuilder(j *job, others []candidate) bool {
 		return true
 	}
 	self := candidate{node: s.cfg.Node, window: j.Window}
-	first, standingBack := self, j.err != nil && time.Since(j.failedAt) < s.cfg.standBack()
+	first := self
+	standingBack := s.cfg.isImpaired() || (j.err != nil && time.Since(j.failedAt) < s.cfg.standBack())
 	for _, c := range others {
-		if c.window.overlaps(j.MinTime, j.MaxTime) && (standingBack && first == self || c.compare(first) < 0) {
+		if c.window.overlaps(j.MinTime, j.MaxTime) && ((standingBack && first == self) || c.compare(first) < 0) {
 			first = c
 		}
 	}

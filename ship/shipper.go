@@ -35,6 +35,8 @@ type Config struct {
 	Node string
 	// Members reaches the other nodes. If it is nil, this node ships only its own blocks.
 	Members Members
+	// Impaired reports whether this node should build only the windows that no other member offers. It may be nil.
+	Impaired func() bool
 	// CheckSpace returns an error unless a merge may write the given number of bytes to the disk of the
 	// ledger. If it is nil, no check is made.
 	CheckSpace func(bytes int64) error

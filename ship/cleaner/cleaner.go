@@ -333,15 +333,18 @@ func reportOf(job *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {
 // BucketWorker chooses the member that marks deleted tenants' blocks and counts the bucket's blocks
 // for the whole cluster: the leader if it has a bucket, otherwise the first live member by name
 // that has a bucket. Two members may briefly both do this work, which is harmless. The `none`
-// result is true if all members are live and no member has a bucket.
+// result is true if all members are live and no member has a bucket. An impaired member is chosen
+// only if no working member has a bucket.
 func BucketWorker(healths []*clusterpb.Health, leader string) (worker string, none bool) {
 	none = len(healths) > 0
+	anyWorks := slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return health.Works(h) && h.GetReport().GetHasBucket() })
 	for _, h := range healths {
 		r := h.GetReport()
 		live := health.HeardWithin(h, health.ContactTimeout(h))
 		none = none && live && !r.GetHasBucket()
 		switch {
 		case !live || !r.GetHasBucket():
+		case anyWorks && !health.Works(h):
 		case r.GetNode() == leader:
 			return leader, false
 		case worker == "" || r.GetNode() < worker:

@@ -7,12 +7,21 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// ReadyNodes returns the live members to which tenants can be assigned.
+// ReadyNodes returns the live members to which tenants can be assigned. It returns impaired members only if there
+// are no others.
 func ReadyNodes(healths []*clusterpb.Health) (nodes []string) {
+	var impaired []string
 	for _, h := range healths {
-		if h.GetReport().GetCatalogue().GetCompaction().GetReady() && health.HeardWithin(h, health.ContactTimeout(h)) {
-			nodes = append(nodes, h.GetReport().GetNode())
+		switch r := h.GetReport(); {
+		case !r.GetCatalogue().GetCompaction().GetReady():
+		case health.Works(h):
+			nodes = append(nodes, r.GetNode())
+		case health.HeardWithin(h, health.ContactTimeout(h)):
+			impaired = append(impaired, r.GetNode())
 		}
+	}
+	if len(nodes) == 0 {
+		return impaired
 	}
 	return nodes
 }
