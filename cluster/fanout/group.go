@@ -110,8 +110,11 @@ func (q Call[Q, A]) Apart() Call[Q, A] {
 	return q
 }
 
-// Do requests the report from one member.
-func (q Call[Q, A]) Do(ctx context.Context, node string, query Q) (A, error) {
+// Do requests the report from one member. It fails at once if the member is blocked.
+func (q Call[Q, A]) Do(ctx context.Context, node string, query Q) (none A, err error) {
+	if err := q.group.Blocked(node); err != nil {
+		return none, fmt.Errorf("request report from %s: %w", node, err)
+	}
 	ctx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
 	return q.do(ctx, node, query)
@@ -148,14 +151,15 @@ type Response[A any] struct {
 
 // DoAll requests the report from all members concurrently. It returns the responses sorted by node
 // name, and the names of the members that did not respond. It skips members that have been out of
-// contact, or that have not responded to an earlier request yet.
+// contact, that are blocked, or that have not responded to an earlier request yet.
 func (q Call[Q, A]) DoAll(ctx context.Context, query Q) (answers []Response[A], missing []string) {
 	return q.DoSome(ctx, query, func(string) bool { return true })
 }
 
 // DoSome is like DoAll, but asks only the members that the callback selects.
 func (q Call[Q, A]) DoSome(ctx context.Context, query Q, selected func(node string) bool) (answers []Response[A], missing []string) {
-	live, missing := q.group.Live()
+	healths := q.group.cfg.Health()
+	live, missing := q.group.split(healths, Blocked(healths, q.group.cfg.Self))
 	others := func(node string) bool { return !selected(node) }
 	live, missing = slices.DeleteFunc(slices.Clone(live), others), slices.DeleteFunc(missing, others)
 	var mu sync.Mutex
@@ -188,15 +192,18 @@ func (g *Group) Share(total, minimum int) int {
 
 // Live returns the members that were in contact recently, including this node, and the members that
 // were not.
-func (g *Group) Live() (live, silent []string) {
+func (g *Group) Live() (live, silent []string) { return g.split(g.cfg.Health(), nil) }
+
+// split is like Live, but also counts the blocked members as silent.
+func (g *Group) split(healths []*clusterpb.Health, blocked map[string]error) (live, silent []string) {
 	heard := map[string]bool{g.cfg.Self: true}
-	for _, h := range g.cfg.Health() {
+	for _, h := range healths {
 		if health.HeardWithin(h, health.ContactTimeout(h)) {
 			heard[h.GetReport().GetNode()] = true
 		}
 	}
 	for _, m := range g.cfg.State().Members() {
-		if heard[m.GetName()] {
+		if heard[m.GetName()] && blocked[m.GetName()] == nil {
 			live = append(live, m.GetName())
 		} else {
 			silent = append(silent, m.GetName())

@@ -178,7 +178,7 @@ func (h *fetcher) compareWith(ctx context.Context, st *state.State, p peer, in d
 		}
 	}
 	for _, r := range all.list {
-		c := comparison{timeoutConn{conn, cmp.Or(h.recvTimeout, defaultRecvTimeout)}, r.minutes, r.slots, kept, sc.chunksFirst, isolateUnreadable, nil}
+		c := comparison{h.withRecvTimeout(conn, p.node), r.minutes, r.slots, kept, sc.chunksFirst, isolateUnreadable, nil}
 		for part := range slices.Chunk(r.keys, tenantsPerRequest) {
 			errs = append(errs, compare(ctx, c, part, gaps, func(d difference) error {
 				if sc.stableSlotsOnly && isDropped(h.cfg.State(), d.key, in) { // dropped since st was read

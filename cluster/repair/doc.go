@@ -16,7 +16,8 @@
 // The cause of a miss does not matter: a restart, a frozen process and a broken connection are
 // handled alike. The lists survive a restart of the coordinator. If the coordinator is lost, the
 // comparison of closed windows finds the misses (windows.go). A store itself records the samples
-// that it refused (refusals.go).
+// that it refused (refusals.go). If the store cannot reach the coordinator, it repairs the overall range
+// that the coordinator's heartbeat reports (summaries.go).
 //
 // A fetch that meets different values for a timestamp polls all replicas, and stores the majority's
 // value or the record of a tie (values.go, package vote).

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/fanout"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -92,6 +94,7 @@ type Healer struct {
 	// replicas but are not proven complete yet.
 	gapAttempts map[tsdb.Gap]gapAttempt
 	refusals    refusals
+	summaries   summaries
 	persisted   *savedState // nil until Config.File has been read
 }
 
@@ -130,6 +133,10 @@ func (h *Healer) Run(ctx context.Context) error {
 		err := h.round(ctx)
 		if err == nil {
 			err = cmp.Or(h.fillGaps(ctx), h.checkWindows(ctx))
+		}
+		if err := h.fetchSummarized(ctx); err != nil && ctx.Err() == nil {
+			h.metrics.failures.Inc()
+			h.cfg.Log.Warn("repair of an unreachable coordinator's writes incomplete, retrying", "err", err)
 		}
 		if err := h.fetchRefused(ctx); err != nil && ctx.Err() == nil { // fetchRefused has its own backoff
 			h.metrics.failures.Inc()
@@ -221,23 +228,32 @@ func (h *Healer) round(ctx context.Context) error {
 
 // collectMissed returns the lists of minutes in which writes did not reach this store. It reads
 // this node's own list, and queries every member whose heartbeat reports such a list. The complete
-// result is false if one of these members did not respond.
+// result is false if one of these members did not respond. That member's summary is then left to fetchSummarized.
 func (h *Healer) collectMissed(ctx context.Context) (out []missedList, complete bool) {
 	complete = true
 	if own := h.self(h.cfg.State()); h.cfg.Missed.Stores()[own] > 0 {
 		out = append(out, missedList{h.cfg.Node, h.cfg.Missed.Answer(own, h.filledLists[h.cfg.Node])})
 	}
-	for _, m := range h.cfg.Health() {
-		node := m.GetReport().GetNode()
-		if node == h.cfg.Node || !slices.ContainsFunc(m.GetReport().GetMissedStores(), func(s *clusterpb.MissedStore) bool {
-			return string(s.GetStore()) == string(h.cfg.Store[:])
-		}) {
+	healths := h.cfg.Health()
+	blocked := fanout.Blocked(healths, h.cfg.Node)
+	h.summaries.current = map[string]summary{}
+	for _, m := range healths {
+		node, stores := m.GetReport().GetNode(), m.GetReport().GetMissedStores()
+		i := slices.IndexFunc(stores, func(s *clusterpb.MissedStore) bool { return string(s.GetStore()) == string(h.cfg.Store[:]) })
+		if node == h.cfg.Node || i < 0 {
 			continue
 		}
-		resp, err := h.requestMissed(ctx, node)
+		var resp *peerpb.MissedResponse
+		err := blocked[node]
+		if err == nil {
+			resp, err = h.requestMissed(ctx, node)
+		}
 		if err != nil { // the member keeps its list of missed minutes, so the next round can request it again
 			h.cfg.Log.Debug("failed to get missed minutes from member", "member", node, "err", err)
 			complete = false
+			if stores[i].GetWrittenTo() != 0 && health.HeardWithin(m, health.ContactTimeout(m)) { // older releases send no range
+				h.summaries.current[node] = summaryOf(stores[i])
+			}
 			continue
 		}
 		out = append(out, missedList{node, resp})

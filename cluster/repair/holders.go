@@ -223,7 +223,7 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 	node := ring.Store(f.st.Member(p.node).GetStore())
 	f.copies[p] = map[tsdb.Key]coverage.Copy{}
 	c := comparison{
-		conn: timeoutConn{conn, cmp.Or(f.recvTimeout, defaultRecvTimeout)}, minutes: f.minutes, chunksFirst: true, isolateUnreadable: func(tsdb.Key) bool { return false },
+		conn: f.withRecvTimeout(conn, p.node), minutes: f.minutes, chunksFirst: true, isolateUnreadable: func(tsdb.Key) bool { return false },
 		onCompared: func(key tsdb.Key, a *peerpb.StoreAnswer) {
 			f.copies[p][key] = coverage.CopyOf(node, a, f.st.ReachOf(f.st.TenantWithData(key.Tenant)))
 		},

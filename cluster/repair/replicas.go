@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
@@ -97,9 +99,16 @@ type peer struct {
 	kept  bool
 }
 
-// peers returns the other members that were in contact recently, sorted by name.
-func (h *fetcher) peers(st *state.State) (out []peer) {
-	for _, m := range h.cfg.Health() {
+// peers returns the live peers, except those on which a request would time out.
+func (h *fetcher) peers(st *state.State) []peer {
+	healths := h.cfg.Health()
+	blocked := fanout.Blocked(healths, h.cfg.Node)
+	return slices.DeleteFunc(h.livePeers(st, healths), func(p peer) bool { return blocked[p.node] != nil })
+}
+
+// livePeers returns the other members that were in contact recently, sorted by name.
+func (h *fetcher) livePeers(st *state.State, healths []*clusterpb.Health) (out []peer) {
+	for _, m := range healths {
 		node := m.GetReport().GetNode()
 		if node == h.cfg.Node || !health.HeardWithin(m, health.ContactTimeout(m)) {
 			continue
@@ -115,10 +124,11 @@ func (h *fetcher) peers(st *state.State) (out []peer) {
 }
 
 // keptStores returns the stores of departed nodes that are kept by this node or by members that
-// were in contact recently.
+// were in contact recently. It includes blocked members, because copiesOf would otherwise conclude that they have no copy.
 func (h *fetcher) keptStores(st *state.State) (out []peer) {
-	peers := append(h.peers(st), peer{node: h.cfg.Node})
-	for _, m := range h.cfg.Health() {
+	healths := h.cfg.Health()
+	peers := append(h.livePeers(st, healths), peer{node: h.cfg.Node})
+	for _, m := range healths {
 		i := slices.IndexFunc(peers, func(p peer) bool { return p.node == m.GetReport().GetNode() })
 		for _, k := range m.GetReport().GetKeptStores() {
 			if n := ring.Store(k.GetStore()); i >= 0 && n != h.self(st) {

@@ -1,12 +1,14 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/fanout"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -17,15 +19,37 @@ const defaultRecvTimeout = 5 * time.Minute
 var errRecvTimeout = errors.New("timed out waiting for a response")
 
 // WithRecvTimeout returns a connection whose streams fail if the member sends nothing for five
-// minutes.
-func WithRecvTimeout(conn grpc.ClientConnInterface) grpc.ClientConnInterface {
-	return timeoutConn{conn, defaultRecvTimeout}
+// minutes, or soon after isBlocked returns true. The caller must cancel each stream's context.
+func WithRecvTimeout(conn grpc.ClientConnInterface, isBlocked func() bool) grpc.ClientConnInterface {
+	return timeoutConn{conn, defaultRecvTimeout, isBlocked}
+}
+
+func (h *fetcher) withRecvTimeout(conn grpc.ClientConnInterface, node string) grpc.ClientConnInterface {
+	isBlocked := func() bool { return fanout.Blocked(h.cfg.Health(), h.cfg.Node)[node] != nil }
+	return timeoutConn{conn, cmp.Or(h.recvTimeout, defaultRecvTimeout), isBlocked}
 }
 
 // timeoutConn cancels any stream on which a member sends nothing for too long.
 type timeoutConn struct {
 	grpc.ClientConnInterface
-	timeout time.Duration
+	timeout   time.Duration
+	isBlocked func() bool
+}
+
+// blockedCheckInterval is how often an open stream checks whether its member is blocked.
+const blockedCheckInterval = 5 * time.Second
+
+func (c timeoutConn) cancelIfBlocked(ctx context.Context, cancel context.CancelCauseFunc) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(blockedCheckInterval):
+		}
+		if c.isBlocked() {
+			cancel(errRecvTimeout)
+		}
+	}
 }
 
 // NewStream implements grpc.ClientConnInterface.
@@ -36,6 +60,7 @@ func (c timeoutConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, metho
 		cancel(nil)
 		return nil, err
 	}
+	go c.cancelIfBlocked(ctx, cancel)
 	return timeoutStream{s, c.timeout, cancel}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
@@ -92,3 +93,22 @@ func TestADigestTimesOutOnlyWithoutProgress(t *testing.T) {
 type discardedDigests struct{ grpc.ServerStream }
 
 func (discardedDigests) Send(*peerpb.TenantDigest) error { return nil }
+
+func TestARunningRepairLeavesAMemberWhoseDiskHangs(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		const detection = 20 * time.Second
+		b := newTestCluster(t, 3)
+		n1, h, began := b.nodes[0], b.nodes[1].healer, time.Now()
+		b.write(0, began.Add(-time.Hour), 10, "n2")
+		b.missing("n3", "n2", began.Add(-time.Hour), 2)
+		b.serve(n1, NewServer(b.State, slowData{n1.DB, time.Hour}, n1.marks, n1.missed, nil))
+		h.cfg.Health = func() []*clusterpb.Health {
+			all := b.health()
+			all[1].Report.SelfCheck = &clusterpb.SelfCheck{FaultyLinks: []*clusterpb.Link{{Node: "n1", DiskHangs: time.Since(began) > detection}}}
+			return all
+		}
+		require.NoError(t, h.round(t.Context()))
+		require.WithinRange(t, time.Now(), began.Add(detection), began.Add(detection+2*blockedCheckInterval))
+		b.requireCopies(1, 10)
+	})
+}

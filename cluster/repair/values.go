@@ -123,7 +123,7 @@ func (f *windowFetch) requestVotes(ctx context.Context, p peer, d dispute, perio
 		return nil, nil, err
 	}
 	request := func(slots ring.SlotSet) (*read.RemoteSeries, error) {
-		return read.SelectRemote(ctx, timeoutConn{conn, cmp.Or(f.recvTimeout, defaultRecvTimeout)}, &peerpb.SelectRequest{
+		return read.SelectRemote(ctx, f.withRecvTimeout(conn, p.node), &peerpb.SelectRequest{
 			Tenant: d.key.Tenant, Incarnation: d.key.Incarnation, MinTime: period.Begin, MaxTime: period.End,
 			Matchers: []*peerpb.Matcher{{}}, Slots: &peerpb.Slots{Total: uint32(slots.Total), Set: slots.Bits}, MarkCopies: true,
 		})

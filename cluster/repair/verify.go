@@ -44,7 +44,7 @@ func (h *Healer) Compare(ctx context.Context, p Period) (found []Difference, err
 	st := h.cfg.State()
 	var errs []error
 	for _, window := range h.windows(minutes) {
-		for _, other := range h.peers(st) {
+		for _, other := range h.livePeers(st, h.cfg.Health()) { // a blocked member must cause an error
 			in := diff.NewMinutes(window)
 			_, err := h.compareWith(ctx, st, other, in, scope{written: periodOf(in), stableSlotsOnly: true}, func(c comparison, d difference) error {
 				for i, l := range d.shortfalls {

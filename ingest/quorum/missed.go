@@ -3,12 +3,14 @@ package quorum
 import (
 	"iter"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -88,6 +90,21 @@ func (m *Missed) Stores() map[ring.Store]int {
 	out := make(map[ring.Store]int, len(m.stores))
 	for store, t := range m.stores {
 		out[store] = t.count()
+	}
+	return out
+}
+
+// Summaries returns a heartbeat's entry for each store that may be missing samples. idOf returns a store's ID.
+func (m *Missed) Summaries(idOf func(ring.Store) []byte) (out []*clusterpb.MissedStore) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for store, t := range m.stores {
+		s := &clusterpb.MissedStore{Store: idOf(store), Minutes: int64(t.count())}
+		if s.Minutes > 0 {
+			s.MinTime, s.MaxTime = t.bounds()
+			s.WrittenFrom, s.WrittenTo = t.written.Begin, t.written.End
+		}
+		out = append(out, s)
 	}
 	return out
 }
@@ -185,6 +202,19 @@ func (t *missedTimes) count() int {
 		return len(t.minutes)
 	}
 	return len(t.minutes) + int(t.older.to-t.older.from) + 1
+}
+
+// bounds returns the first and the last millisecond of the missed minutes, of which there must be at least one.
+func (t *missedTimes) bounds() (mint, maxt int64) {
+	first, last := int64(math.MaxInt64), int64(math.MinInt64)
+	if t.older.list != 0 {
+		first, last = t.older.from, t.older.to
+	}
+	for minute := range t.minutes {
+		first = min(first, minute)
+		last = max(last, minute)
+	}
+	return first * time.Minute.Milliseconds(), (last+1)*time.Minute.Milliseconds() - 1
 }
 
 // intervals returns the missed times in ascending order, with consecutive minutes merged into one

@@ -131,3 +131,16 @@ func TestMissedSaysWhenSamplesWereWritten(t *testing.T) {
 	_, got = written(first)
 	require.Equal(t, ring.Period{Begin: 700, End: 700}, got)
 }
+
+func TestASummarySpansAllMissedMinutes(t *testing.T) {
+	for _, count := range []int64{1, maxMissedMinutes + 5} {
+		m := NewMissed()
+		for i := range count {
+			m.Add(2, slices.Values([]int64{100 + i}), ring.Period{Begin: 7, End: 8 + i})
+		}
+		s := m.Summaries(func(ring.Store) []byte { return nil })[0]
+		require.Equal(t, count, s.Minutes)
+		require.Equal(t, []int64{100 * 60_000, (100+count)*60_000 - 1}, []int64{s.MinTime, s.MaxTime})
+		require.Equal(t, []int64{7, 7 + count}, []int64{s.WrittenFrom, s.WrittenTo})
+	}
+}

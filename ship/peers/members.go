@@ -39,6 +39,7 @@ type Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 type Members struct {
 	self     string
 	dial     Dial
+	group    *fanout.Group
 	state    func() *state.State
 	offers   fanout.Call[struct{}, ship.Offer]
 	holdings fanout.Call[ship.Window, ship.Holding]
@@ -49,6 +50,7 @@ type Members struct {
 // Connect registers the handlers through which other members call the local shipper.
 func (m *Members) Connect(local *ship.Shipper, group *fanout.Group, reader *read.Reader, dial Dial, st func() *state.State) {
 	m.self, m.dial, m.state = group.Self(), dial, st
+	m.group = group
 	m.offers = fanout.Handle(group, "ship-offer", func(context.Context, struct{}) (ship.Offer, error) {
 		return local.Offer(), nil
 	}).Within(timeout)
@@ -142,7 +144,8 @@ func (m *Members) OpenBlock(ctx context.Context, node string, key tsdb.Key, id u
 	if err != nil {
 		return nil, err
 	}
-	return read.SelectRemote(ctx, repair.WithRecvTimeout(conn), &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:], ExactNames: exactNames})
+	watched := repair.WithRecvTimeout(conn, func() bool { return m.group.Blocked(node) != nil })
+	return read.SelectRemote(ctx, watched, &peerpb.SelectRequest{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: id[:], ExactNames: exactNames})
 }
 
 // MarkShipped implements ship.Members.

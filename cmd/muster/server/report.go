@@ -130,10 +130,9 @@ func (r *localReport) Report(out *clusterpb.Report) {
 	if backfill := r.backfiller.Progress(); backfill != nil {
 		out.Repair, backfill.Backfill = backfill, true
 	}
-	for store, minutes := range r.missed.Stores() {
-		out.MissedStores = append(out.MissedStores, &clusterpb.MissedStore{Store: r.state().Store(store).GetId(), Minutes: int64(minutes)})
-	}
-	out.NeededShards = r.shards.Needed(r.state(), time.Now())
+	st := r.state()
+	out.MissedStores = r.missed.Summaries(func(s ring.Store) []byte { return st.Store(s).GetId() })
+	out.NeededShards = r.shards.Needed(st, time.Now())
 	r.reportLimits(out)
 	r.reportGateways(out)
 	lines := r.ready.Failed()
