@@ -33,6 +33,11 @@
 //   - blackout: all nodes are killed.
 //   - power: one node or all lose power, and each unsynced file is truncated independently.
 //   - partition: links fail in one or both directions.
+//   - link: two nodes lose their packets in one or both directions, or the connections that one of them opens.
+//     A token is revoked and conflicting values are sent meanwhile.
+//   - port: like link, but no member can connect to the leader, or to a follower.
+//   - tolerance: all rings get three replicas, and a link or port fails for a while. A node is killed during or after
+//     the fault, once the status has claimed a failure tolerance for a minute.
 //   - zone: the nodes get new zones; one fails once the status has no warning about zones. Runs
 //     "cluster set --zone --weight", "ring rebalance".
 //   - bucket: the bucket fails.
@@ -90,6 +95,10 @@
 //     can be read while the gateway is down.
 //   - after a mistake with the bucket: a sample that nobody finally deleted is returned, or the result and the status
 //     report it as missing; a copy adds no mark; a full bucket is still swept.
+//   - during link and port: no node accepts the token 35 seconds after its revocation; after 45 seconds the status
+//     marks one end as impaired, all other nodes are ready, and each ready node serves the tenants with three replicas;
+//     uploads and rules continue. Stretched timing turns these seconds into minutes.
+//   - during tolerance: 45 seconds after the kill, each ready node serves the writes and queries of all tenants.
 //   - during space and memory: full nodes drop their uploaded blocks, and each sample stays on a
 //     node or in the bucket; a node whose series fill its memory frees them.
 //   - after most actions: the cluster becomes HEALTHY and cluster verify passes; each sample that
@@ -129,7 +138,7 @@
 //
 // In make mutations, TestSabotageIsCaught breaks quorum counting, repair, uploads, the warning about
 // dropped blocks, early compaction, the check of the gateway's blocks, the claim on the bucket, the search for missing
-// blocks and the takeover of rule groups in turn, and expects the matching check to fail.
+// blocks, the takeover of rule groups and the status of links in turn, and expects the matching check to fail.
 // TestTheModelNeedsEachRule does the same for the rules that the model in cluster/health checks, and
 // TestEachSafeguardHasATest for the safeguards of sweeps and of the read index.
 package life

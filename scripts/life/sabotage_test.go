@@ -58,6 +58,10 @@ func TestSabotageIsCaught(t *testing.T) {
 			"ship/losses.go", "if a.counts(&b) {", "if false {",
 			"vanish", "FAILED: a complete result from n. differs from the ledger",
 		},
+		"the status ignores broken links": {
+			"cluster/health/impaired.go", "broken := brokenLinks(running)", "broken := brokenLinks(nil)",
+			strings.Repeat("tolerance,", 7) + "tolerance", "FAILED: requests fail although the status claimed a tolerance",
+		},
 		"the shipper sees no blocks": {
 			"ship/shipper.go", "sources := s.cfg.Sources()", "sources := s.cfg.Sources()[:0]",
 			"none", "FAILED: in the bucket, .* acknowledged samples",

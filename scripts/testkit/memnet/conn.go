@@ -72,6 +72,7 @@ func (p *pipe) read(b []byte) (n int, err error) {
 type conn struct {
 	net           *Net
 	link          link
+	dialed        link // from the client to the server
 	local, remote net.Addr
 	in, out       *pipe
 }

@@ -27,6 +27,7 @@ type Net struct {
 	listeners map[string]*listener
 	conns     map[*conn]struct{}
 	cut       map[link]bool
+	blocked   map[link]bool
 	down      map[string]bool
 	changed   chan struct{} // closed and replaced whenever a link is cut or restored
 	port      uint16
@@ -42,6 +43,7 @@ func New(sockets string) *Net {
 	n := &Net{
 		subnet: fmt.Sprintf("127.%d.%d.", 240+routes.created>>8&15, routes.created&255), sockets: sockets + "/",
 		listeners: map[string]*listener{}, conns: map[*conn]struct{}{}, cut: map[link]bool{}, down: map[string]bool{}, changed: make(chan struct{}),
+		blocked: map[link]bool{},
 	}
 	routes.nets[n.subnet], routes.nets[n.sockets] = n, n
 	return n
@@ -90,7 +92,7 @@ func (n *Net) Listen(_ context.Context, kind, address string) (net.Listener, err
 
 func hostOf(address string) string { host, _, _ := net.SplitHostPort(address); return host }
 
-// Dial connects to an address. It waits while the link is cut in either direction, as for a lost SYN.
+// Dial connects to an address. It waits while the link is blocked, or cut in either direction, as for a lost SYN.
 // Without a source address the connection comes from 127.0.0.1, whose links are never cut.
 func (n *Net) Dial(ctx context.Context, from net.Addr, kind, address string) (net.Conn, error) {
 	here, there := "127.0.0.1", hostOf(address)
@@ -98,7 +100,7 @@ func (n *Net) Dial(ctx context.Context, from net.Addr, kind, address string) (ne
 		here = hostOf(from.String())
 	}
 	n.mu.Lock()
-	for n.cut[link{here, there}] || n.cut[link{there, here}] {
+	for n.cut[link{here, there}] || n.cut[link{there, here}] || n.blocked[link{here, there}] {
 		changed := n.changed
 		n.mu.Unlock()
 		select {
@@ -118,8 +120,8 @@ func (n *Net) Dial(ctx context.Context, from net.Addr, kind, address string) (ne
 		local = &net.UnixAddr{Net: kind, Name: "@"}
 	}
 	up, down := newPipe(), newPipe()
-	client := &conn{net: n, link: link{here, there}, local: local, remote: l.addr, in: down, out: up}
-	server := &conn{net: n, link: link{there, here}, local: l.addr, remote: local, in: up, out: down}
+	client := &conn{net: n, link: link{here, there}, dialed: link{here, there}, local: local, remote: l.addr, in: down, out: up}
+	server := &conn{net: n, link: link{there, here}, dialed: client.dialed, local: l.addr, remote: local, in: up, out: down}
 	n.conns[client], n.conns[server] = struct{}{}, struct{}{}
 	l.conns <- server
 	return client, nil
@@ -144,12 +146,25 @@ func (n *Net) Cut(from, to string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[link{from, to}] = cut
+	n.updateConns(from, to)
+}
+
+// Block drops or restores the packets of the connections that one host opens to another, like a firewall in front of a
+// port. It affects existing connections too, but none that the other host opens.
+func (n *Net) Block(from, to string, blocked bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.blocked[link{from, to}] = blocked
+	n.updateConns(from, to)
+}
+
+// updateConns applies the faults between two hosts to their connections, and wakes the waiting dials. It needs mu.
+func (n *Net) updateConns(a, b string) {
 	for c := range n.conns {
-		switch c.link {
-		case link{from, to}:
-			c.out.change(func() { c.out.held = cut })
-		case link{to, from}:
-			c.in.change(func() { c.in.held = cut })
+		back := link{c.link.to, c.link.from}
+		if c.link == (link{a, b}) || back == (link{a, b}) {
+			c.out.change(func() { c.out.held = n.cut[c.link] || n.blocked[c.dialed] })
+			c.in.change(func() { c.in.held = n.cut[back] || n.blocked[c.dialed] })
 		}
 	}
 	close(n.changed)
