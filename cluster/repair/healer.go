@@ -3,6 +3,7 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"math"
@@ -136,7 +137,7 @@ func (h *Healer) Run(ctx context.Context) error {
 		}
 		if err := h.fetchSummarized(ctx); err != nil && ctx.Err() == nil {
 			h.metrics.failures.Inc()
-			h.cfg.Log.Warn("repair of an unreachable coordinator's writes incomplete, retrying", "err", err)
+			h.cfg.Log.Warn("repair of a heartbeat's missed range incomplete, retrying", "err", err)
 		}
 		if err := h.fetchRefused(ctx); err != nil && ctx.Err() == nil { // fetchRefused has its own backoff
 			h.metrics.failures.Inc()
@@ -228,10 +229,12 @@ func (h *Healer) round(ctx context.Context) error {
 
 // collectMissed returns the lists of minutes in which writes did not reach this store. It reads
 // this node's own list, and queries every member whose heartbeat reports such a list. The complete
-// result is false if one of these members did not respond. That member's summary is then left to fetchSummarized.
+// result is false if one of these members did not respond, or has a newer control state. That member's
+// summary is then left to fetchSummarized.
 func (h *Healer) collectMissed(ctx context.Context) (out []missedList, complete bool) {
 	complete = true
-	if own := h.self(h.cfg.State()); h.cfg.Missed.Stores()[own] > 0 {
+	st := h.cfg.State()
+	if own := h.self(st); h.cfg.Missed.Stores()[own] > 0 {
 		out = append(out, missedList{h.cfg.Node, h.cfg.Missed.Answer(own, h.filledLists[h.cfg.Node])})
 	}
 	healths := h.cfg.Health()
@@ -245,6 +248,9 @@ func (h *Healer) collectMissed(ctx context.Context) (out []missedList, complete 
 		}
 		var resp *peerpb.MissedResponse
 		err := blocked[node]
+		if m.GetReport().GetApplied() > st.Revision() {
+			err = errStateBehind
+		}
 		if err == nil {
 			resp, err = h.requestMissed(ctx, node)
 		}
@@ -260,6 +266,10 @@ func (h *Healer) collectMissed(ctx context.Context) (out []missedList, complete 
 	}
 	return out, complete
 }
+
+// errStateBehind postpones a member's list, whose writes may belong to epochs that this node does not know yet. A repair
+// would skip their replicas and still acknowledge the list.
+var errStateBehind = errors.New("the member has a newer control state")
 
 // missedTimeout is the timeout for requesting a member's list of missed minutes.
 const missedTimeout = 3 * time.Second

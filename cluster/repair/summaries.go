@@ -29,7 +29,7 @@ func summaryOf(s *clusterpb.MissedStore) summary {
 	}
 }
 
-// summaries tracks the coordinators that send heartbeats, but do not respond with their lists of missed minutes. The
+// summaries tracks the coordinators that send heartbeats, but whose lists of missed minutes are unavailable. The
 // maps are keyed by coordinator.
 type summaries struct {
 	// current is set by collectMissed. waiting is a copy of it, which is fetched at the time due and then becomes fetched.

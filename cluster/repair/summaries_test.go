@@ -46,3 +46,22 @@ func TestWritesOfAnUnreachableCoordinatorAreRepairedOncePerChange(t *testing.T) 
 		require.Empty(t, n1.missed.Stores())
 	})
 }
+
+func TestAStoreWithAnOlderControlStateAcknowledgesNoList(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, h, applied := b.nodes[0], b.nodes[1].healer, b.State().Revision()+1
+		h.cfg.Health = func() []*clusterpb.Health {
+			all := b.health()
+			all[0].Report.Applied = applied
+			return all
+		}
+		b.missing("n1", "n2", time.Now().Add(-time.Hour), 1)
+		require.NoError(t, h.round(t.Context()))
+		require.NotEmpty(t, n1.missed.Stores())
+
+		b.AddTenant("other")
+		require.NoError(t, h.round(t.Context()))
+		require.Empty(t, n1.missed.Stores())
+	})
+}
