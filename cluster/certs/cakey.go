@@ -147,12 +147,12 @@ type keyHolder struct {
 	report *clusterpb.Report
 }
 
-// keyHolders returns the live members other than this node.
+// keyHolders returns the working members other than this node.
 func (c *Keeper) keyHolders(e *consensus.Engine) []keyHolder {
 	now, voters, health := time.Now(), e.Voters(), c.Contacts.Copy()
 	var out []keyHolder
 	for _, m := range c.Raft.State().Members() {
-		if heard, ok := health.Of(m); ok && health.Live(m, now) && m.GetName() != c.Name {
+		if heard, ok := health.Of(m); ok && health.Works(m, now) && m.GetName() != c.Name {
 			out = append(out, keyHolder{m.GetName(), voters[m.GetName()], heard.Report})
 		}
 	}
