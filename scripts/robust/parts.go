@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -13,9 +14,11 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/fencing"
+	"github.com/muster-metrics/muster/scripts/robust/hosts"
 	"github.com/muster-metrics/muster/scripts/robust/large"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/neighbours"
+	"github.com/muster-metrics/muster/scripts/robust/partial"
 	"github.com/muster-metrics/muster/scripts/robust/rules"
 	"github.com/muster-metrics/muster/scripts/robust/scenarios"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
@@ -126,6 +129,22 @@ func noisyNeighbour(ctx context.Context, o options) error {
 // ruleFailover kills, freezes and drains each node while it evaluates rules.
 func ruleFailover(ctx context.Context, o options) error {
 	return o.play(ctx, "rules", cmp.Or(o.nodes, 3), o.first, rules.Config{Series: cmp.Or(o.series, 100_000)}.Run)
+}
+
+// partialFailures breaks links and disks. It runs in a second process, which has a private network.
+func partialFailures(ctx context.Context, o options) error {
+	faults, err := partial.Select(o.faults)
+	if err != nil {
+		return err
+	}
+	if hosts.IsPrivate() {
+		return o.onEachSize(ctx, "partial", partial.Config{Series: cmp.Or(o.series, 100_000), Faults: faults, Hold: o.hold}.Run)
+	}
+	if missing := partial.Missing(ctx); missing != "" {
+		fmt.Println("not run: partial needs", missing)
+		return nil
+	}
+	return hosts.Rerun(ctx, "--only", "partial", "--dir", filepath.Join(o.keep, "hosts"))
 }
 
 // growthTime limits the duration of the growth measurement, excluding the final count of samples.

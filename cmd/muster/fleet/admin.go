@@ -82,6 +82,8 @@ type Status struct {
 type Member struct {
 	Name, State, Role string
 	Applied           uint64
+	Impaired          string  // why the node counts as failed although it runs
+	LastContactMS     int64   `json:"last_contact_ms"`
 	Repair            *Repair // nil unless the node is missing samples
 }
 

@@ -37,6 +37,9 @@ type Config struct {
 	Proxied bool
 	// Cores is each node's CPU limit, or 0 for no limit. It needs root on Linux; see CanLimitCPU.
 	Cores float64
+	// Enter, if not nil, returns a command prefix that executes the named node's server in a network namespace of
+	// its own. That namespace must have the node's address, and all Ports must be set.
+	Enter func(node string) []string
 }
 
 // Ports lists a node's listening ports. Zero selects any free port.
@@ -61,7 +64,7 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	if cfg.Network == "" {
 		cfg.Network = fmt.Sprintf("127.%d.%d", 20+rand.IntN(200), rand.IntN(250))
 	}
-	f := &Fleet{cfg: cfg, sharedHost: !canListenOn(cfg.Network + ".2")}
+	f := &Fleet{cfg: cfg, sharedHost: cfg.Enter == nil && !canListenOn(cfg.Network+".2")}
 	if cfg.Proxied {
 		f.Links = newLinks()
 	}
@@ -168,6 +171,19 @@ func (f *Fleet) Stop() {
 	}
 }
 
+// LimitCPU gives each running node a CPU limit. The nodes must not have had one before.
+func (f *Fleet) LimitCPU(cores float64) error {
+	for _, n := range f.Nodes {
+		n.cfg.Cores = cores
+		if pid := n.PID(); pid != 0 {
+			if err := n.limitCPU(pid); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // LiftCPULimit removes the CPU limit of all nodes.
 func (f *Fleet) LiftCPULimit() error {
 	var failed []error
@@ -225,6 +241,14 @@ func (f *Fleet) newNode() (*Node, error) {
 	name := fmt.Sprintf("n%d", f.created)
 	n := &Node{Name: name, Host: host, Dir: filepath.Join(f.cfg.Dir, name), cfg: f.cfg}
 	usual := f.cfg.Ports
+	if f.cfg.Enter != nil {
+		n.Write = net.JoinHostPort(host, strconv.Itoa(usual.Write))
+		n.HTTP = net.JoinHostPort(host, strconv.Itoa(usual.HTTP))
+		n.GRPC = net.JoinHostPort(host, strconv.Itoa(usual.GRPC))
+		n.Peer = net.JoinHostPort(host, strconv.Itoa(usual.Peer))
+		n.door = n.Peer
+		return n, nil
+	}
 	var r reserved
 	defer r.release()
 	err := errors.Join(r.take(&n.Write, host, usual.Write), r.take(&n.HTTP, host, usual.HTTP), r.take(&n.GRPC, host, usual.GRPC))

@@ -46,16 +46,19 @@ func (n *Node) Start(ctx context.Context) error {
 		return err
 	}
 	args := append([]string{
-		"server", "--data-dir", n.Dir, "--node-name", n.Name, "--advertise-address", n.Host,
+		n.cfg.Binary, "server", "--data-dir", n.Dir, "--node-name", n.Name, "--advertise-address", n.Host,
 		"--remote-write.address", n.Write, "--http.address", n.HTTP, "--grpc.address", n.GRPC, "--peer.address", n.door,
 	}, n.cfg.Args...)
-	cmd := exec.Command(n.cfg.Binary, args...) //nolint:noctx // the process outlives this call and is ended by Stop
+	if n.cfg.Enter != nil {
+		args = append(n.cfg.Enter(n.Name), args...)
+	}
+	cmd := exec.Command(args[0], args[1:]...) //nolint:noctx // the process outlives this call and is ended by Stop
 	cmd.Stdout, cmd.Stderr = log, log
 	if c := n.cfg.Cores; c > 0 { // set GOMAXPROCS, which would otherwise default to all CPUs of the machine despite the CPU limit
 		cmd.Env = append(os.Environ(), fmt.Sprintf("GOMAXPROCS=%d", int(math.Ceil(c))))
 	}
 	done := make(chan struct{})
-	if err := startProcess(cmd); err != nil {
+	if err := StartProcess(cmd); err != nil {
 		log.Close()
 		return fmt.Errorf("start %s: %w", n.Name, err)
 	}

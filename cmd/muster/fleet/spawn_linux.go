@@ -25,9 +25,9 @@ func Spawn(jobs <-chan func()) {
 	}
 }
 
-// startProcess starts cmd in its own process group, so that Ctrl-C reaches only the parent, which
+// StartProcess starts cmd in its own process group, so that Ctrl-C reaches only the parent, which
 // stops its nodes in order. The process gets SIGTERM if the parent dies.
-func startProcess(cmd *exec.Cmd) error {
+func StartProcess(cmd *exec.Cmd) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	err := make(chan error, 1)
 	spawner() <- func() { err <- cmd.Start() }

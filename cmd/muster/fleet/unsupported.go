@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// startProcess starts cmd in its own process group, so that Ctrl-C reaches only the parent, which
+// StartProcess starts cmd in its own process group, so that Ctrl-C reaches only the parent, which
 // stops its nodes in order. Only Linux also stops the process if the parent is killed.
-func startProcess(cmd *exec.Cmd) error {
+func StartProcess(cmd *exec.Cmd) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	return cmd.Start()
 }

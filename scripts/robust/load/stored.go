@@ -144,7 +144,8 @@ type Sample struct {
 func Chunks(ctx context.Context, n *fleet.Node, tenant, name string, each func(series int, chunk []Sample) error) error {
 	metric := &storepb.LabelMatcher{Type: storepb.LabelMatcher_EQ, Name: "__name__", Value: name}
 	if name == "" {
-		metric.Type = storepb.LabelMatcher_NEQ
+		metric.Type = storepb.LabelMatcher_NRE
+		metric.Value = "|recorded:.+|muster_rule_.+" // excludes the results of rules
 	}
 	err := n.Series(ctx, &storepb.SeriesRequest{MaxTime: math.MaxInt64 / 2, ResponseBatchSize: 64, Matchers: []*storepb.LabelMatcher{
 		{Type: storepb.LabelMatcher_EQ, Name: "tenant_id", Value: tenant}, metric,

@@ -72,7 +72,7 @@ func Run(ctx context.Context, bed *testbed.Run) error {
 	all := testbed.Sum("all", r.meter.Phases...)
 	r.Summary = fmt.Sprintf("p99 of the steady tenants' writes: %v when quiet, %v in the worst phase; a node used up to %d MiB",
 		r.quietP99, r.worstP99, all.Memory>>20)
-	return nil
+	return r.RequireNoImpairment()
 }
 
 func (r *run) phases(stopSteady func()) []phase {

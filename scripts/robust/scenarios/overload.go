@@ -56,6 +56,9 @@ func RunOverload(ctx context.Context, r *testbed.Run, c Overload) error {
 	o := &overloadRun{Overload: c, Run: r, load: l, round: 5}
 	o.compare(ctx, "late", late)
 	o.compare(ctx, "current", l.Now) // last, because it leaves the most samples to repair
+	if err := r.RequireNoImpairment(); err != nil {
+		return err
+	}
 	return r.CountBack(ctx, l)
 }
 

@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"math/bits"
@@ -37,6 +38,24 @@ func newStoreCheck(ctx context.Context, n *fleet.Node, l *load.Load, tenants []s
 		}
 	}
 	return c, nil
+}
+
+// CheckReplicas returns an error unless each node has exactly the acknowledged samples of its slots. The load must
+// have stopped, and its only tenant must use all slots. The StoreAPI must have TLS disabled.
+func CheckReplicas(ctx context.Context, nodes []*fleet.Node, l *load.Load) error {
+	c, err := newStoreCheck(ctx, nodes[0], l, []string{l.Templates[0].Tenant}, nil)
+	if err != nil {
+		return err
+	}
+	var failed []error
+	for _, n := range nodes {
+		count, err := c.count(ctx, n, l.Ledger(), "", 0)
+		if err == nil && (count.Wanted == 0 || !count.whole()) {
+			err = errors.New(count.String())
+		}
+		failed = append(failed, err)
+	}
+	return errors.Join(failed...)
 }
 
 // StoreCount is the result of comparing one store with the acknowledged samples that it should

@@ -7,6 +7,7 @@
 //	slots.go   reads a node's slot table
 //	shards.go  sets and changes tenants' shards
 //	rules.go   applies rule files
+//	logs.go    finds impairments in the nodes' logs
 package testbed
 
 import (
