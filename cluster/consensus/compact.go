@@ -45,10 +45,11 @@ func newCompactor(fsm *FSM, logs raft.LogStore, snapshots raft.SnapshotStore) (*
 	}
 	c := &compactor{FSM: fsm, logs: logs, due: make(chan struct{}, 1)}
 	c.threshold.Store(minCompactBytes)
-	if len(list) > 0 {
-		c.setPrevious(list[0])
+	if len(list) == 0 {
+		return c, nil
 	}
-	return c, nil
+	c.setPrevious(list[0])
+	return c, dropSuperseded(logs, list[0].Index, list[0].Term)
 }
 
 func (c *compactor) setPrevious(snapshot *raft.SnapshotMeta) {

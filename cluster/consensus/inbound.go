@@ -53,8 +53,35 @@ func (t *transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotReque
 		rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: term == req.Term}, nil)
 		return
 	}
-	rpc.Reader = &data
-	t.deliver(rpc)
+	done := make(chan raft.RPCResponse, 1)
+	t.deliver(raft.RPC{Command: req, Reader: &data, RespChan: done})
+	select {
+	case result := <-done:
+		if resp, ok := result.Response.(*raft.InstallSnapshotResponse); ok && resp.Success {
+			result.Error = dropSuperseded(t.logs, req.LastLogIndex, req.LastLogTerm)
+		}
+		rpc.Respond(result.Response, result.Error)
+	case <-t.closed:
+	}
+}
+
+// dropSuperseded deletes the log up to a snapshot's last entry, unless the log has that entry. Raft keeps such a log
+// when it installs a snapshot, and would later replicate its uncommitted entries as if they were committed. Each start
+// repeats this, in case of a crash after the installation.
+func dropSuperseded(logs raft.LogStore, index, term uint64) error {
+	first, err := logs.FirstIndex()
+	if err != nil || first == 0 || first > index {
+		return err
+	}
+	var entry raft.Log
+	err = logs.GetLog(index, &entry)
+	if errors.Is(err, raft.ErrLogNotFound) || (err == nil && entry.Term != term) {
+		err = logs.DeleteRange(first, index)
+	}
+	if err != nil {
+		return fmt.Errorf("delete the log entries before the snapshot at index %d: %w", index, err)
+	}
+	return nil
 }
 
 // skipCompacted removes the applied entries from a request whose previous entry this node has compacted. A leader
@@ -62,7 +89,7 @@ func (t *transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotReque
 // committed, so they match the log of any leader whose term Raft accepts.
 func (t *transport) skipCompacted(req *raft.AppendEntriesRequest) {
 	r := t.raft.Load()
-	if r == nil || isHeartbeat(req) || req.PrevLogEntry >= r.LastIndex() {
+	if r == nil || isHeartbeat(req) || req.PrevLogEntry > r.LastIndex() {
 		return
 	}
 	applied := r.AppliedIndex()

@@ -50,7 +50,7 @@ func (w *Watchdog) Run(ctx context.Context, e *Engine, every, timeout time.Durat
 	defer tick.Stop()
 	logged := false
 	answers := make(chan error, 1)
-	w.endProbe() // clear any probe left outstanding by a previous engine
+	defer w.endProbe()
 	for {
 		select {
 		case <-ctx.Done():
