@@ -224,7 +224,6 @@ func (n *Node) startLoops(e *consensus.Engine) {
 	e.Go(func(ctx context.Context) { n.tasks.Run(ctx, e) })
 	e.Go(func(ctx context.Context) { n.members.Seek(ctx, n.Leader) })
 	e.Go(n.proposals.keepAddress)
-	e.Go(func(ctx context.Context) { n.links.Run(ctx, e) })
 	e.Go(func(ctx context.Context) { n.ReportFormerState(ctx, n) })
 	e.Go(func(ctx context.Context) { n.disk.Run(ctx, t.Report, n.log) })
 	e.Go(func(ctx context.Context) { consensus.SuspectLeader(ctx, e, t.Heartbeat, n.log) })
@@ -252,6 +251,7 @@ func (n *Node) Open(ctx context.Context) error {
 	}
 	n.joins.Start(&n.goroutines)
 	n.goroutines.Go(func() { n.schedule.Run(n.ctx, n.clock.DeletionTime) })
+	n.goroutines.Go(func() { n.links.Run(n.ctx, currentRaft{n.raft}) })
 	n.goroutines.Go(func() { n.certs.Run(n.ctx) })
 	return nil
 }

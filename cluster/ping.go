@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/links"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -23,6 +24,27 @@ func (n *Node) newLinks() *links.Monitor {
 		Ping:    n.ping,
 		Log:     n.log,
 	})
+}
+
+// currentRaft implements links.Raft. Pings continue while Raft is stopped, because the node still serves requests.
+type currentRaft struct{ host *consensus.Host }
+
+func (r currentRaft) Leads() bool {
+	e := r.host.Engine()
+	return e != nil && e.Leads()
+}
+
+func (r currentRaft) Voters() map[string]bool {
+	if e := r.host.Engine(); e != nil {
+		return e.Voters()
+	}
+	return nil
+}
+
+func (r currentRaft) Abandon(pause time.Duration) {
+	if e := r.host.Engine(); e != nil {
+		e.Abandon(pause)
+	}
 }
 
 // diskStall returns the age of the oldest unfinished operation on Raft's disk or the samples' disk.

@@ -82,6 +82,7 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 		r.Ready, r.NotReadyReason = false, lines[0]
 		r.Serves = false
 	}
+	r.Serves = r.GetServes() && p.links.HasLeader()
 	return field.ValidText(r)
 }
 

@@ -201,7 +201,7 @@ type Drain struct {
 
 // RefuseDrain returns a refusal if a slot's write quorum needs the member, and nil otherwise.
 func RefuseDrain(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) *clusterpb.Refusal {
-	return s.CheckDrain(m, AbsentOrDraining(healths).OrElse(RefusingSamples(healths)))
+	return s.CheckDrain(m, AbsentOrDraining(withoutMember(s, healths, m.GetName())).OrElse(RefusingSamples(healths)))
 }
 
 // DrainProgress returns the progress of a member's drain, or nil if the member is not draining. now
@@ -217,7 +217,9 @@ func DrainProgress(s *state.State, name string, healths []*clusterpb.Health, now
 	voters, _ := countVoters(healths, s, NotHeardFor(healths, ContactTimeout(healths...)))
 	switch r := h.GetReport(); {
 	case !HeardWithin(h, RecentContact(h)):
-		return d // the node has already stopped
+		if h.GetImpaired() == nil {
+			return d // the node has already stopped
+		}
 	case r.GetProcess() != m.GetDeparture().GetProcess():
 		wait("%s was restarted, which ends the drain", name)
 	case r.GetApplied() < m.GetDeparture().GetRevision():

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -65,14 +67,27 @@ func MarkImpaired(s *state.State, healths []*clusterpb.Health, judgeSilent bool)
 			running[name] = h
 		}
 	}
-	broken := brokenLinks(running)
+	broken, lossy := faultyLinks(running)
 	for len(broken) > 0 {
-		worst := broken.worst(s, running)
+		worst := broken.worst(s, running, lossy)
 		if h := running[worst]; h.GetImpaired().GetCause() != CauseDisk {
 			h.Impaired = &clusterpb.Impairment{Cause: CauseLink, Reason: broken.describe(worst)}
 		}
-		maps.DeleteFunc(broken, func(l direction, _ bool) bool { return l.from == worst || l.to == worst })
+		broken.remove(worst)
+		lossy.remove(worst)
 	}
+}
+
+// withoutMember returns the other members' health as it would be if the named member had stopped, when links to it no
+// longer matter.
+func withoutMember(s *state.State, healths []*clusterpb.Health, name string) (others []*clusterpb.Health) {
+	for _, h := range healths {
+		if h.GetReport().GetNode() != name {
+			others = append(others, proto.CloneOf(h))
+		}
+	}
+	MarkImpaired(s, others, true)
+	return others
 }
 
 // unreported returns the impairment of a member that sends no heartbeats but responds to a peer, or nil.
@@ -109,9 +124,26 @@ type direction struct{ from, to string }
 
 type linkSet map[direction]bool
 
-// brokenLinks returns the broken links among the given members.
-func brokenLinks(running map[string]*clusterpb.Health) linkSet {
-	broken := linkSet{}
+// remove deletes a member's links.
+func (set linkSet) remove(name string) {
+	maps.DeleteFunc(set, func(l direction, _ bool) bool { return l.from == name || l.to == name })
+}
+
+// count returns the number of each member's links, in either direction.
+func (set linkSet) count() map[string]int {
+	links := map[string]int{}
+	for l := range set {
+		links[l.from]++
+		if !set[direction{l.to, l.from}] {
+			links[l.to]++
+		}
+	}
+	return links
+}
+
+// faultyLinks returns the broken links and the lossy links among the given members.
+func faultyLinks(running map[string]*clusterpb.Health) (broken, lossy linkSet) {
+	broken, lossy = linkSet{}, linkSet{}
 	for name, h := range running {
 		if !reports(h) {
 			continue
@@ -122,6 +154,9 @@ func brokenLinks(running map[string]*clusterpb.Health) linkSet {
 			if peer == nil || restarted {
 				continue
 			}
+			if l.GetLossy() {
+				lossy[direction{name, l.GetNode()}] = true
+			}
 			if l.GetBroken() {
 				broken[direction{name, l.GetNode()}] = true
 			}
@@ -130,25 +165,21 @@ func brokenLinks(running map[string]*clusterpb.Health) linkSet {
 			}
 		}
 	}
-	return broken
+	return broken, lossy
 }
 
 // worst returns the member with the most broken links. A hung disk comes first, because that member has failed anyway.
-// Ties go to the member whose failure costs least.
-func (broken linkSet) worst(s *state.State, running map[string]*clusterpb.Health) string {
-	links := map[string]int{}
-	for l := range broken {
-		links[l.from]++
-		if !broken[direction{l.to, l.from}] {
-			links[l.to]++
-		}
-	}
+// Ties go to the member with more lossy links, because a machine's links break and mend one after the other, and
+// then to the member whose failure costs least.
+func (set linkSet) worst(s *state.State, running map[string]*clusterpb.Health, lossy linkSet) string {
+	links, lossyLinks := set.count(), lossy.count()
 	rank := func(name string) []int {
 		h := running[name]
 		return []int{
 			oneIf(h.GetImpaired().GetCause() == CauseDisk),
 			links[name],
 			oneIf(h.GetImpaired() != nil),
+			lossyLinks[name],
 			oneIf(s.Member(name).GetDeparture() != nil),
 			oneIf(h.GetRole() != state.RoleLeader),
 			oneIf(h.GetRole() == state.RoleNonVoter),
@@ -167,10 +198,10 @@ func oneIf(b bool) int {
 }
 
 // describe returns a phrase that names the other ends of a member's broken links.
-func (broken linkSet) describe(name string) string {
+func (set linkSet) describe(name string) string {
 	ends := map[string][]string{}
-	for l := range broken {
-		both := broken[direction{l.to, l.from}]
+	for l := range set {
+		both := set[direction{l.to, l.from}]
 		switch {
 		case l.from == name && both:
 			ends["has no working link with "] = append(ends["has no working link with "], l.to)

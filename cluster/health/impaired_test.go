@@ -93,3 +93,12 @@ func TestADrainIsNoLongerSafeOnceAnotherMemberIsImpaired(t *testing.T) {
 	MarkImpaired(h.state, all, true)
 	require.Contains(t, strings.Join(DrainProgress(h.state, "n2", all, h.now).WaitsFor, ""), "n3 has a disk that hangs")
 }
+
+func TestLossyLinksShowWhichEndOfABrokenLinkIsAtFault(t *testing.T) {
+	st := newCluster(t, 3, 3).state
+	all := withBrokenLinks(st, "n1>n2")
+	all[2].Report.SelfCheck.FaultyLinks = []*clusterpb.Link{{Node: "n1", Process: 1, Lossy: true}}
+	require.Equal(t, "n1 cannot reach n2", impairments(st, all))
+	all[0].Report.SelfCheck.FaultyLinks = nil
+	require.Empty(t, impairments(st, all))
+}

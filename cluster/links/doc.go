@@ -5,6 +5,7 @@
 // The Monitor itself makes the decisions that cannot rely on the leader:
 //
 //	link.go        whether a link is broken, and whether queries wait for a member
+//	disk.go        whether this node's disk hangs
 //	readiness.go   whether this node is stale, and whether it leaves the load balancer
 //	leadership.go  whether this node abandons its term
 //

@@ -1,6 +1,12 @@
 package links
 
-import "time"
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/health"
+)
 
 const (
 	// pauseRounds is the time for which a node does not stand for election after it has abandoned its term.
@@ -35,7 +41,19 @@ type voterCounts struct {
 	successors int
 }
 
+func (m *Monitor) isFailing(l *link) bool { return l.isFailing() || m.isBrokenInbound(l) }
+
+// isBlamed reports whether the members' reports locate a failing link's fault at this node. With packet loss, its
+// links break and mend in turns.
+func (m *Monitor) isBlamed() bool {
+	if m.impaired.GetCause() != health.CauseLink || m.within(m.unmarked, graceRounds) {
+		return false
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Values(m.links)), m.isFailing)
+}
+
 func (m *Monitor) countVoters(raft Raft) (n voterCounts) {
+	blamed := m.isBlamed()
 	for node, votes := range raft.Voters() {
 		if !votes {
 			continue
@@ -50,12 +68,11 @@ func (m *Monitor) countVoters(raft Raft) (n voterCounts) {
 		if !m.isBroken(l) && l.err == nil {
 			n.reached++
 		}
-		calls := m.within(max(l.called, m.followed), breakRounds)
-		prefersOthers := m.isBroken(l) && l.condition.GetReachesVoters()
-		if calls && !prefersOthers {
+		prefersOthers := (blamed || m.isFailing(l)) && l.condition.GetReachesVoters()
+		if m.within(m.followed, breakRounds) || (m.within(l.called, breakRounds) && !prefersOthers) {
 			n.served++
 		}
-		if m.within(l.heard, recentRounds) && !l.condition.GetDiskStalls() {
+		if m.within(l.heard, recentRounds) && !l.condition.GetDiskStalls() && !l.condition.GetDiskHangs() {
 			n.successors++
 		}
 	}
@@ -77,7 +94,7 @@ func (m *Monitor) judgeLeadership(raft Raft, round time.Duration) (why string) {
 		return ""
 	case voters.served < majority:
 		why = "most voters have no working link to this node"
-	case m.diskHangs && voters.successors >= majority:
+	case m.diskHangs && m.diskStalls() && voters.successors >= majority:
 		why = "this node's disk hangs"
 	default:
 		return ""

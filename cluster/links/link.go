@@ -17,6 +17,8 @@ const (
 	windowRounds = 15
 	breakRounds  = 10
 	mendRounds   = 2
+	// failingRounds is the time without a failure after which a broken link is about to be mended.
+	failingRounds = 5
 )
 
 var errNoResponse = errors.New("no response")
@@ -31,7 +33,7 @@ type link struct {
 	pinging   bool
 	responded bool   // in the current round
 	err       error  // of the last ping; nil while the member responds
-	missed    uint16 // one bit for each recent round without a response
+	missed    uint32 // one bit for each recent round without a response
 	broken    bool
 
 	// awaited is canceled when queries stop waiting for the member.
@@ -59,9 +61,15 @@ func (l *link) endRound() {
 		l.err = errNoResponse
 	}
 	l.responded = false
-	missed := bits.OnesCount16(l.missed & (1<<windowRounds - 1))
+	missed := bits.OnesCount32(l.missed & (1<<windowRounds - 1))
 	l.broken = missed >= breakRounds || (l.broken && missed > mendRounds)
 }
+
+// isLossy reports whether the link has had more than occasional failures, in a longer period than windowRounds.
+func (l *link) isLossy() bool { return bits.OnesCount32(l.missed) > mendRounds }
+
+// isFailing reports whether the link is broken, and not just waiting to be mended.
+func (l *link) isFailing() bool { return l.broken && l.missed&(1<<failingRounds-1) != 0 }
 
 // isRefused reports whether the member's machine responds, but its process does not run. gRPC keeps only the
 // error's text.
@@ -137,13 +145,14 @@ func (m *Monitor) Awaited(node string) context.Context {
 // faultOf describes the link to a member, or returns nil if the link and the member's disk work.
 func (m *Monitor) faultOf(node string) *clusterpb.Link {
 	l := m.links[node]
-	if l.err == nil && !m.isBroken(l) && !l.condition.GetDiskHangs() {
+	if l.err == nil && !l.isLossy() && !m.isBroken(l) && !l.condition.GetDiskHangs() {
 		return nil
 	}
 	fault := &clusterpb.Link{
 		Node:          node,
 		Process:       l.process,
 		Broken:        l.broken,
+		Lossy:         l.isLossy(),
 		BrokenInbound: m.isBrokenInbound(l),
 		DiskHangs:     l.condition.GetDiskHangs(),
 	}

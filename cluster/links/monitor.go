@@ -19,8 +19,6 @@ const (
 	membersPerRound = 30
 	// recentRounds is the maximum age of a message that describes the present, and the timeout of a ping.
 	recentRounds = 3
-	// hangRounds is the age of an unfinished operation at which the disk hangs.
-	hangRounds = 20
 	// maxReportedLinks limits the size of a heartbeat.
 	maxReportedLinks = 32
 	// never is the round of an event that has not happened.
@@ -51,9 +49,7 @@ type Monitor struct {
 	mu    sync.Mutex
 	round int
 	links map[string]*link
-	// diskWorked is the last round without a stall.
-	diskWorked int
-	diskHangs  bool
+	disk
 	readiness
 	leadership
 }
@@ -105,14 +101,6 @@ func (m *Monitor) logWithdrawal(why string) {
 		return
 	}
 	m.cfg.Log.Warn("node is impaired and not ready", "why", why)
-}
-
-func (m *Monitor) judgeDisk(round time.Duration) {
-	stall := m.cfg.Stall()
-	if stall < recentRounds*round {
-		m.diskWorked = m.round
-	}
-	m.diskHangs = len(m.links) > 0 && stall >= hangRounds*round && !m.within(m.diskWorked, recentRounds)
 }
 
 // within reports whether a round was at most n rounds ago.
@@ -169,15 +157,15 @@ func (m *Monitor) ConditionFor(node string) *clusterpb.Condition {
 	c := &clusterpb.Condition{
 		Process:            m.cfg.Process,
 		ClusterIncarnation: m.cfg.State().Cluster().GetIncarnation(),
-		Applied:            m.cfg.Applied(),
-		DiskStalls:         m.diskWorked < m.round,
+		Applied:            max(m.cfg.Applied(), m.leaderApplied),
+		DiskStalls:         m.diskStalls(),
 		DiskHangs:          m.diskHangs,
 		Stale:              m.missingRevision() != 0,
 		HasLeader:          m.hasLeader(),
 		Vouches:            m.hasLeader() && m.vouches,
 		ReachesVoters:      m.reachesVoters,
 	}
-	if l := m.links[node]; l != nil && l.broken {
+	if l := m.links[node]; l != nil && l.isFailing() {
 		c.UnreachableProcess = l.process
 	}
 	return c

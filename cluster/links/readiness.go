@@ -22,15 +22,18 @@ const (
 // readiness is the part of a Monitor that decides whether this node should receive requests.
 type readiness struct {
 	// led is the round of the leader's last response, which determines impaired and vouches.
-	led      int
-	everLed  bool
-	impaired *clusterpb.Impairment
-	vouches  bool
+	led           int
+	everLed       bool
+	impaired      *clusterpb.Impairment
+	vouches       bool
+	leaderApplied uint64
+	// marked and unmarked are the last rounds in which the leader reported this node as impaired, and as working.
+	marked, unmarked int
 	// peerVouched and peerLed are the last rounds in which a peer vouched, and had a leader.
 	peerVouched, peerLed int
 
 	incarnation uint64
-	// newest is the highest revision of a peer that had a leader. history holds its values in the last rounds.
+	// newest is the highest revision that peers sent in the round peerLed. history holds its values in the last rounds.
 	newest  uint64
 	history [staleRounds]uint64
 
@@ -47,6 +50,9 @@ func (m *Monitor) HearLeader(all []*clusterpb.Health) {
 		if serves(h) {
 			serving++
 		}
+		if h.GetRole() == state.RoleLeader && h.GetReport().GetClusterIncarnation() == m.incarnation {
+			m.leaderApplied = h.GetReport().GetApplied()
+		}
 		// Older releases and unreachable members report a restart only to the leader.
 		l := m.links[h.GetReport().GetNode()]
 		if l != nil && health.HeardWithin(h, health.RecentContact(h)) {
@@ -56,7 +62,14 @@ func (m *Monitor) HearLeader(all []*clusterpb.Health) {
 	own := health.Of(all, m.cfg.Name)
 	m.led = m.round
 	m.everLed = true
-	m.impaired = own.GetImpaired()
+	switch {
+	case own.GetImpaired() != nil:
+		m.impaired = own.GetImpaired()
+		m.marked = m.round
+	case m.withdrawal == nil || !m.within(m.marked, recentRounds): // a new leader's first lists lack reports
+		m.impaired = nil
+		m.unmarked = m.round
+	}
 	m.vouches = serves(own) && 2*serving > len(all)
 }
 
@@ -70,10 +83,21 @@ func (m *Monitor) hearPeer(c *clusterpb.Condition) {
 	if c.GetVouches() {
 		m.peerVouched = m.round
 	}
-	if c.GetHasLeader() {
-		m.peerLed = m.round
-		m.newest = max(m.newest, c.GetApplied())
+	if !c.GetHasLeader() || c.GetDiskStalls() { // a stall of all disks makes no node stale
+		return
 	}
+	if m.peerLed < m.round {
+		m.newest = 0
+	}
+	m.peerLed = m.round
+	m.newest = max(m.newest, c.GetApplied())
+}
+
+// HasLeader reports whether the leader has recently responded to a heartbeat.
+func (m *Monitor) HasLeader() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.hasLeader()
 }
 
 func (m *Monitor) hasLeader() bool { return m.everLed && m.within(m.led, recentRounds) }
@@ -100,6 +124,7 @@ func (m *Monitor) judgeRevision(st *state.State) {
 	if incarnation := st.Cluster().GetIncarnation(); incarnation != m.incarnation || len(m.links) == 0 {
 		m.incarnation = incarnation
 		m.newest = 0
+		m.leaderApplied = 0
 		clear(m.history[:])
 		m.missing.Store(0)
 	}
@@ -127,7 +152,7 @@ func (m *Monitor) fault() *clusterpb.Impairment {
 func (m *Monitor) isIsolated(st *state.State) bool {
 	all := st.PresentStores(func(*clusterpb.Member) string { return "" })
 	responding := st.PresentStores(func(member *clusterpb.Member) string {
-		if l := m.links[member.GetName()]; l != nil && l.broken && l.err != nil && !l.isRefused() {
+		if l := m.links[member.GetName()]; l != nil && !m.within(l.heard, breakRounds) && !l.isRefused() {
 			return "is unreachable"
 		}
 		return ""

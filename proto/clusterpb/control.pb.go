@@ -621,7 +621,8 @@ type Report struct {
 	OtherBackups []string `protobuf:"bytes,161,rep,name=other_backups,json=otherBackups,proto3" json:"other_backups,omitempty"`
 	// Absent if the node runs an older release.
 	SelfCheck *SelfCheck `protobuf:"bytes,250,opt,name=self_check,json=selfCheck,proto3" json:"self_check,omitempty"`
-	// Whether /-/ready succeeds. Unlike `ready`, this is also true if only some tenants are refused.
+	// Whether /-/ready succeeds and the leader responds. Unlike `ready`, this is also true if only some
+	// tenants are refused.
 	Serves        bool `protobuf:"varint,251,opt,name=serves,proto3" json:"serves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1195,7 +1196,7 @@ type SelfCheck struct {
 	DiskHangs bool                   `protobuf:"varint,1,opt,name=disk_hangs,json=diskHangs,proto3" json:"disk_hangs,omitempty"`
 	// A revision that the node should have applied by now; 0 if its control state is not stale.
 	MissingRevision uint64 `protobuf:"varint,2,opt,name=missing_revision,json=missingRevision,proto3" json:"missing_revision,omitempty"`
-	// The links that are broken, lack a response to the last ping, or lead to a hung disk.
+	// The links that are broken or lossy, lack a response to the last ping, or lead to a hung disk.
 	FaultyLinks []*Link `protobuf:"bytes,3,rep,name=faulty_links,json=faultyLinks,proto3" json:"faulty_links,omitempty"`
 	// Whether faulty_links is incomplete.
 	Truncated     bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
@@ -1273,6 +1274,8 @@ type Link struct {
 	Broken        bool `protobuf:"varint,4,opt,name=broken,proto3" json:"broken,omitempty"`
 	BrokenInbound bool `protobuf:"varint,5,opt,name=broken_inbound,json=brokenInbound,proto3" json:"broken_inbound,omitempty"`
 	DiskHangs     bool `protobuf:"varint,6,opt,name=disk_hangs,json=diskHangs,proto3" json:"disk_hangs,omitempty"`
+	// Whether several pings to the member have failed in the last half minute.
+	Lossy         bool `protobuf:"varint,7,opt,name=lossy,proto3" json:"lossy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1349,6 +1352,13 @@ func (x *Link) GetDiskHangs() bool {
 	return false
 }
 
+func (x *Link) GetLossy() bool {
+	if x != nil {
+		return x.Lossy
+	}
+	return false
+}
+
 // Impairment is the reason why a running member counts as failed.
 type Impairment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1409,7 +1419,8 @@ type Condition struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Process            uint64                 `protobuf:"varint,1,opt,name=process,proto3" json:"process,omitempty"`
 	ClusterIncarnation uint64                 `protobuf:"varint,2,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
-	Applied            uint64                 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`
+	// The newest revision that the sender or its leader has applied.
+	Applied uint64 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`
 	// Whether a disk operation has been unfinished for a few seconds, and for so long that the disk hangs.
 	DiskStalls bool `protobuf:"varint,4,opt,name=disk_stalls,json=diskStalls,proto3" json:"disk_stalls,omitempty"`
 	DiskHangs  bool `protobuf:"varint,5,opt,name=disk_hangs,json=diskHangs,proto3" json:"disk_hangs,omitempty"`
@@ -1419,7 +1430,7 @@ type Condition struct {
 	Vouches bool `protobuf:"varint,8,opt,name=vouches,proto3" json:"vouches,omitempty"`
 	// Whether the sender has working links to a majority of the voters, including itself.
 	ReachesVoters bool `protobuf:"varint,9,opt,name=reaches_voters,json=reachesVoters,proto3" json:"reaches_voters,omitempty"`
-	// The receiver's process if the sender's link to it is broken, and 0 otherwise.
+	// The receiver's process if the sender's link to it is broken and still fails, and 0 otherwise.
 	UnreachableProcess uint64 `protobuf:"varint,10,opt,name=unreachable_process,json=unreachableProcess,proto3" json:"unreachable_process,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -5970,7 +5981,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"disk_hangs\x18\x01 \x01(\bR\tdiskHangs\x12)\n" +
 	"\x10missing_revision\x18\x02 \x01(\x04R\x0fmissingRevision\x12:\n" +
 	"\ffaulty_links\x18\x03 \x03(\v2\x17.muster.cluster.v1.LinkR\vfaultyLinks\x12\x1c\n" +
-	"\ttruncated\x18\x04 \x01(\bR\ttruncated\"\xa8\x01\n" +
+	"\ttruncated\x18\x04 \x01(\bR\ttruncated\"\xbe\x01\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\x04R\aprocess\x12\x14\n" +
@@ -5978,7 +5989,8 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x06broken\x18\x04 \x01(\bR\x06broken\x12%\n" +
 	"\x0ebroken_inbound\x18\x05 \x01(\bR\rbrokenInbound\x12\x1d\n" +
 	"\n" +
-	"disk_hangs\x18\x06 \x01(\bR\tdiskHangs\":\n" +
+	"disk_hangs\x18\x06 \x01(\bR\tdiskHangs\x12\x14\n" +
+	"\x05lossy\x18\a \x01(\bR\x05lossy\":\n" +
 	"\n" +
 	"Impairment\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
