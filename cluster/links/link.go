@@ -21,6 +21,15 @@ const (
 	failingRounds = 5
 )
 
+// A link with minOutages separate outages in the last 64 rounds is intermittent, as with packet loss. It also breaks
+// when lossRounds of the last lossWindowRounds lack a response. It is not mended, because it seems to improve whenever
+// its node leaves the load balancer.
+const (
+	minOutages       = 3
+	lossWindowRounds = 30
+	lossRounds       = 12
+)
+
 var errNoResponse = errors.New("no response")
 
 // link holds the results of the pings to and from one member.
@@ -33,7 +42,7 @@ type link struct {
 	pinging   bool
 	responded bool   // in the current round
 	err       error  // of the last ping; nil while the member responds
-	missed    uint32 // one bit for each recent round without a response
+	missed    uint64 // one bit for each recent round without a response
 	broken    bool
 
 	// awaited is canceled when queries stop waiting for the member.
@@ -61,15 +70,23 @@ func (l *link) endRound() {
 		l.err = errNoResponse
 	}
 	l.responded = false
-	missed := bits.OnesCount32(l.missed & (1<<windowRounds - 1))
-	l.broken = missed >= breakRounds || (l.broken && missed > mendRounds)
+	outages := bits.OnesCount64(l.missed &^ (l.missed << 1))
+	intermittent := outages >= minOutages
+	if l.broken {
+		l.broken = l.missedIn(windowRounds) > mendRounds || intermittent
+		return
+	}
+	l.broken = l.missedIn(windowRounds) >= breakRounds || (intermittent && l.missedIn(lossWindowRounds) >= lossRounds)
 }
 
-// isLossy reports whether the link has had more than occasional failures, in a longer period than windowRounds.
-func (l *link) isLossy() bool { return bits.OnesCount32(l.missed) > mendRounds }
+// missedIn returns how many of the last rounds lack a response.
+func (l *link) missedIn(rounds int) int { return bits.OnesCount64(l.missed & (1<<rounds - 1)) }
+
+// isLossy reports whether the link has had more than occasional failures.
+func (l *link) isLossy() bool { return l.missedIn(lossWindowRounds) > mendRounds }
 
 // isFailing reports whether the link is broken, and not just waiting to be mended.
-func (l *link) isFailing() bool { return l.broken && l.missed&(1<<failingRounds-1) != 0 }
+func (l *link) isFailing() bool { return l.broken && l.missedIn(failingRounds) > 0 }
 
 // isRefused reports whether the member's machine responds, but its process does not run. gRPC keeps only the
 // error's text.
@@ -121,7 +138,7 @@ func (m *Monitor) isSlow(l *link) bool {
 	if l.isRefused() {
 		return false
 	}
-	overdue := l.err != nil && l.missed&1 != 0
+	overdue := l.err != nil && l.missedIn(1) > 0
 	return overdue || m.isBroken(l) || l.condition.GetDiskStalls() || l.condition.GetStale()
 }
 
