@@ -60,9 +60,9 @@ func (n *Node) Health() []*clusterpb.Health {
 	}
 	// After a restart, peers may still name this node as the leader.
 	if leader, known := n.finder.Of(e); !known || leader == n.cfg.Name {
-		return n.healthWithoutLeader(e)
+		return n.withHungDisks(n.healthWithoutLeader(e))
 	}
-	return n.view.Members(time.Now())
+	return n.withHungDisks(n.view.Members(time.Now()))
 }
 
 // run sends heartbeats until ctx ends.

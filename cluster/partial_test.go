@@ -112,7 +112,12 @@ func anyChange() *clusterpb.Command {
 func TestALeaderWithAHungDiskIsReplaced(t *testing.T) {
 	withPartialBed(t, 3, func(t *testing.T, b *partialBed) {
 		b.hang(b.lead)
-		b.expect(33, b.lead)
+		b.expect(21)
+		for range 12 {
+			time.Sleep(time.Second)
+			require.NotNil(t, health.Of(b.followers[0].node.Health(), b.lead.name).GetImpaired())
+		}
+		b.expect(1, b.lead)
 		require.False(t, b.lead.node.raft.Engine().Leads())
 		require.Zero(t, b.followers[0].tolerance())
 		b.followers[0].propose(anyChange())

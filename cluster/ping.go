@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/links"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -66,6 +67,17 @@ func (n *Node) ping(ctx context.Context, node string, own *clusterpb.Condition) 
 		return nil, errors.New(connectionErrorText(node, err))
 	}
 	return response.GetCondition(), nil
+}
+
+// withHungDisks marks the members whose pings report a hung disk. A leader with a hung disk abandons its term before
+// its list shows the cause.
+func (n *Node) withHungDisks(all []*clusterpb.Health) []*clusterpb.Health {
+	for _, l := range n.links.SelfCheck().GetFaultyLinks() {
+		if l.GetDiskHangs() && l.GetError() == "" {
+			health.Of(all, l.GetNode()).Impaired = health.HungDisk()
+		}
+	}
+	return all
 }
 
 // Stale returns the reason why this node must refuse writes and credentials, or "": it has long lacked a revision

@@ -26,6 +26,11 @@ func (t *transport) receive() {
 				continue
 			case *raft.AppendEntriesRequest:
 				t.skipCompacted(req)
+			case *raft.RequestPreVoteRequest:
+				if t.avoidsElections() {
+					rpc.Respond(&raft.RequestPreVoteResponse{}, errAbandoned)
+					continue
+				}
 			}
 			t.deliver(rpc)
 		}

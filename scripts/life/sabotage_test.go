@@ -59,7 +59,7 @@ func TestSabotageIsCaught(t *testing.T) {
 			"vanish", "FAILED: a complete result from n. differs from the ledger",
 		},
 		"the status ignores broken links": {
-			"cluster/health/impaired.go", "broken := brokenLinks(running)", "broken := brokenLinks(nil)",
+			"cluster/health/impaired.go", ":= faultyLinks(running)", ":= faultyLinks(nil)",
 			strings.Repeat("tolerance,", 7) + "tolerance", "FAILED: requests fail although the status claimed a tolerance",
 		},
 		"the shipper sees no blocks": {
