@@ -48,11 +48,12 @@ func Impaired(healths []*clusterpb.Health) state.Absence {
 
 // MarkImpaired sets Health.Impaired on running members until the others store, apply, report to the leader and reach
 // each other. Counting the marked members as failed therefore gives a lower bound of the failure tolerance. A new
-// leader has no reports yet, and passes false for judgeSilent.
+// leader has no reports yet, and passes false for judgeSilent. Existing marks are replaced, and only decide ties.
 func MarkImpaired(s *state.State, healths []*clusterpb.Health, judgeSilent bool) {
-	running := map[string]*clusterpb.Health{}
+	running, wasImpaired := map[string]*clusterpb.Health{}, map[string]bool{}
 	for _, h := range healths {
 		name, check := h.GetReport().GetNode(), h.GetReport().GetSelfCheck()
+		wasImpaired[name] = h.GetImpaired() != nil
 		h.Impaired = nil
 		switch {
 		case !reports(h) && judgeSilent:
@@ -69,7 +70,7 @@ func MarkImpaired(s *state.State, healths []*clusterpb.Health, judgeSilent bool)
 	}
 	broken, lossy := faultyLinks(running)
 	for len(broken) > 0 {
-		worst := broken.worst(s, running, lossy)
+		worst := broken.worst(s, running, lossy, wasImpaired)
 		if h := running[worst]; h.GetImpaired().GetCause() != CauseDisk {
 			h.Impaired = &clusterpb.Impairment{Cause: CauseLink, Reason: broken.describe(worst)}
 		}
@@ -171,7 +172,7 @@ func faultyLinks(running map[string]*clusterpb.Health) (broken, lossy linkSet) {
 // worst returns the member with the most broken links. A hung disk comes first, because that member has failed anyway.
 // Ties go to the member with more lossy links, because a machine's links break and mend one after the other, and
 // then to the member whose failure costs least.
-func (set linkSet) worst(s *state.State, running map[string]*clusterpb.Health, lossy linkSet) string {
+func (set linkSet) worst(s *state.State, running map[string]*clusterpb.Health, lossy linkSet, wasImpaired map[string]bool) string {
 	links, lossyLinks := set.count(), lossy.count()
 	rank := func(name string) []int {
 		h := running[name]
@@ -181,6 +182,7 @@ func (set linkSet) worst(s *state.State, running map[string]*clusterpb.Health, l
 			oneIf(h.GetImpaired() != nil),
 			lossyLinks[name],
 			oneIf(s.Member(name).GetDeparture() != nil),
+			oneIf(wasImpaired[name]),
 			oneIf(h.GetRole() != state.RoleLeader),
 			oneIf(h.GetRole() == state.RoleNonVoter),
 		}

@@ -102,3 +102,11 @@ func TestLossyLinksShowWhichEndOfABrokenLinkIsAtFault(t *testing.T) {
 	all[0].Report.SelfCheck.FaultyLinks = nil
 	require.Empty(t, impairments(st, all))
 }
+
+func TestAMemberStaysTheImpairedEndUntilItsLastLinkMends(t *testing.T) {
+	st := newCluster(t, 3, 3).state
+	all := withBrokenLinks(st, "n1>n2 n3>n2")
+	MarkImpaired(st, all, true)
+	all[0].Report.SelfCheck.FaultyLinks = nil
+	require.Equal(t, "n2 cannot be reached from n3", impairments(st, all))
+}

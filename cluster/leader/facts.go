@@ -100,6 +100,9 @@ func (f *Facts) Healths() []*clusterpb.Health {
 			h.Report = proto.CloneOf(h.GetReport())
 			h.Report.Ready, h.Report.NotReadyReason = false, h.Diverged
 		}
+		if f.heard.IsImpaired(m) {
+			h.Impaired = &clusterpb.Impairment{} // MarkImpaired replaces this
+		}
 		out = append(out, h)
 	}
 	health.MarkImpaired(f.st, out, f.knowsAll())
