@@ -20,9 +20,8 @@ func (e *engine) endedSeries(ctx context.Context, set deleted.Set) (map[uint64]b
 	if set = set.Overlapping(mint, math.MaxInt64); len(set) == 0 {
 		return ended, nil
 	}
-	e.readers.RLock()
+	e.awaitQueryPause()
 	blocks, q, err := e.reads.open(e.db, mint, math.MaxInt64)
-	e.readers.RUnlock()
 	if err != nil {
 		return nil, err
 	}

@@ -59,8 +59,8 @@ type engine struct {
 	newSeries   int  // number of series that the last share created
 	zeroSamples int  // number of start-timestamp zero samples that the last share added
 
-	reads   *openReads
-	readers sync.RWMutex // held for writing to pause new queries while series are evicted, and for reading to open a querier
+	reads      *openReads
+	queryPause atomic.Pointer[chan struct{}] // closed when the last pause of new queries ends; see compactSelected
 
 	// cutting is held during head compaction, and guards the fields below.
 	cutting  sync.Mutex

@@ -214,9 +214,10 @@ func (e *engine) compactSelected(sel selection) error {
 			}
 			waiting = before && v.written.Load()
 		}
-		e.readers.Lock()
+		pause := make(chan struct{})
+		e.queryPause.Store(&pause)
 		err, ended := waitFor(done, span)
-		e.readers.Unlock()
+		close(pause)
 		if ended {
 			return err
 		}
@@ -224,6 +225,13 @@ func (e *engine) compactSelected(sel selection) error {
 		if err, ended := waitFor(done, span); ended {
 			return err
 		}
+	}
+}
+
+// awaitQueryPause blocks while an eviction pauses new queries.
+func (e *engine) awaitQueryPause() {
+	if pause := e.queryPause.Load(); pause != nil {
+		<-*pause
 	}
 }
 

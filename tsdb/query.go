@@ -50,9 +50,8 @@ func (d *DB) querierWithout(hidden deleted.Set, key Key, mint, maxt int64) (stor
 	if e == nil {
 		return storage.NoopChunkedQuerier(), nil
 	}
-	e.readers.RLock()
+	e.awaitQueryPause()
 	q, err := e.openQuerier(mint, maxt)
-	e.readers.RUnlock()
 	if err != nil {
 		t.release(e)
 		return nil, fmt.Errorf("query: %w", err)
@@ -60,8 +59,7 @@ func (d *DB) querierWithout(hidden deleted.Set, key Key, mint, maxt int64) (stor
 	return newQuerier(hidden.Querier(q, mint, maxt), func() { t.release(e) }), nil
 }
 
-// openQuerier opens a merged querier over the head and all blocks. The caller holds the readers
-// lock.
+// openQuerier opens a merged querier over the head and all blocks.
 func (e *engine) openQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	blocks, head, err := e.openParts(mint, maxt)
 	if err != nil {
@@ -70,8 +68,7 @@ func (e *engine) openQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	return mergeChunks(append(blocks, head)), nil
 }
 
-// openParts opens one querier for each block and one for the head. The caller holds the readers
-// lock, except during an append.
+// openParts opens one querier for each block and one for the head. Queries call awaitQueryPause first.
 func (e *engine) openParts(mint, maxt int64) (blocks []storage.ChunkQuerier, head storage.ChunkQuerier, err error) {
 	blocks, head, err = e.reads.open(e.db, mint, maxt)
 	if err != nil {
