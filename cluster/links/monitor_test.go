@@ -110,3 +110,23 @@ func TestTheLossOfTheQuorumMakesNoNodeStale(t *testing.T) {
 		require.Nil(t, n.Withdrawal())
 	})
 }
+
+func TestAnImpairedNodeStaysUnreadyWhenItCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t, func(n *testNode, node string) (*clusterpb.Condition, error) {
+			own := &clusterpb.Health{Report: &clusterpb.Report{Node: "n1"}}
+			if n.Withdrawal() != nil {
+				own.Impaired = &clusterpb.Impairment{Reason: "cannot reach n2"}
+			}
+			n.HearLeader([]*clusterpb.Health{own})
+			c := n.ConditionFor(node)
+			c.Applied = 7
+			c.Vouches = true
+			return c, nil
+		})
+		time.Sleep(19 * time.Second)
+		require.NotEmpty(t, n.Stale())
+		n.applied.Store(7)
+		require.NotNil(t, n.Withdrawal())
+	})
+}

@@ -107,6 +107,8 @@ func (m *Monitor) judgeReadiness(st *state.State) {
 	fault := m.fault()
 	if fault == nil || !m.within(m.peerVouched, vouchRounds) {
 		m.fit = m.round
+	} else if m.missingRevision() != 0 {
+		m.fit = never // the node is already unready, and must not return for the grace period when it catches up
 	}
 	switch {
 	case !m.within(m.fit, graceRounds):
