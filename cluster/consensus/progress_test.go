@@ -190,7 +190,7 @@ func TestAnOlderReleaseGetsNoAcknowledgements(t *testing.T) {
 		config := &tls.Config{
 			NextProtos:         []string{door.ProtocolRaft},
 			Certificates:       []tls.Certificate{b.nodes["b"].cred.Certificate},
-			InsecureSkipVerify: true, //nolint:gosec // the peer is part of the test
+			InsecureSkipVerify: true,
 		}
 		listener := tls.NewListener(testkit.Listen(t), config)
 		b.relays = map[string]string{"b": listener.Addr().String()}

@@ -53,7 +53,7 @@ func Rerun(ctx context.Context, args ...string) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "unshare", slices.Concat([]string{"--net", "--mount", self}, os.Args[1:], args)...)
+	cmd := exec.CommandContext(ctx, "unshare", slices.Concat([]string{"--net", "--mount", self}, os.Args[1:], args)...) //nolint:gosec // runs this program again with its own arguments
 	cmd.Env = append(os.Environ(), privateVariable+"=1", "NO_PROXY=*")
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
