@@ -56,7 +56,7 @@ func (n *Node) Health() []*clusterpb.Health {
 		return nil
 	case e.Leads():
 		n.heartbeats.reportLocally(e)
-		return n.gather(e).Healths()
+		return n.withHungDisks(n.gather(e).Healths())
 	}
 	// After a restart, peers may still name this node as the leader.
 	if leader, known := n.finder.Of(e); !known || leader == n.cfg.Name {
