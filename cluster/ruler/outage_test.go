@@ -216,3 +216,32 @@ func TestTheGroupsOfASuspendedOrDeletedTenantStop(t *testing.T) {
 		b.requireWhole("clock", time.Minute)
 	})
 }
+
+func TestTheWaitForBacklogsDoesNotStartOver(t *testing.T) {
+	for name, disturb := range map[string]func(*bed){
+		"the group returns to its owner": func(b *bed) {
+			b.apply(&clusterpb.SetEvaluators{Nodes: []string{"n2"}})
+			runUntil(11*time.Minute + 30*time.Second)
+			b.apply(&clusterpb.SetEvaluators{Nodes: []string{"n1"}})
+		},
+		"a short second failure": func(b *bed) {
+			runUntil(14 * time.Minute)
+			b.fail("barrier")
+			runUntil(15*time.Minute + 10*time.Second)
+			b.fail()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBed(t, func(_ *testing.T, b *bed) {
+				b.putRules("a", steadyRules)
+				runUntil(3 * time.Minute)
+				b.fail("barrier")
+				runUntil(10 * time.Minute)
+				b.fail()
+				disturb(b)
+				runUntil(16 * time.Minute)
+				b.requireWhole("clock", time.Minute)
+			})
+		})
+	}
+}

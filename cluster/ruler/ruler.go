@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -23,6 +24,7 @@ type Ruler struct {
 	metrics    *metrics
 	changes    timing.Notifier
 	running    sync.WaitGroup
+	failedAt   atomic.Pointer[time.Time] // time of the last failure that a worker has retried
 
 	mu         sync.Mutex
 	workers    map[Key]*worker

@@ -74,7 +74,17 @@ func (w *worker) takeOver(ctx context.Context) error {
 	}
 	w.update(func(p *progress) { p.due = due })
 	w.metrics.takeovers.Inc()
-	return w.awaitBacklogs(ctx, outage)
+	return w.awaitBacklogs(ctx, min(outage, w.remainingBacklogWait()))
+}
+
+// remainingBacklogWait counts the longest wait from the end of an outage that this node has just seen. A node can lose
+// its groups at that moment, and gets them back after a minute.
+func (r *Ruler) remainingBacklogWait() time.Duration {
+	const maxAbsence = 2 * time.Minute
+	if at := r.failedAt.Load(); at != nil && time.Since(*at) < maxAbsence {
+		return maxBacklogWait - time.Since(*at)
+	}
+	return maxBacklogWait
 }
 
 // onlyUnavailable drops an error that a retry would not resolve, so that the group continues with less state.

@@ -220,6 +220,7 @@ func (w *worker) awaitRecovery(ctx context.Context, failure error, try func(cont
 		if err := w.awaitBacklogs(ctx, time.Since(began)); err != nil {
 			return err
 		}
+		began = time.Now() // a short second failure must not repeat the whole wait
 		failure = w.confirm(ctx)
 	}
 	return failure
@@ -227,6 +228,7 @@ func (w *worker) awaitRecovery(ctx context.Context, failure error, try func(cont
 
 func (w *worker) retry(ctx context.Context, failure error, try func(context.Context) error) error {
 	for backoff := minBackoff; errors.Is(failure, ErrUnavailable); backoff = min(2*backoff, maxBackoff) {
+		w.failedAt.Store(new(time.Now()))
 		w.update(func(p *progress) { p.waitsFor = failure.Error() })
 		if err := sleep(ctx, w.cfg.Timing.Interval(backoff), nil); err != nil {
 			return err
