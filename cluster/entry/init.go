@@ -147,6 +147,9 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 	if f.Raft.FSM.Versions.Newest >= uint32(state.History) {
 		r.Settings.History = cmp.Or(r.Settings.GetHistory(), state.HistoryManage)
 	}
+	if f.Raft.FSM.Versions.Newest >= uint32(state.SampleArrivals) {
+		state.SetInitialSampleWait(r.Settings)
+	}
 	if r.JoinTokens == 0 {
 		r.JoinTokens = max(int(r.ReplicationFactor)-1, 2)
 	}

@@ -121,6 +121,10 @@ const (
 	MissingBlocks Feature = 8
 	// PrunedTenants lets a file or a snapshot undelete the tenants that --prune has deleted.
 	PrunedTenants Feature = 8
+	// SampleArrivals lets members tell each other when tenants' samples arrive, so that rules can wait for late ones.
+	SampleArrivals Feature = 8
+	// MimirRuleFields lets rule files have the fields namespace and evaluation_delay. An older node cannot read them.
+	MimirRuleFields Feature = 8
 )
 
 // Supports reports whether the cluster version enables the feature.
@@ -166,6 +170,7 @@ func (r *requirements) spec(prefix string, s *clusterpb.TenantSpec) {
 	r.needs(Durability, prefix+"durability", s != nil && s.Durability != nil)
 	r.needs(PromotedScopes, prefix+"otlp.promote_scope_metadata", scopeOption(s) != nil)
 	r.needs(PromotedAttributes, prefix+"otlp.promote_resource_attributes", s.GetOtlp() != nil)
+	r.needs(SampleArrivals, prefix+"rules.max_sample_wait", s.GetRules() != nil && s.GetRules().MaxSampleWaitMs != nil)
 	r.needs(Rules, prefix+"rules", s.GetRules() != nil)
 	r.needs(Rules, prefix+"limits.rules", s.GetLimits() != nil && s.GetLimits().Rules != nil)
 }

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -15,6 +16,21 @@ const (
 	maxExternalValueBytes = 256
 	maxLinkBytes          = 2048
 )
+
+// Values of rules.max_sample_wait in milliseconds.
+const (
+	initialSampleWait = 15 * minute
+	maxSampleWait     = hour
+)
+
+// SetInitialSampleWait gives a new cluster's settings a rules.max_sample_wait, unless they have one. The built-in
+// default is 0, so that an upgrade does not change when alerts resolve.
+func SetInitialSampleWait(s *clusterpb.Settings) {
+	s.TenantDefaults = cmp.Or(s.GetTenantDefaults(), DefaultSettings().GetTenantDefaults())
+	rules := cmp.Or(s.GetTenantDefaults().GetRules(), &clusterpb.RuleOptions{})
+	rules.MaxSampleWaitMs = cmp.Or(rules.MaxSampleWaitMs, new(initialSampleWait))
+	s.TenantDefaults.Rules = rules
+}
 
 // RuleOptions holds a tenant's options for rules with all defaults filled in.
 type RuleOptions struct {
@@ -27,6 +43,8 @@ type RuleOptions struct {
 	GeneratorURL string
 	// SelfService is true if the tenant may change its own rules.
 	SelfService bool
+	// MaxSampleWait is how long alerts are held and recording rules wait while samples are late. 0 disables both.
+	MaxSampleWait time.Duration
 }
 
 // RuleOptions resolves a tenant's options for rules. A tenant's external labels replace all default labels.
@@ -35,10 +53,11 @@ func (s *settingsValue) RuleOptions(t *clusterpb.Tenant) RuleOptions {
 	unset := &clusterpb.RuleOptions{}
 	own, defaults := cmp.Or(t.GetSpec().GetRules(), unset), cmp.Or(s.settings.GetTenantDefaults().GetRules(), unset)
 	o := RuleOptions{
-		Alertmanager: firstSet("default", own.Alertmanager, defaults.Alertmanager),
-		ExternalURL:  firstSet("", own.ExternalUrl, defaults.ExternalUrl),
-		GeneratorURL: firstSet("", own.GeneratorUrl, defaults.GeneratorUrl),
-		SelfService:  firstSet(false, own.SelfService, defaults.SelfService),
+		Alertmanager:  firstSet("default", own.Alertmanager, defaults.Alertmanager),
+		ExternalURL:   firstSet("", own.ExternalUrl, defaults.ExternalUrl),
+		GeneratorURL:  firstSet("", own.GeneratorUrl, defaults.GeneratorUrl),
+		SelfService:   firstSet(false, own.SelfService, defaults.SelfService),
+		MaxSampleWait: time.Duration(firstSet(0, own.MaxSampleWaitMs, defaults.MaxSampleWaitMs)) * time.Millisecond,
 	}
 	if list := cmp.Or(own.GetExternalLabels(), defaults.GetExternalLabels()).GetLabels(); len(list) > 0 {
 		o.ExternalLabels = make(map[string]string, len(list))
@@ -59,6 +78,9 @@ func checkRuleOptions(prefix string, o *clusterpb.RuleOptions) *clusterpb.Refusa
 	}
 	if link := o.GetGeneratorUrl(); link != "" && !strings.Contains(link, "{expr}") {
 		return Invalid(prefix+"generator_url", "%sgenerator_url: want a URL that contains {expr}, which stands for the alert's expression", prefix)
+	}
+	if ms := o.GetMaxSampleWaitMs(); ms < 0 || ms > maxSampleWait {
+		return Invalid(prefix+"max_sample_wait", "%smax_sample_wait must be at most 1h; 0 means that rules do not wait for late samples", prefix)
 	}
 	return firstRefusal(
 		checkLink(prefix+"external_url", o.GetExternalUrl()),
@@ -112,5 +134,6 @@ func ruleOptionEventFields(prefix string, o *clusterpb.RuleOptions) []eventField
 		{field: prefix + "external_url", value: textIfSet(o.ExternalUrl, strconv.QuoteToASCII)},
 		{field: prefix + "generator_url", value: textIfSet(o.GeneratorUrl, strconv.QuoteToASCII)},
 		{field: prefix + "self_service", value: textIfSet(o.SelfService, strconv.FormatBool)},
+		{field: prefix + "max_sample_wait", value: textIfSet(o.MaxSampleWaitMs, durationText)},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
@@ -218,6 +219,7 @@ func TestRuleOptionsAreValidatedAndResolved(t *testing.T) {
 		"alertmanager":    {{Alertmanager: ref("")}, {Alertmanager: ref("http://u:secret@am")}},
 		"external_url":    {{ExternalUrl: ref("grafana")}, {ExternalUrl: ref("https://u:secret@g/")}, {ExternalUrl: ref("https://g/%zz")}, {ExternalUrl: ref("https://g/" + strings.Repeat("x", maxLinkBytes))}},
 		"generator_url":   {{GeneratorUrl: ref("https://g/")}, {GeneratorUrl: ref("javascript:{expr}")}},
+		"max_sample_wait": {{MaxSampleWaitMs: new(int64(-1))}, {MaxSampleWaitMs: new(hour + 1)}},
 		"external_labels": {labelled("", "a"), labelled("v", "__name__"), labelled("v", "a", "a"), labelled("v", many...), labelled(longest+"v", "a")},
 	} {
 		for _, o := range invalid {
@@ -233,7 +235,7 @@ func TestRuleOptionsAreValidatedAndResolved(t *testing.T) {
 	defaults.ExternalUrl, defaults.GeneratorUrl, defaults.SelfService = ref("http://g"), ref(explore), ref(true)
 	settings.TenantDefaults.Rules = defaults
 	h.do(&clusterpb.PutSettings{Settings: settings})
-	require.Equal(t, RuleOptions{"default", map[string]string{"region": "eu"}, "http://g", explore, true}, h.state.RuleOptions(h.state.Tenant("ab")))
+	require.Equal(t, RuleOptions{"default", map[string]string{"region": "eu"}, "http://g", explore, true, 0}, h.state.RuleOptions(h.state.Tenant("ab")))
 	own := labelled("")
 	own.Alertmanager, own.ExternalUrl, own.SelfService = ref("own"), ref(""), ref(false)
 	h.do(withRuleOptions(nil))
@@ -263,4 +265,24 @@ func TestRulesNeedClusterVersion7(t *testing.T) {
 		require.Contains(t, CheckFeatures(old.state, command(change)).GetMessage(), "needs cluster version 7", change)
 		require.Nil(t, CheckFeatures(current.state, command(change)))
 	}
+}
+
+func TestMaxSampleWaitNeedsVersion8AndStaysOffAfterAnUpgrade(t *testing.T) {
+	h := rulesCluster(t)
+	settings := DefaultSettings()
+	SetInitialSampleWait(settings)
+	defaults := &clusterpb.PutSettings{Settings: settings}
+	off := withRuleOptions(&clusterpb.RuleOptions{MaxSampleWaitMs: new(int64(0))})
+	for _, change := range []proto.Message{defaults, off} {
+		require.Contains(t, CheckFeatures(h.state, command(change)).GetMessage(), "max_sample_wait needs cluster version 8")
+	}
+	wait := func() time.Duration { return h.state.RuleOptions(h.state.Tenant("a")).MaxSampleWait }
+	h.do(&clusterpb.RaiseVersion{Version: 8})
+	require.Zero(t, wait())
+	h.do(defaults)
+	require.Equal(t, 15*time.Minute, wait())
+	h.do(off)
+	require.Zero(t, wait())
+	h.do(withRuleOptions(&clusterpb.RuleOptions{MaxSampleWaitMs: new(hour)}))
+	require.Equal(t, time.Hour, wait())
 }

@@ -2791,9 +2791,11 @@ type RuleOptions struct {
 	// A link in which {expr} stands for the alert's expression.
 	GeneratorUrl *string `protobuf:"bytes,4,opt,name=generator_url,json=generatorUrl,proto3,oneof" json:"generator_url,omitempty"`
 	// Whether the tenant may change its own rules.
-	SelfService   *bool `protobuf:"varint,5,opt,name=self_service,json=selfService,proto3,oneof" json:"self_service,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SelfService *bool `protobuf:"varint,5,opt,name=self_service,json=selfService,proto3,oneof" json:"self_service,omitempty"`
+	// How long rules wait for late samples; 0 disables waiting. Requires cluster version 8.
+	MaxSampleWaitMs *int64 `protobuf:"varint,6,opt,name=max_sample_wait_ms,json=maxSampleWaitMs,proto3,oneof" json:"max_sample_wait_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RuleOptions) Reset() {
@@ -2859,6 +2861,13 @@ func (x *RuleOptions) GetSelfService() bool {
 		return *x.SelfService
 	}
 	return false
+}
+
+func (x *RuleOptions) GetMaxSampleWaitMs() int64 {
+	if x != nil && x.MaxSampleWaitMs != nil {
+		return *x.MaxSampleWaitMs
+	}
+	return 0
 }
 
 // ExternalLabels are added to notifications. They are sorted by name.
@@ -6439,17 +6448,19 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x11_start_timestampsB\x16\n" +
 	"\x14_bucket_retention_msB\t\n" +
 	"\a_shardsB\r\n" +
-	"\v_durability\"\xc1\x02\n" +
+	"\v_durability\"\x8a\x03\n" +
 	"\vRuleOptions\x12'\n" +
 	"\falertmanager\x18\x01 \x01(\tH\x00R\falertmanager\x88\x01\x01\x12J\n" +
 	"\x0fexternal_labels\x18\x02 \x01(\v2!.muster.cluster.v1.ExternalLabelsR\x0eexternalLabels\x12&\n" +
 	"\fexternal_url\x18\x03 \x01(\tH\x01R\vexternalUrl\x88\x01\x01\x12(\n" +
 	"\rgenerator_url\x18\x04 \x01(\tH\x02R\fgeneratorUrl\x88\x01\x01\x12&\n" +
-	"\fself_service\x18\x05 \x01(\bH\x03R\vselfService\x88\x01\x01B\x0f\n" +
+	"\fself_service\x18\x05 \x01(\bH\x03R\vselfService\x88\x01\x01\x120\n" +
+	"\x12max_sample_wait_ms\x18\x06 \x01(\x03H\x04R\x0fmaxSampleWaitMs\x88\x01\x01B\x0f\n" +
 	"\r_alertmanagerB\x0f\n" +
 	"\r_external_urlB\x10\n" +
 	"\x0e_generator_urlB\x0f\n" +
-	"\r_self_service\"J\n" +
+	"\r_self_serviceB\x15\n" +
+	"\x13_max_sample_wait_ms\"J\n" +
 	"\x0eExternalLabels\x128\n" +
 	"\x06labels\x18\x01 \x03(\v2 .muster.cluster.v1.ExternalLabelR\x06labels\"9\n" +
 	"\rExternalLabel\x12\x12\n" +

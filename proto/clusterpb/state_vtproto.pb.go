@@ -2050,6 +2050,11 @@ func (m *RuleOptions) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MaxSampleWaitMs != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.MaxSampleWaitMs))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.SelfService != nil {
 		i--
 		if *m.SelfService {
@@ -5965,6 +5970,9 @@ func (m *RuleOptions) SizeVT() (n int) {
 	}
 	if m.SelfService != nil {
 		n += 2
+	}
+	if m.MaxSampleWaitMs != nil {
+		n += 1 + protohelpers.SizeOfVarint(uint64(*m.MaxSampleWaitMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -13048,6 +13056,26 @@ func (m *RuleOptions) UnmarshalVT(dAtA []byte) error {
 			}
 			b := bool(v != 0)
 			m.SelfService = &b
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxSampleWaitMs", wireType)
+			}
+			var v int64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.MaxSampleWaitMs = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
