@@ -61,6 +61,8 @@ type Config struct {
 	// Refused is called when this node has refused samples that other replicas may have stored. It
 	// receives their timestamps as minutes since the Unix epoch. It may be nil.
 	Refused func(tenant string, minutes []int64)
+	// Arrivals may be nil.
+	Arrivals Arrivals
 	// Tracer traces writes from the request to the storage of each replica. It may be nil.
 	Tracer trace.Tracer
 	// Now is this node's clock. Default time.Now.

@@ -30,6 +30,7 @@ func (i *Ingester) serve(w http.ResponseWriter, r *http.Request, tenant string, 
 	if err != nil { // the whole request failed, and none of its samples were stored
 		w.Header().Set("Retry-After", retryAfterOf(err))
 		status, text = statusOf(err), err.Error()+"\n"
+		i.reportFailure(tenant, status, q.Throttled)
 	}
 	if concernsNode(err) || status == http.StatusServiceUnavailable && i.fence.Latest().IsCutOff() {
 		w.Header().Set("Connection", "close")
@@ -157,6 +158,7 @@ func (i *Ingester) write(ctx context.Context, tenant string, by routingView, b *
 	}
 	req.Senders, req.Deferred = verdict.Senders, i.acceptLate(ctx, b.wire.Oldest)
 	r := i.writer.Write(ctx, req)
+	i.reportResult(tenant, b.wire.Newest, r)
 	verdict.AddTo(r)
 	return r, nil
 }

@@ -28,6 +28,8 @@ type Batch struct {
 	// Oldest is the timestamp of the oldest accepted sample that counts as late, because it is
 	// older than Limits.LateTime. It is 0 if no sample is late.
 	Oldest int64
+	// Newest is the newest timestamp of a sample that is neither too old nor too far in the future.
+	Newest int64
 	// Refused counts the permanently refused samples.
 	Refused Refusals
 	// Exemplars counts the exemplars, which have separate frames. RefusedExemplars counts the

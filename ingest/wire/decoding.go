@@ -59,6 +59,7 @@ func (w *walker) checkHistograms() {
 			b.Refused.addAges(ages{young: 1, youngAt: n.t}, w.show)
 		default:
 			kept = append(kept, n)
+			b.Newest = max(b.Newest, n.t)
 		}
 	}
 	for starts := 1; len(kept) > 0; {

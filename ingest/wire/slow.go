@@ -138,6 +138,7 @@ func (w *walker) checkSeries() {
 			refused.addYoung(p.t)
 		default:
 			kept = append(kept, p)
+			b.Newest = max(b.Newest, p.t)
 		}
 	}
 	b.Refused.addAges(refused, w.show)

@@ -289,6 +289,7 @@ func (w *walker) fastSamples(s []byte) (rest []byte, n sampleCounts, ok bool) {
 			n.addYoung(t)
 		default:
 			dst = appendSample(dst, t, bits)
+			w.b.Newest = max(w.b.Newest, t)
 		}
 	}
 	w.b.Frames = dst

@@ -1,0 +1,83 @@
+package arrivals
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/muster-metrics/muster/cluster/fanout"
+	"github.com/muster-metrics/muster/cluster/state"
+)
+
+const (
+	// peersPerRound is the number of random members to which a node sends its changed records. They pass them on.
+	peersPerRound = 2
+	// fullExchangeRounds is the time after which a node learns the changes that it has missed.
+	fullExchangeRounds = 30
+)
+
+// A message is a request to a member, or its response.
+type message struct {
+	Records map[string]Record `json:"records,omitempty"`
+	// All asks for unchanged records too.
+	All bool `json:"all,omitempty"`
+}
+
+// Connect lets the Tracker exchange its records with the other members.
+func (t *Tracker) Connect(members *fanout.Group) {
+	call := fanout.Handle(members, "arrivals", func(_ context.Context, m message) (message, error) { return t.respond(m), nil })
+	t.ask = func(ctx context.Context, m message) (responses []message) {
+		peers, _ := members.Live()
+		peers = slices.DeleteFunc(peers, func(node string) bool { return node == members.Self() })
+		rand.Shuffle(len(peers), func(a, b int) { peers[a], peers[b] = peers[b], peers[a] })
+		peers = peers[:min(len(peers), peersPerRound)]
+		answers, _ := call.DoSome(ctx, m, func(node string) bool { return slices.Contains(peers, node) })
+		for _, a := range answers {
+			responses = append(responses, a.Body)
+		}
+		return responses
+	}
+}
+
+func (t *Tracker) exchange(ctx context.Context, all bool) {
+	request := message{Records: t.export(false), All: all}
+	if (len(request.Records) == 0 && !all) || !t.cfg.State().Supports(state.SampleArrivals) {
+		return
+	}
+	for _, response := range t.ask(ctx, request) {
+		t.merge(response.Records)
+	}
+}
+
+func (t *Tracker) respond(request message) message {
+	t.merge(request.Records)
+	records := t.export(request.All)
+	maps.DeleteFunc(records, func(tenant string, r Record) bool { return request.Records[tenant] == r })
+	return message{Records: records}
+}
+
+// export returns all records, or the recently changed ones.
+func (t *Tracker) export(all bool) map[string]Record {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	records := map[string]Record{}
+	for tenant, r := range t.records {
+		if _, changed := t.changed[tenant]; changed || all {
+			records[tenant] = r
+		}
+	}
+	return records
+}
+
+func (t *Tracker) merge(records map[string]Record) {
+	st, now := t.cfg.State(), t.now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, other := range records {
+		_, known := t.records[id] // a starting node may not have the tenant in its control state yet
+		if !t.isExpired(other, now) && (!known || st.Tenant(id).GetIncarnation() == other.Incarnation) {
+			t.update(id, other.Incarnation, func(r *Record) { r.merge(other) })
+		}
+	}
+}
