@@ -146,7 +146,11 @@ func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 	}
 	leader, _ := a.node.Leader()
 	a.stamp(w, r, st)
-	send(w, http.StatusOK, statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r), a.node.Time()))
+	status := statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r), a.node.Time())
+	if a.cfg.StoppedTenants != nil {
+		status.addStoppedTenants(a.cfg.StoppedTenants())
+	}
+	send(w, http.StatusOK, status)
 }
 
 // healthsOf returns the health of all members. A new leader has contact times only for members that

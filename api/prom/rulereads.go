@@ -25,10 +25,10 @@ type RuleReads struct{ API *API }
 
 // Instant implements ruler.Reader. An incomplete result fails only its rule if it remains incomplete while the
 // tenant's recent samples are readable.
-func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Time) (promql.Vector, string, error) {
+func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Time, unwritten ruler.Unwritten) (promql.Vector, string, error) {
 	evaluate := func(a *API, ctx context.Context, q *query, req *http.Request) (*response, error) {
 		return a.evaluate(ctx, q, req, func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {
-			return engine.NewInstantQuery(ctx, from, opts, text, at)
+			return engine.NewInstantQuery(ctx, unwritten.AddTo(from, q.reduce), opts, text, at)
 		})
 	}
 	for retried := false; ; retried = true {

@@ -32,7 +32,7 @@ func newRuleReads(t *testing.T, change ...func(*Config)) (*testCluster, RuleRead
 // requireRuleValue requires a result with one sample, and returns its warning.
 func requireRuleValue(t *testing.T, r RuleReads, query string, want float64) string {
 	t.Helper()
-	result, warning, err := r.Instant(t.Context(), "a", query, base)
+	result, warning, err := r.Instant(t.Context(), "a", query, base, nil)
 	require.NoError(t, err)
 	require.Len(t, result, 1)
 	require.Equal(t, want, result[0].F)
@@ -43,7 +43,7 @@ func requireRuleValue(t *testing.T, r RuleReads, query string, want float64) str
 // requireRuleFailure requires an error after which the ruler does not retry.
 func requireRuleFailure(t *testing.T, r RuleReads, query string) {
 	t.Helper()
-	_, _, err := r.Instant(t.Context(), "a", query, base)
+	_, _, err := r.Instant(t.Context(), "a", query, base, nil)
 	require.Error(t, err)
 	require.NotErrorIs(t, err, ruler.ErrUnavailable)
 }
@@ -87,10 +87,10 @@ func TestRuleReadsWithoutAQuorumAreNeverEmpty(t *testing.T) {
 				stop(b.members[2])
 				short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond) // ends before the members' timeout
 				defer cancel()
-				_, _, err := r.Instant(short, "a", "m", base)
+				_, _, err := r.Instant(short, "a", "m", base, nil)
 				require.ErrorIs(t, err, ruler.ErrUnavailable)
 				for _, query := range []string{"m", "nothing", "absent(nothing)"} {
-					_, _, err := r.Instant(t.Context(), "a", query, base)
+					_, _, err := r.Instant(t.Context(), "a", query, base, nil)
 					require.ErrorIs(t, err, ruler.ErrUnavailable, query)
 				}
 				require.ErrorIs(t, r.CheckRecent(t.Context(), "a", base), ruler.ErrUnavailable)
@@ -112,7 +112,7 @@ func TestRuleReadsAskAbsentMembersOnlyIfNeeded(t *testing.T) {
 		require.Empty(t, requireRuleValue(t, r, "remote", 7))
 		require.Equal(t, []float64{7}, firstStored(t, r, "remote"))
 		b.members[2].Stop()
-		_, _, err := r.Instant(t.Context(), "a", "remote", base)
+		_, _, err := r.Instant(t.Context(), "a", "remote", base, nil)
 		require.ErrorIs(t, err, ruler.ErrUnavailable)
 	})
 }
@@ -130,7 +130,7 @@ func TestRuleReadsDoNotRetryLostSamples(t *testing.T) {
 		}
 		requireRuleFailure(t, r, "rate(m[1h])")
 		b.members[0].query("a", "rate(m[1h])").requireIncomplete(t)
-		_, _, err := r.Instant(t.Context(), "a", "m", base.Add(3*time.Hour))
+		_, _, err := r.Instant(t.Context(), "a", "m", base.Add(3*time.Hour), nil)
 		require.NoError(t, err, "the loss cannot affect this time")
 		require.Len(t, firstStored(t, r, "m"), 40)
 	})
@@ -164,8 +164,26 @@ func TestRuleReadsAreRetriedIfDashboardsFillTheMemoryQueue(t *testing.T) {
 			go memory.Wait(t.Context(), dashboard)
 		}
 		synctest.Wait()
-		_, _, err := r.Instant(t.Context(), "a", large, base)
+		_, _, err := r.Instant(t.Context(), "a", large, base, nil)
 		require.ErrorIs(t, err, budget.ErrGateFull)
 		require.ErrorIs(t, err, ruler.ErrUnavailable)
+	})
+}
+
+func TestRulesReadUnwrittenResults(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		_, r := newRuleReads(t)
+		stored, _, err := r.Instant(t.Context(), "a", "m", base, nil)
+		require.NoError(t, err)
+		at := base.Add(time.Millisecond)
+		unwritten := ruler.Unwritten{{
+			{Metric: stored[7].Metric, T: at.UnixMilli(), F: -1},
+			{Metric: labels.FromStrings("__name__", "m", "a", "new"), T: at.UnixMilli(), F: -2},
+		}}
+		for query, want := range map[string]float64{"count(m)": 41, "sum(m < 0)": -3} {
+			result, _, err := r.Instant(t.Context(), "a", query, at, unwritten)
+			require.NoError(t, err)
+			require.Equal(t, want, result[0].F, query)
+		}
 	})
 }

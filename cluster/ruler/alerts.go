@@ -22,14 +22,18 @@ func (g *group) resendPeriod() time.Duration { return max(g.Interval(), resendDe
 
 // notify sends the alerts that are new, resolved or due again after the evaluation at the given time.
 func (w *worker) notify(at time.Time) {
+	w.notifyOf(at, w.group.rules...)
+	w.behindSince = time.Time{}
+}
+
+func (w *worker) notifyOf(at time.Time, batch ...*rule) {
 	g := w.group
 	if now := w.cfg.Now(); !w.behindSince.IsZero() || now.Sub(at) > g.Interval() {
 		at = now // after a delay, the alerts must still be valid for the usual time
 	}
-	w.behindSince = time.Time{}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, r := range g.rules {
+	for _, r := range batch {
 		if r.alerting == nil {
 			continue
 		}
@@ -61,10 +65,10 @@ func (r *rule) firingAlerts() []*rules.Alert {
 }
 
 // rememberFiring makes extendAlerts responsible for the alerts that a takeover has restored.
-func (w *worker) rememberFiring() {
+func (w *worker) rememberFiring(batch []*rule) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, r := range w.group.rules {
+	for _, r := range batch {
 		r.firing = r.firingAlerts()
 	}
 }

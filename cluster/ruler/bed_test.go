@@ -3,7 +3,9 @@ package ruler
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -21,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/arrivals"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -31,9 +34,10 @@ var testParser = parser.NewParser(parser.Options{})
 
 // A store holds the samples and the notifications of one tenant.
 type store struct {
-	t     *testing.T
-	db    *promtsdb.DB
-	query rules.QueryFunc
+	t      *testing.T
+	db     *promtsdb.DB
+	engine *promql.Engine
+	query  rules.QueryFunc
 
 	mu      sync.Mutex
 	written map[[2]uint64]string // values by series hash and time
@@ -55,7 +59,7 @@ func newStore(t *testing.T) *store {
 	db.DisableCompactions()
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Hour, Parser: testParser})
-	return &store{t: t, db: db, query: rules.EngineQueryFunc(engine, db), written: map[[2]uint64]string{}}
+	return &store{t: t, db: db, engine: engine, query: rules.EngineQueryFunc(engine, db), written: map[[2]uint64]string{}}
 }
 
 // add stores samples. A second value for a timestamp fails the test, because it could tie the replicas' vote.
@@ -187,6 +191,7 @@ type bed struct {
 	stores      map[string]*store
 	control     *statetest.Cluster
 	memoryBytes int64
+	arrivals    *arrivals.Tracker
 	ruler       *Ruler
 	kill        context.CancelFunc
 	starts      int
@@ -201,10 +206,33 @@ func withBed(t *testing.T, test func(*testing.T, *bed)) {
 		b := &bed{store: newStore(t), control: statetest.New(t, time.Now, nil)}
 		b.stores = map[string]*store{"a": b.store, "b": newStore(t)}
 		b.control.Join("n2")
-		b.control.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Rules)}, &clusterpb.PutTenant{Id: "a"}, &clusterpb.PutTenant{Id: "b"})
+		b.control.Apply(&clusterpb.RaiseVersion{Version: state.NewestVersion}, &clusterpb.PutTenant{Id: "a"}, &clusterpb.PutTenant{Id: "b"})
+		b.trackArrivals()
 		b.startNext()
 		test(t, b)
 	})
+}
+
+func (b *bed) trackArrivals() {
+	b.arrivals = arrivals.New(arrivals.Config{
+		State: b.control.State, Now: time.Now, File: filepath.Join(b.t.TempDir(), "arrivals.json"), Log: slog.New(slog.DiscardHandler),
+	})
+	var running sync.WaitGroup
+	running.Go(func() { assert.NoError(b.t, b.arrivals.Run(b.t.Context())) })
+	b.t.Cleanup(running.Wait)
+}
+
+// newSlots admits 16 rules at a time.
+func newSlots() func(context.Context, string) (func(), error) {
+	slots := make(chan struct{}, 16)
+	return func(ctx context.Context, _ string) (func(), error) {
+		select {
+		case slots <- struct{}{}:
+			return func() { <-slots }, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 }
 
 // startNext moves all groups to a new Ruler. The previous Ruler is not woken.
@@ -217,7 +245,7 @@ func (b *bed) startNext() {
 		Node: node, State: b.control.State, Now: time.Now, Reader: b, Write: b.write, MemoryBytes: b.memoryBytes,
 		Ready:   func() error { return nil },
 		Barrier: func(ctx context.Context) (uint64, error) { return 0, b.enter(call{ctx: ctx, kind: "barrier"}) },
-		Admit:   func(context.Context, string) (func(), error) { return func() {}, nil },
+		Admit:   newSlots(), AdmitSlow: newSlots(), Arrivals: b.arrivals.Of,
 		Notify: func(tenant, expr string, alerts []*rules.Alert) {
 			if ctx.Err() == nil {
 				b.stores[tenant].notify(ctx, expr, alerts...)
@@ -287,11 +315,12 @@ func (b *bed) enter(c call) error {
 	return hook(c)
 }
 
-func (b *bed) Instant(ctx context.Context, tenant, query string, at time.Time) (promql.Vector, string, error) {
+func (b *bed) Instant(ctx context.Context, tenant, query string, at time.Time, unwritten Unwritten) (promql.Vector, string, error) {
 	if err := b.enter(call{ctx: ctx, kind: "query", tenant: tenant, query: query}); err != nil {
 		return nil, "", err
 	}
-	result, err := b.stores[tenant].query(ctx, query, at)
+	s := b.stores[tenant]
+	result, err := rules.EngineQueryFunc(s.engine, unwritten.AddTo(s.db, false))(ctx, query, at)
 	return result, "", err
 }
 

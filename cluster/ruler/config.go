@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/muster-metrics/muster/cluster/arrivals"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 )
@@ -25,7 +26,7 @@ var ErrUnavailable = errors.New("temporarily unavailable")
 // A Reader reads a tenant's samples. It assumes that the caller has just passed a barrier.
 type Reader interface {
 	// Instant returns the complete result of an instant query, and any warning about samples that no node has.
-	Instant(ctx context.Context, tenant, query string, at time.Time) (result promql.Vector, warning string, err error)
+	Instant(ctx context.Context, tenant, query string, at time.Time, unwritten Unwritten) (result promql.Vector, warning string, err error)
 	// Select visits series with their stale markers. It ignores the bucket and permanently lost samples. It may
 	// visit a series again, and then the last visit counts.
 	Select(ctx context.Context, tenant string, mint, maxt int64, visit func(storage.Series) error, ms ...*labels.Matcher) error
@@ -48,9 +49,12 @@ type Config struct {
 	Write func(ctx context.Context, tenant string, incarnation uint64, samples promql.Vector, exempt bool) (refused map[int]error, err error)
 	// Notify queues the alerts of a rule with the given expression. It must not block or modify them.
 	Notify func(tenant, expr string, alerts []*rules.Alert)
-	// Admit waits for a tenant's turn to evaluate a rule.
-	Admit func(ctx context.Context, tenant string) (done func(), err error)
-	// MemoryBytes limits the results and alerts that all rules hold. 0 means no limit.
+	// Admit waits for a tenant's turn to evaluate a rule. AdmitSlow has separate slots for rules that may take long.
+	Admit, AdmitSlow func(ctx context.Context, tenant string) (done func(), err error)
+	// Arrivals describes the writes of a tenant's senders.
+	Arrivals func(tenant string, incarnation uint64) arrivals.Status
+	// MemoryBytes limits the results and alerts that all rules hold. Unwritten results may use a quarter more. 0 means
+	// no limit.
 	MemoryBytes int64
 
 	Timing timing.Timing

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -50,20 +49,19 @@ func newGroup(d Definition, options state.RuleOptions, m *memory) *group {
 	if parsed, err := url.Parse(options.ExternalURL); err == nil {
 		g.externalURL = parsed
 	}
-	expressions := parser.NewParser(parser.Options{EnableExperimentalFunctions: true})
 	for _, spec := range d.Spec.Rules {
 		expr, err := expressions.ParseExpr(spec.Expr)
-		var selectors [][]*labels.Matcher
+		var selectors []selector
 		if err == nil { // otherwise each query reports the error
 			spec.Expr = expr.String()
-			selectors = parser.ExtractSelectors(expr)
-		}
-		for _, m := range slices.Concat(selectors...) {
-			if m.Name == model.MetricNameLabel && m.Type == labels.MatchEqual && m.Value != "" {
-				g.reads[m.Value] = true
-			}
+			selectors = selectorsOf(expr)
 		}
 		r := g.newRule(spec)
+		for _, s := range selectors {
+			g.reads[s.name()] = s.name() != ""
+			r.readsSamples = true
+			r.readsHistory = r.readsHistory || s.reach > maxFastReach
+		}
 		r.held = &holding{memory: m, tenant: d.Tenant}
 		last := len(g.batches) - 1
 		if last < 0 || r.cost.Queries || slices.ContainsFunc(g.batches[last], func(earlier *rule) bool { return earlier.isReadBy(selectors) }) {
@@ -87,6 +85,7 @@ func (g *group) newRule(spec rulefmt.Rule) *rule {
 	r.cost, r.invalid = rulefile.TemplateCost(ls.Map(), spec.Annotations)
 	r.alerting = g.newAlertingRule(spec)
 	r.Rule = r.alerting
+	r.isNew = true
 	return r
 }
 
@@ -98,20 +97,12 @@ func (g *group) newAlertingRule(spec rulefmt.Rule) *rules.AlertingRule {
 }
 
 // isReadBy reports whether one of the selectors may match a result of the rule.
-func (r *rule) isReadBy(selectors [][]*labels.Matcher) bool {
+func (r *rule) isReadBy(selectors []selector) bool {
 	names := []string{r.Name()}
 	if r.alerting != nil {
 		names = []string{alertsMetric, forStateMetric}
 	}
-	for _, selector := range selectors {
-		for _, name := range names {
-			excludes := func(m *labels.Matcher) bool { return m.Name == model.MetricNameLabel && !m.Matches(name) }
-			if !slices.ContainsFunc(selector, excludes) {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(selectors, func(s selector) bool { return slices.ContainsFunc(names, s.matchesName) })
 }
 
 // asPrometheus returns a rules.Group that shares the group's rules. The tenant is part of its file name, so that
@@ -133,6 +124,14 @@ func (g *group) after(t time.Time) time.Time {
 
 // stepAt returns the evaluation at the given time.
 func (g *group) stepAt(at time.Time) step { return step{at, at.Add(-g.QueryOffset())} }
+
+// stepsBetween returns the evaluations in (from, to].
+func (g *group) stepsBetween(from, to time.Time) (steps []step) {
+	for at := g.after(from); !at.After(to); at = g.after(at) {
+		steps = append(steps, g.stepAt(at))
+	}
+	return steps
+}
 
 // matches reports whether the group was built from an equal definition.
 func (g *group) matches(d Definition, options state.RuleOptions) bool {

@@ -118,3 +118,37 @@ func TestRefusedResultsDoNotHideAlerts(t *testing.T) {
 		b.requireFiring("Always")
 	})
 }
+
+func TestSlowRulesLeaveSlotsForOtherGroups(t *testing.T) {
+	withBed(t, func(t *testing.T, b *bed) {
+		b.intercept(func(c call) error {
+			if strings.Contains(c.query, "30d") {
+				return sleep(c.ctx, time.Hour, nil)
+			}
+			return nil
+		})
+		file := "groups:\n- {name: g, interval: 10s, query_offset: 0s, rules: [{alert: Down, expr: up == 0}]}\n"
+		for i := range 60 {
+			file += fmt.Sprintf("- {name: slo%d, rules: [{record: slo, expr: 'avg_over_time(errors[30d])'}]}\n", i)
+		}
+		b.fill("up", 3*time.Minute, 5*time.Minute, 0)
+		b.putFile("a", file)
+		runUntil(3*time.Minute + 10*time.Second)
+		b.requireFiring("Down")
+	})
+}
+
+func TestASlowGroupEvaluatesThePresent(t *testing.T) {
+	withBed(t, func(t *testing.T, b *bed) {
+		b.intercept(func(c call) error {
+			if c.query == "slow" {
+				return sleep(c.ctx, 20*time.Second, nil)
+			}
+			return nil
+		})
+		b.fill("up", 4*time.Minute, 6*time.Minute, 0)
+		b.putFile("a", "groups: [{name: g, interval: 10s, query_offset: 0s, rules: [{record: r, expr: slow}, {alert: Down, expr: up == 0}]}]")
+		runUntil(4*time.Minute + 40*time.Second)
+		b.requireFiring("Down")
+	})
+}

@@ -20,7 +20,7 @@ func TestAnOutageLeavesNoGapAndResolvesNoAlert(t *testing.T) {
 		t.Run(kinds[0], func(t *testing.T) {
 			withBed(t, func(t *testing.T, b *bed) {
 				b.fill("up", 0, 4*time.Minute, 1)
-				b.putRules("a", steadyRules+`, {alert: Absent, expr: 'absent_over_time(up[1m])'}`)
+				b.putRules("a", steadyRules+`, {alert: Absent, expr: 'absent_over_time(up[1m])'}, {record: seen, expr: 'count_over_time(up[1m])'}`)
 				runUntil(3 * time.Minute)
 				b.fail(kinds...)
 				runUntil(11 * time.Minute)
@@ -34,7 +34,9 @@ func TestAnOutageLeavesNoGapAndResolvesNoAlert(t *testing.T) {
 				runUntil(17 * time.Minute)
 				b.requireWhole("clock", time.Minute)
 				b.requireFiring("Always")
-				require.Empty(t, b.samples(`ALERTS{alertname="Absent"}`))
+				b.requireWhole("seen", time.Minute)
+				// Alerts do not wait for writes, so the absence is reported while samples are readable.
+				require.Equal(t, kinds[0] == "write", len(b.samples(`ALERTS{alertname="Absent"}`)) > 0)
 				require.Empty(t, b.status("a").Delay)
 				require.False(t, b.status("a").Late)
 			})

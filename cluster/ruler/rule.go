@@ -17,8 +17,13 @@ import (
 	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
 )
 
-// maxAlertBytes limits the text that the templates of one alert may produce.
-const maxAlertBytes = 4 << 20
+const (
+	// maxAlertBytes limits the text that the templates of one alert may produce.
+	maxAlertBytes = 4 << 20
+	// A rule is slow if it reads further back than maxFastReach, or has twice in a row taken longer than maxFastRun.
+	maxFastReach = 6 * time.Hour
+	maxFastRun   = time.Second
+)
 
 // A rule is a recording or alerting rule with its state.
 type rule struct {
@@ -27,6 +32,8 @@ type rule struct {
 	spec     rulefmt.Rule
 	cost     rulefile.Cost
 	invalid  error // why this release refuses the rule's templates
+	// readsSamples is true if the expression has a selector, and readsHistory if that may need the bucket.
+	readsSamples, readsHistory bool
 	ruleState
 }
 
@@ -38,6 +45,12 @@ type ruleState struct {
 	// restored holds the ActiveAt of the previous owner's alerts, by the hash of their ALERTS_FOR_STATE series, until
 	// the first successful evaluation.
 	restored map[uint64]time.Time
+	// isNew is true for an alerting rule that has not looked for stored alerts yet.
+	isNew bool
+	// previous holds the last results of an alerting rule's expression, of which heldAlerts were held.
+	previous   []result
+	heldAlerts int
+	slowRuns   int
 
 	// worker.mu guards the remaining fields.
 	warning     string
@@ -56,8 +69,10 @@ type step struct {
 // Rule.Eval agree.
 type evaluation struct {
 	*worker
-	rule *rule
-	step step
+	rule  *rule
+	step  step
+	began time.Time
+	hold  hold
 
 	results    map[instantQuery]promql.Vector
 	reserved   int64 // bytes for the results and the expanded templates
@@ -78,7 +93,11 @@ type instantQuery struct {
 // evaluate evaluates a rule without writing its results. After ErrUnavailable, its state is unchanged.
 func (w *worker) evaluate(ctx context.Context, r *rule, s step, replay bool) *evaluation {
 	e := &evaluation{worker: w, rule: r, step: s, results: map[instantQuery]promql.Vector{}}
-	done, err := w.cfg.Admit(ctx, w.key.Tenant)
+	admit := w.cfg.Admit
+	if r.readsHistory || r.slowRuns > 1 {
+		admit = w.cfg.AdmitSlow
+	}
+	done, err := admit(ctx, w.key.Tenant)
 	if err != nil {
 		e.err = fmt.Errorf("%w: %w", ErrUnavailable, err)
 		return e
@@ -86,22 +105,41 @@ func (w *worker) evaluate(ctx context.Context, r *rule, s step, replay bool) *ev
 	defer done()
 	ctx, cancel := context.WithTimeoutCause(ctx, w.cfg.State().QuerySettings().Timeout, promql.ErrQueryTimeout("rule evaluation"))
 	defer cancel()
-	began, held := time.Now(), r.held.bytes
+	e.began = time.Now()
+	held := r.held.bytes
 	e.samples, e.err = e.run(ctx, replay)
+	if e.err == nil && r.alerting != nil {
+		e.rememberResults()
+	}
+	r.heldAlerts = len(e.hold.results)
 	e.results = nil
 	if e.err == nil {
-		held = vectorBytes(e.samples) + r.alertBytes()
+		held = vectorBytes(e.samples) + r.alertBytes() + vectorBytes(hold{results: r.previous}.samples())
 	}
 	r.held.set(held)
-	r.SetEvaluationTimestamp(began)
-	r.SetEvaluationDuration(time.Since(began))
+	r.SetEvaluationTimestamp(e.began)
+	r.SetEvaluationDuration(time.Since(e.began))
+	if time.Since(e.began) <= maxFastRun {
+		r.slowRuns = 0
+	} else if !errors.Is(e.err, ErrUnavailable) {
+		r.slowRuns++
+	}
 	return e
 }
 
-func (e *evaluation) run(ctx context.Context, replay bool) (promql.Vector, error) {
+// run survives a panic, because the next owner would panic too.
+func (e *evaluation) run(ctx context.Context, replay bool) (samples promql.Vector, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			samples, err = nil, fmt.Errorf("the evaluation panicked: %v", cause)
+		}
+	}()
 	r := e.rule
 	if r.invalid != nil {
 		return nil, r.invalid
+	}
+	if err := e.decideHold(ctx); err != nil {
+		return nil, err
 	}
 	if r.cost.Queries { // a template's failed query could change an alert's labels, so try them on a copy first
 		_, err := e.eval(ctx, e.group.newAlertingRule(r.spec), 0)
@@ -109,12 +147,15 @@ func (e *evaluation) run(ctx context.Context, replay bool) (promql.Vector, error
 			return nil, err
 		}
 	}
-	samples, err := e.eval(ctx, r.Rule, e.group.Spec.Limit)
+	samples, err = e.evalHolding(ctx)
 	if err == nil && len(r.restored) > 0 && r.alerting != nil {
-		r.adoptRestored(e.group, e.step.at, replay)
-		samples, err = e.eval(ctx, r.Rule, e.group.Spec.Limit)
+		r.adoptRestored(e.group, e.step.at, replay, e.hold.alerts)
+		samples, err = e.evalHolding(ctx)
 	}
 	clearedAlerts := isLimitError(err)
+	if clearedAlerts {
+		r.previous = nil
+	}
 	if (err == nil && !replay) || (clearedAlerts && !e.step.at.Before(e.last)) {
 		r.restored = nil
 	}
@@ -126,19 +167,31 @@ func isLimitError(err error) bool {
 	return err != nil && strings.HasPrefix(err.Error(), "exceeded limit")
 }
 
-// eval calls Rule.Eval. A panic must not stop the node, because the next owner would panic too.
-func (e *evaluation) eval(ctx context.Context, r rules.Rule, limit int) (samples promql.Vector, err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("the evaluation panicked: %v", cause)
-		}
-	}()
-	e.reserved = 0
-	query := e.ruleQuery
+// eval evaluates a rule on the results of its expression, and the held ones.
+func (e *evaluation) eval(ctx context.Context, r rules.Rule, limit int) (promql.Vector, error) {
+	results, err := e.query(ctx, e.rule.spec.Expr, e.step.sampleTime)
+	if err != nil {
+		return nil, err
+	}
+	return e.evalOn(ctx, r, append(slices.Clip(results), e.hold.samples()...), limit)
+}
+
+// evalOn calls Rule.Eval with the given results for its expression.
+func (e *evaluation) evalOn(ctx context.Context, r rules.Rule, results promql.Vector, limit int) (promql.Vector, error) {
+	e.reserved = vectorBytes(results)
+	if r == e.rule.Rule {
+		e.reserved += e.rule.alertBytes() // the former alerts may remain as resolved ones
+	}
+	if err := e.reserveOutput(results); err != nil {
+		return nil, err
+	}
+	isFirst := true
 	return r.Eval(ctx, e.step.at.Sub(e.step.sampleTime), e.step.at, func(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
-		current := query
-		query = e.templateQuery // only the first query is the rule's expression
-		return current(ctx, text, at)
+		if !isFirst {
+			return e.templateQuery(ctx, text, at)
+		}
+		isFirst = false
+		return results, nil
 	}, e.group.externalURL, limit)
 }
 
@@ -147,7 +200,7 @@ func (e *evaluation) query(ctx context.Context, text string, at time.Time) (prom
 	if result, known := e.results[key]; known {
 		return result, nil
 	}
-	result, warning, err := e.cfg.Reader.Instant(ctx, e.key.Tenant, text, at)
+	result, warning, err := e.cfg.Reader.Instant(ctx, e.key.Tenant, text, at, e.outbox.unwritten())
 	if err != nil {
 		return nil, err
 	}
@@ -156,28 +209,24 @@ func (e *evaluation) query(ctx context.Context, text string, at time.Time) (prom
 	return result, e.reserve(int64(len(text)) + vectorBytes(result))
 }
 
-// ruleQuery runs the rule's expression, and reserves the memory for the series or alerts that follow from it.
-func (e *evaluation) ruleQuery(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
-	result, err := e.query(ctx, text, at)
-	if err != nil {
-		return nil, err
-	}
+// reserveOutput reserves the memory for the series or alerts that follow from the expression's results.
+func (e *evaluation) reserveOutput(results promql.Vector) error {
 	r := e.rule
-	bytes := int64(len(result)) * (int64(len(r.Name())) + int64(r.Labels().ByteSize()))
-	if r.alerting == nil || len(result) == 0 {
-		return result, e.reserve(bytes)
+	bytes := int64(len(results)) * (int64(len(r.Name())) + int64(r.Labels().ByteSize()))
+	if r.alerting == nil || len(results) == 0 {
+		return e.reserve(bytes)
 	}
 	options := e.group.options
 	external := int64(labels.FromMap(options.ExternalLabels).ByteSize()) + int64(len(options.ExternalURL))
-	for _, s := range result {
+	for _, s := range results {
 		input := external + rulefile.InputBytes(s)
 		if err := e.checkTemplateInput(input, r.cost.RangesLabels, s.Metric.Len()); err != nil {
-			return nil, err
+			return err
 		}
 		e.inputBytes = max(e.inputBytes, input)
 		bytes += alertOverhead + 2*sampleBytes(s) + r.cost.Bytes(input)
 	}
-	return result, e.reserve(bytes + r.alertBytes()) // the former alerts may remain as resolved ones
+	return e.reserve(bytes)
 }
 
 // templateQuery runs a query of a template. As in Prometheus, its error usually becomes the template's text.

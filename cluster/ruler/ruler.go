@@ -17,26 +17,37 @@ import (
 
 // A Ruler evaluates the rule groups that this node owns.
 type Ruler struct {
-	cfg        Config
-	files      fileCache
-	memory     memory
-	exemptions exemptions
-	metrics    *metrics
-	changes    timing.Notifier
-	running    sync.WaitGroup
-	failedAt   atomic.Pointer[time.Time] // time of the last failure that a worker has retried
+	cfg          Config
+	files        fileCache
+	memory       memory
+	outboxMemory memory
+	exemptions   exemptions
+	metrics      *metrics
+	changes      timing.Notifier
+	running      sync.WaitGroup
 
 	mu         sync.Mutex
 	workers    map[Key]*worker
+	tenants    map[string]*tenantCache
 	unreadable []*clusterpb.RuleGroupProblem // files that another release has accepted
+}
+
+// A tenantCache holds what the workers of one tenant share.
+type tenantCache struct {
+	failedAt atomic.Pointer[time.Time] // time of the last failure that a worker has retried
+	targets  atomic.Pointer[targetCheck]
+
+	mu           sync.Mutex
+	dependencies *dependencies // built on demand, because only incidents need them
 }
 
 // New returns a Ruler that does nothing until Run is called.
 func New(cfg Config) *Ruler {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.Timing = cfg.Timing.WithDefaults()
-	r := &Ruler{cfg: cfg, changes: timing.NewNotifier(), workers: map[Key]*worker{}}
+	r := &Ruler{cfg: cfg, changes: timing.NewNotifier(), workers: map[Key]*worker{}, tenants: map[string]*tenantCache{}}
 	r.memory = memory{limit: cfg.MemoryBytes, tenants: map[string]int64{}}
+	r.outboxMemory = memory{limit: cfg.MemoryBytes / 4, tenants: map[string]int64{}}
 	r.metrics = newMetrics(r)
 	return r
 }
@@ -73,7 +84,11 @@ func (r *Ruler) reconcile(ctx context.Context, st *state.State) {
 			delete(r.workers, key)
 		}
 	}
+	maps.DeleteFunc(r.tenants, func(tenant string, _ *tenantCache) bool { return len(st.RuleFiles(tenant)) == 0 })
 	for key := range owned {
+		if r.tenants[key.Tenant] == nil {
+			r.tenants[key.Tenant] = &tenantCache{}
+		}
 		if r.workers[key] == nil {
 			r.workers[key] = r.startWorker(ctx, key)
 		}

@@ -19,34 +19,44 @@ const maxSourceWait = 5 * time.Minute
 // It would find these series empty, and resolve its alerts. It waits only for earlier evaluations, so groups that
 // read each other cannot deadlock.
 func (w *worker) awaitSources(ctx context.Context, due time.Time) error {
-	if w.cfg.Now().Sub(due) <= lateAfter { // PromQL's lookback covers a short delay
+	if w.cfg.Now().Sub(due) <= lateAfter || w.isThrottledSince(due) { // PromQL's lookback covers a short delay
 		return nil
 	}
 	defer w.update(func(p *progress) { p.waitsFor = "" })
-	isRead := func(r rulefmt.Rule) bool { return w.group.reads[r.Record] }
-	for _, d := range w.Definitions(w.cfg.State(), w.key.Tenant) {
-		if d.Key == w.key || !slices.ContainsFunc(d.Spec.Rules, isRead) {
-			continue
+	for w.sourceWait < maxSourceWait {
+		reason := w.lateSource(ctx, due, CheckpointMetric, PartialCheckpointMetric)
+		if reason == "" {
+			break
 		}
-		for w.sourceWait < maxSourceWait && w.isBehind(ctx, d, due) {
-			w.update(func(p *progress) {
-				p.waitsFor = fmt.Sprintf("waiting for the results of group %q in namespace %q", excerpt(d.Group), d.Namespace)
-			})
-			pause := w.cfg.Timing.Interval(minBackoff)
-			w.sourceWait += pause
-			if err := sleep(ctx, pause, nil); err != nil {
-				return err
-			}
+		w.update(func(p *progress) { p.waitsFor = reason })
+		pause := w.cfg.Timing.Interval(minBackoff)
+		w.sourceWait += pause
+		if err := sleep(ctx, pause, nil); err != nil {
+			return err
+		}
+		if len(w.outbox.queue) > 0 && w.confirm(ctx) == nil { // the source may be waiting for this group's checkpoint
+			w.flush(ctx)
 		}
 	}
 	return nil
 }
 
+// lateSource describes a source that lacks one of the given checkpoints before an evaluation, or returns "".
+func (w *worker) lateSource(ctx context.Context, at time.Time, checkpoints ...string) string {
+	isRead := func(r rulefmt.Rule) bool { return w.group.reads[r.Record] }
+	for _, d := range w.Definitions(w.cfg.State(), w.key.Tenant) {
+		if d.Key != w.key && slices.ContainsFunc(d.Spec.Rules, isRead) && w.isBehind(ctx, d, at, checkpoints) {
+			return fmt.Sprintf("waiting for the results of group %q in namespace %q", excerpt(d.Group), d.Namespace)
+		}
+	}
+	return ""
+}
+
 // isBehind reports whether a group is known to have an unfinished evaluation before the given time.
-func (w *worker) isBehind(ctx context.Context, d Definition, at time.Time) bool {
+func (w *worker) isBehind(ctx context.Context, d Definition, at time.Time, checkpoints []string) bool {
 	since, behind := at.Add(-d.Interval()).UnixMilli(), true
 	err := w.cfg.Reader.Select(ctx, d.Tenant, since, w.cfg.Now().UnixMilli(), func(series storage.Series) error {
 		return eachSample(series, func(s promql.Sample) { behind = behind && s.T < since })
-	}, oneOf(model.MetricNameLabel, CheckpointMetric), oneOf("group", d.Group), oneOf("namespace", d.Namespace))
+	}, oneOf(model.MetricNameLabel, checkpoints...), oneOf("group", d.Group), oneOf("namespace", d.Namespace))
 	return err == nil && behind
 }

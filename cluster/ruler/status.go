@@ -27,7 +27,8 @@ type GroupStatus struct {
 	// Lag is how long the oldest unfinished evaluation has been due.
 	Lag  time.Duration
 	Late bool
-	// Delay explains why evaluations wait or are skipped. Error and Warning hold the first error and warning of the rules.
+	// Delay explains why evaluations wait or are skipped, or why alerts are held. Error and Warning hold the first error
+	// and warning of the rules.
 	Delay, Error, Warning string
 	// Rules holds *rules.AlertingRule and *rules.RecordingRule values, which must not be changed. Of their Query, only
 	// the method String works.
@@ -56,7 +57,10 @@ func (w *worker) status(now time.Time) (GroupStatus, *group) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p, g := w.progress, w.group
-	s := GroupStatus{LastEvaluation: p.began, EvaluationTime: p.took, Lag: max(now.Sub(p.due), 0), Delay: p.waitsFor}
+	s := GroupStatus{LastEvaluation: p.began, EvaluationTime: p.took, Lag: max(now.Sub(p.due), 0), Delay: cmp.Or(p.waitsFor, p.incident)}
+	if !p.open.IsZero() {
+		s.Lag = max(s.Lag, now.Sub(p.open))
+	}
 	if g == nil {
 		return s, nil
 	}
@@ -65,6 +69,10 @@ func (w *worker) status(now time.Time) (GroupStatus, *group) {
 		s.Late = true
 		s.Delay = cmp.Or(s.Delay, "evaluations were skipped: they take longer than the interval, or were missed for more than an hour")
 	}
+	if now.Sub(p.droppedAt) < skipsReportedFor {
+		s.Late = true
+		s.Warning = "results were dropped, because they could not be written for too long"
+	}
 	for _, r := range g.rules {
 		if err := r.LastError(); err != nil && s.Error == "" {
 			s.Error = excerpt(r.Name()) + ": " + excerpt(err.Error())
@@ -72,6 +80,23 @@ func (w *worker) status(now time.Time) (GroupStatus, *group) {
 		s.Warning = cmp.Or(s.Warning, r.warning)
 	}
 	return s, g
+}
+
+// reportIncident publishes the unwritten results, the waiting rules and the held alerts.
+func (w *worker) reportIncident() {
+	var open time.Time
+	reasons := []string{w.describeHold(), w.waiting.reason}
+	if !w.waiting.last.IsZero() {
+		open = w.group.after(w.waiting.last)
+	}
+	if queue := w.outbox.queue; len(queue) > 0 && (open.IsZero() || queue[0].step.at.Before(open)) {
+		open = queue[0].step.at
+	}
+	if err := w.outbox.failure; err != nil {
+		reasons = append(reasons, "write the results: "+err.Error())
+	}
+	incident := strings.Join(slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" }), "; ")
+	w.update(func(p *progress) { p.open, p.incident = open, incident })
 }
 
 // Report returns the ruler's part of a heartbeat.

@@ -16,36 +16,48 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// runStep evaluates all rules at one time, and writes their results.
-func (w *worker) runStep(ctx context.Context, s step) error {
+// runStep evaluates the rules of a scope at one time, and writes their results.
+func (w *worker) runStep(ctx context.Context, s step, which scope) error {
 	g := w.group
+	w.trimOutbox()
+	w.outbox.spent = 0
 	out := &output{at: s.sampleTime.UnixMilli(), seen: map[uint64]promql.Sample{}}
+	out.mayBeStored = which == deferrableRules || !s.at.After(w.storedUntil) // a deferrable rule may have been urgent
 	for _, batch := range g.batches {
-		if err := w.runBatch(ctx, batch, s, out); err != nil {
+		if err := w.runBatch(ctx, w.inScope(batch, which), s, out); err != nil {
 			return err
 		}
 	}
-	for _, ls := range g.ended {
-		out.add(nil, staleMarker(ls, out.at))
+	if which != deferrableRules {
+		if w.isPresent(s) {
+			w.notify(s.at)
+		} else if w.behindSince.IsZero() {
+			w.behindSince = time.Now()
+		}
+		for _, ls := range g.ended {
+			out.add(nil, staleMarker(ls, out.at))
+		}
+		g.ended = nil
+		w.store(ctx, &write{step: s, samples: out.samples})
 	}
-	if _, err := w.writeResults(ctx, out.samples); err != nil {
-		return err
-	}
-	g.ended = nil
-	if g.after(s.at).After(w.cfg.Now()) {
-		w.notify(s.at)
-	} else if w.behindSince.IsZero() {
-		w.behindSince = time.Now()
-	}
-	refused, err := w.write(ctx, promql.Vector{w.checkpoint(s)}, true)
-	if refused[0] != nil {
-		w.log.Warn("rule group checkpoint refused", "err", refused[0])
-	}
-	return err
+	w.store(ctx, w.checkpoint(s, which))
+	return ctx.Err()
+}
+
+// isPresent reports whether the alerts of a step are sent. A group that catches up sends only its final alerts, unless
+// it is too slow to get there.
+func (w *worker) isPresent(s step) bool {
+	return w.group.after(s.at).After(w.cfg.Now()) || (w.overrun > 0 && w.cfg.Now().Sub(s.at) < maxOverrun && !w.recovering)
 }
 
 func (w *worker) runBatch(ctx context.Context, batch []*rule, s step, out *output) error {
-	results, err := w.evaluateAll(ctx, batch, func(r *rule) *evaluation { return w.evaluate(ctx, r, s, false) })
+	results, err := w.evaluateAll(ctx, batch, func(r *rule) *evaluation {
+		e := w.evaluate(ctx, r, s, false)
+		if e.err == nil && w.isPresent(s) {
+			w.notifyOf(s.at, r)
+		}
+		return e
+	})
 	if err != nil {
 		return err
 	}
@@ -55,17 +67,13 @@ func (w *worker) runBatch(ctx context.Context, batch []*rule, s step, out *outpu
 			series[e] = out.addResults(e)
 		}
 	}
-	if w.mayBeStored {
+	if out.mayBeStored {
 		if err := w.reuseStored(ctx, out.samples, out.at); err != nil {
 			return err
 		}
 		out.keepUnended(series)
 	}
-	refused, err := w.writeResults(ctx, out.samples)
-	if err != nil {
-		return err
-	}
-	for i, reason := range refused {
+	for i, reason := range w.store(ctx, &write{step: s, samples: out.samples}) {
 		if e := out.sources[i]; e != nil {
 			e.err = cmp.Or(e.err, reason)
 			delete(series[e], out.samples[i].Metric.Hash())
@@ -101,8 +109,9 @@ func (w *worker) finish(e *evaluation, series map[uint64]labels.Labels) {
 
 // output collects the samples of a step. As in a TSDB, the first sample of a series wins.
 type output struct {
-	at   int64
-	seen map[uint64]promql.Sample
+	at          int64
+	mayBeStored bool
+	seen        map[uint64]promql.Sample
 	// samples are not written yet. sources has the evaluation of each, or nil for a stale marker.
 	samples promql.Vector
 	sources []*evaluation
@@ -165,33 +174,9 @@ func staleMarker(ls labels.Labels, at int64) promql.Sample {
 	return promql.Sample{Metric: ls, T: at, F: math.Float64frombits(value.StaleNaN)}
 }
 
-// write retries samples until a quorum has stored or refused each.
-func (w *worker) write(ctx context.Context, samples promql.Vector, exempt bool) (refused map[int]error, err error) {
-	if len(samples) == 0 {
-		return nil, nil
-	}
-	err = w.persist(ctx, func(ctx context.Context) (err error) {
-		refused, err = w.cfg.Write(ctx, w.key.Tenant, w.key.Incarnation, samples, exempt)
-		if err != nil {
-			return fmt.Errorf("%w: write the results: %w", ErrUnavailable, err)
-		}
-		return nil
-	})
-	return refused, err
-}
-
-// persist runs an operation until its result is not ErrUnavailable.
-func (w *worker) persist(ctx context.Context, try func(context.Context) error) error {
-	if err := try(ctx); err != nil {
-		return w.awaitRecovery(ctx, err, try)
-	}
-	return nil
-}
-
 // endSeries writes the stale markers of a deleted group. Like Prometheus, it first gives a renamed group two intervals
 // to continue the series. It does not retry, because series also end after PromQL's lookback.
 func (w *worker) endSeries(ctx context.Context) {
-	const lookback = 5 * time.Minute
 	g := w.group
 	s := g.stepAt(w.cfg.Now())
 	write := func(markers promql.Vector, exempt bool) {
@@ -199,7 +184,7 @@ func (w *worker) endSeries(ctx context.Context) {
 			w.log.Warn("failed to write the stale markers of a deleted rule group", "err", err)
 		}
 	}
-	write(promql.Vector{staleMarker(w.checkpointLabels(), s.at.UnixMilli()+1)}, true)
+	write(promql.Vector{staleMarker(w.checkpointLabels(CheckpointMetric), s.at.UnixMilli()+1)}, true)
 	out := &output{at: s.sampleTime.UnixMilli(), seen: map[uint64]promql.Sample{}}
 	for _, r := range g.rules {
 		g.ended = slices.AppendSeq(g.ended, maps.Values(r.series))

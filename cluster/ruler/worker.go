@@ -13,11 +13,10 @@ import (
 )
 
 const (
-	minBackoff, maxBackoff = 500 * time.Millisecond, 5 * time.Second
-	// maxBacklogWait limits the wait for the senders' backlogs after an outage.
-	maxBacklogWait = 5 * time.Minute
-	// maxOverrun is the delay that a group's own slowness may cause. Beyond it, the group skips evaluations.
-	maxOverrun = 5 * time.Minute
+	// maxOwnDelay is the delay that a group's own slowness may cause. Beyond it, the group skips to the present. While it
+	// catches up after an outage or a takeover, the limit is maxOverrun.
+	maxOwnDelay = 30 * time.Second
+	maxOverrun  = 5 * time.Minute
 	// maxSleep lets a worker notice a step of the clock.
 	maxSleep = time.Minute
 )
@@ -32,16 +31,20 @@ var (
 type worker struct {
 	*Ruler
 	key     Key
+	tenant  *tenantCache
 	log     *slog.Logger
 	stop    context.CancelFunc
 	changes timing.Notifier
 
 	last        time.Time     // time of the last finished evaluation; zero until the takeover is complete
-	mayBeStored bool          // whether the next evaluation may be partly stored already
+	storedUntil time.Time     // time of the last evaluation that may be partly stored already
+	recovering  bool          // whether the group has yet to catch up after an outage or a takeover
 	interrupted bool          // whether the current evaluation has waited for a retry
 	overrun     time.Duration // by how much the recent evaluations have exceeded their intervals
 	behindSince time.Time     // since when notifications are held back; zero unless the group is catching up
 	sourceWait  time.Duration // how long the current catch-up has waited for other groups
+	outbox      outbox
+	waiting     waiting
 
 	// Only the worker's goroutine changes these fields.
 	mu       sync.Mutex
@@ -56,11 +59,17 @@ type progress struct {
 	took      time.Duration
 	waitsFor  string // why the running evaluation is delayed
 	skippedAt time.Time
+	droppedAt time.Time
+	// open is the oldest evaluation that lacks results although its alerts are sent. incident gives the reasons.
+	open     time.Time
+	incident string
 }
 
 func (r *Ruler) startWorker(life context.Context, key Key) *worker {
 	ctx, stop := context.WithCancel(life)
 	w := &worker{Ruler: r, key: key, stop: stop, changes: timing.NewNotifier(), progress: progress{due: r.cfg.Now()}}
+	w.tenant = r.tenants[key.Tenant]
+	w.outbox.held = &holding{memory: &r.outboxMemory, tenant: key.Tenant}
 	w.log = r.cfg.Log.With("tenant", key.Tenant, "namespace", key.Namespace, "group", excerpt(key.Group))
 	r.running.Go(func() {
 		defer stop()
@@ -84,7 +93,9 @@ func (w *worker) run(ctx context.Context) {
 			err = w.advance(ctx)
 		}
 		if errors.Is(err, errNotOwner) {
-			w.last = time.Time{} // the group may return before the Ruler has stopped this worker
+			w.last = time.Time{}                   // the group may return before the Ruler has stopped this worker
+			w.outbox = outbox{held: w.outbox.held} // the next owner repeats these evaluations
+			w.outbox.held.set(0)
 			_ = sleep(ctx, maxSleep, w.changes)
 		}
 	}
@@ -92,6 +103,7 @@ func (w *worker) run(ctx context.Context) {
 
 // forget releases the group's memory.
 func (w *worker) forget() {
+	w.outbox.held.set(0)
 	if w.group != nil {
 		for _, r := range w.group.rules {
 			r.held.set(0)
@@ -123,15 +135,20 @@ func (w *worker) refresh() error {
 	return nil
 }
 
-// advance waits for the next evaluation, or runs it if it is due.
+// advance runs the next evaluation if it is due, and otherwise uses the time until then.
 func (w *worker) advance(ctx context.Context) error {
+	if err := w.adoptMoved(ctx); err != nil {
+		return err
+	}
 	now := w.cfg.Now()
 	due := w.nextDue(now)
 	w.update(func(p *progress) { p.due = due })
 	if due.After(now) {
 		w.sourceWait = 0
-		return sleep(ctx, min(due.Sub(now), w.cfg.Timing.Stretch(maxSleep)), w.changes)
+		w.recovering = false
+		return w.idle(ctx, due)
 	}
+	w.reportIncident()
 	if err := w.awaitSources(ctx, due); err != nil {
 		return err
 	}
@@ -145,18 +162,56 @@ func (w *worker) advance(ctx context.Context) error {
 	}
 	began := time.Now()
 	w.interrupted = false
-	if err := w.runStep(ctx, w.group.stepAt(due)); err != nil {
-		w.mayBeStored = true
+	w.flush(ctx)
+	s := w.group.stepAt(due)
+	if err := w.runStep(ctx, s, w.chooseScope(ctx, s)); err != nil {
+		w.storedUntil = w.group.after(w.cfg.Now())
 		return err
 	}
 	took := time.Since(began)
-	w.last, w.mayBeStored = due, false
+	w.last = due
 	w.update(func(p *progress) { p.began, p.took = began, took })
 	w.metrics.evaluations.Observe(took.Seconds())
 	if !w.interrupted { // one long pause of the process is not the group's fault either
-		w.overrun = max(w.overrun+min(took-w.group.Interval(), maxOverrun/2), 0)
+		w.overrun = max(w.overrun+min(took-w.group.Interval(), w.allowedOverrun()*2/3), 0)
+	}
+	if w.overrun > w.allowedOverrun() && w.mayCatchUp(ctx) { // such a slow group is never idle
+		w.skip(w.waiting.last, w.last)
+		w.waiting = waiting{}
 	}
 	return nil
+}
+
+// idle retries writes, lets waiting rules catch up, or sleeps.
+func (w *worker) idle(ctx context.Context, due time.Time) error {
+	o := &w.outbox
+	checks, cancel := context.WithTimeout(ctx, due.Sub(w.cfg.Now())+maxBackoff)
+	defer cancel()
+	mayCatchUp := w.mayCatchUp(checks) && checks.Err() == nil
+	mayRetry := len(o.queue) > 0 && !time.Now().Before(o.retryAt)
+	w.reportIncident()
+	pause := w.cfg.Timing.Stretch(maxSleep)
+	switch {
+	case (mayCatchUp || mayRetry) && w.confirm(checks) != nil: // the next evaluation handles the failure
+		pause = w.cfg.Timing.Interval(maxBackoff)
+	case mayCatchUp:
+		return w.catchUp(ctx)
+	case mayRetry:
+		w.flush(ctx)
+		return nil
+	case len(o.queue) > 0:
+		pause = time.Until(o.retryAt)
+	case !w.waiting.last.IsZero():
+		pause = w.cfg.Timing.Interval(minBackoff)
+	}
+	return sleep(ctx, min(due.Sub(w.cfg.Now()), pause), w.changes)
+}
+
+func (w *worker) allowedOverrun() time.Duration {
+	if w.recovering {
+		return maxOverrun
+	}
+	return min(w.cfg.Timing.Stretch(maxOwnDelay), maxOverrun)
 }
 
 // nextDue returns the time of the next evaluation. It skips the evaluations that the group cannot catch up on.
@@ -165,18 +220,30 @@ func (w *worker) nextDue(now time.Time) time.Time {
 	if w.last.Sub(now) > maxSleep { // the clock has stepped back
 		w.last = now
 	}
+	if g.after(w.last).After(now) {
+		w.overrun = 0
+	}
 	oldest := now.Add(-max(MaxCatchUp, g.Interval()))
-	if w.overrun > maxOverrun {
-		w.overrun = maxOverrun
+	if w.overrun > w.allowedOverrun() {
+		w.recovering = false
+		w.overrun = w.allowedOverrun()
 		oldest = now.Add(-g.Interval())
 	}
-	if skipped := int64(g.after(oldest).Sub(g.after(w.last)) / g.Interval()); skipped > 0 {
-		w.log.Warn("rule evaluations skipped", "count", skipped)
-		w.metrics.skipped.Add(float64(skipped))
-		w.update(func(p *progress) { p.skippedAt = now })
-		w.last = oldest
-	}
+	w.last = w.skip(w.last, oldest)
 	return g.after(w.last)
+}
+
+// skip reports the evaluations in (last, oldest] as skipped, and returns the time after which the rules continue.
+func (w *worker) skip(last, oldest time.Time) time.Time {
+	g := w.group
+	skipped := int64(g.after(oldest).Sub(g.after(last)) / g.Interval())
+	if skipped <= 0 {
+		return last
+	}
+	w.log.Warn("rule evaluations skipped", "count", skipped)
+	w.metrics.skipped.Add(float64(skipped))
+	w.update(func(p *progress) { p.skippedAt = w.cfg.Now() })
+	return oldest
 }
 
 func (w *worker) update(change func(*progress)) {
@@ -199,77 +266,15 @@ func (w *worker) confirm(ctx context.Context) error {
 	return nil
 }
 
-func (w *worker) checkRecent(ctx context.Context) error {
-	err := w.cfg.Reader.CheckRecent(ctx, w.key.Tenant, w.group.stepAt(w.progress.due).sampleTime)
-	if errors.Is(err, ErrUnavailable) {
-		return err
-	}
-	return nil // each rule reports other errors
-}
-
-// awaitRecovery retries an operation after the given failure. Senders were probably refused meanwhile, so it then
-// waits as long again for their backlogs.
-func (w *worker) awaitRecovery(ctx context.Context, failure error, try func(context.Context) error) error {
-	defer w.update(func(p *progress) { p.waitsFor = "" })
-	w.interrupted = true
-	began := time.Now()
-	for errors.Is(failure, ErrUnavailable) {
-		if err := w.retry(ctx, failure, try); err != nil {
-			return err
-		}
-		if err := w.awaitBacklogs(ctx, time.Since(began)); err != nil {
-			return err
-		}
-		began = time.Now() // a short second failure must not repeat the whole wait
-		failure = w.confirm(ctx)
-	}
-	return failure
-}
-
-func (w *worker) retry(ctx context.Context, failure error, try func(context.Context) error) error {
-	for backoff := minBackoff; errors.Is(failure, ErrUnavailable); backoff = min(2*backoff, maxBackoff) {
-		w.failedAt.Store(new(time.Now()))
-		w.update(func(p *progress) { p.waitsFor = failure.Error() })
-		if err := sleep(ctx, w.cfg.Timing.Interval(backoff), nil); err != nil {
-			return err
-		}
-		failure = w.confirm(ctx)
-		if failure != nil {
-			continue
-		}
-		failure = try(ctx)
-		if failure != nil && w.isOutdated() {
-			return errAbandoned
-		}
-	}
-	return failure
-}
-
-// isOutdated reports whether a failing evaluation should be given up. A change of the group may remove the cause.
-func (w *worker) isOutdated() bool {
-	g := w.group
-	tooOld := w.cfg.Now().Sub(w.progress.due) > 2*max(MaxCatchUp, g.Interval())
-	return tooOld || !g.matches(w.definition(w.cfg.State(), w.key), g.options)
-}
-
-func (w *worker) awaitBacklogs(ctx context.Context, outage time.Duration) error {
-	if outage <= 0 {
-		return nil
-	}
-	w.update(func(p *progress) { p.waitsFor = "waiting for the senders' backlogs after an outage" })
-	defer w.update(func(p *progress) { p.waitsFor = "" })
-	return sleep(ctx, min(outage, maxBacklogWait), nil)
-}
-
 // evaluateAll evaluates rules concurrently, and retries them for as long as their samples are unavailable.
 func (w *worker) evaluateAll(ctx context.Context, batch []*rule, evaluate func(*rule) *evaluation) ([]*evaluation, error) {
 	const concurrency = 10
-	isPending := func(e *evaluation) bool { return e == nil || errors.Is(e.err, ErrUnavailable) }
+	needsRun := func(e *evaluation) bool { return e == nil || errors.Is(e.err, ErrUnavailable) }
 	results := make([]*evaluation, len(batch))
 	for backoff := time.Duration(0); ; backoff = min(2*backoff+minBackoff, maxBackoff) {
 		pending := make(chan int, len(batch))
 		for i, e := range results {
-			if isPending(e) {
+			if needsRun(e) {
 				pending <- i
 			}
 		}
@@ -279,14 +284,14 @@ func (w *worker) evaluateAll(ctx context.Context, batch []*rule, evaluate func(*
 			running.Go(func() {
 				for i := range pending {
 					results[i] = evaluate(batch[i])
-					if isPending(results[i]) {
+					if needsRun(results[i]) {
 						return
 					}
 				}
 			})
 		}
 		running.Wait()
-		failed := slices.IndexFunc(results, isPending)
+		failed := slices.IndexFunc(results, needsRun)
 		if failed < 0 || ctx.Err() != nil {
 			return results, ctx.Err()
 		}

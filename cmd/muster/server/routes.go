@@ -124,6 +124,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		CountSeries:      n.prom.CountSeries,
 		RuleGroups:       n.prom.Rules.Summaries,
 		GuessesNames:     n.guessesNames,
+		StoppedTenants:   n.arrivals.Stopped,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
 		ReadTimeout:      t.Wait,
 		ChangeTimeout:    t.Ask + t.Wait,

@@ -4,6 +4,7 @@ import (
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/api/rules"
+	"github.com/muster-metrics/muster/cluster/arrivals"
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/ruler"
 	"github.com/muster-metrics/muster/cluster/ruler/notify"
@@ -12,6 +13,18 @@ import (
 
 // minRuleConcurrency leaves room for other tenants' rules beside a slow rule.
 const minRuleConcurrency = 8
+
+// newArrivals builds the component that notices late and stopped senders.
+func (n *Node) newArrivals() {
+	n.arrivals = arrivals.New(arrivals.Config{
+		State:  n.Cluster.State,
+		Now:    n.now,
+		File:   n.DataDir.Join("arrivals.json"),
+		Timing: n.cfg.Timing,
+		Log:    n.component("arrivals"),
+	})
+	n.Reg.MustRegister(n.arrivals)
+}
 
 // newRuler builds the components that evaluate rules and send their alerts.
 func (n *Node) newRuler() {
@@ -23,7 +36,8 @@ func (n *Node) newRuler() {
 		Log:           log,
 		Reg:           n.Reg,
 	})
-	gate := querylimit.NewGate(func() int { return max(int(n.Cluster.State().QuerySettings().Concurrency), minRuleConcurrency) })
+	n.arrivals.Connect(n.members)
+	concurrency := func() int { return max(int(n.Cluster.State().QuerySettings().Concurrency), minRuleConcurrency) }
 	n.Ruler = ruler.New(ruler.Config{
 		Node:        n.cfg.Name,
 		State:       n.Cluster.State,
@@ -33,7 +47,9 @@ func (n *Node) newRuler() {
 		Reader:      prom.RuleReads{API: n.prom},
 		Write:       n.ingest.WriteSamples,
 		Notify:      n.notifier.Send,
-		Admit:       gate.Start,
+		Admit:       querylimit.NewGate(concurrency).Start,
+		AdmitSlow:   querylimit.NewGate(concurrency).Start,
+		Arrivals:    n.arrivals.Of,
 		MemoryBytes: n.cfg.MemoryBudget / 8,
 		Timing:      n.cfg.Timing,
 		Log:         log,

@@ -122,6 +122,7 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		n.usage.Run,
 		deletedseries.Evictor{Config: n.deletedSeriesConfig()}.Run,
 		n.report.eraser.Run,
+		n.arrivals.Run,
 		n.Ruler.Run,
 		n.notifier.Run,
 	}

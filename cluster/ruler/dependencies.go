@@ -1,0 +1,162 @@
+package ruler
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+var expressions = parser.NewParser(parser.Options{EnableExperimentalFunctions: true})
+
+// A selector is one of an expression's vector selectors.
+type selector struct {
+	matchers []*labels.Matcher
+	// reach is the sum of the ranges and offsets that apply to it.
+	reach    time.Duration
+	inRange  bool
+	inAbsent bool
+}
+
+func selectorsOf(expr parser.Expr) (all []selector) {
+	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {
+		vector, ok := node.(*parser.VectorSelector)
+		if !ok {
+			return nil
+		}
+		s := selector{matchers: vector.LabelMatchers, reach: vector.OriginalOffset}
+		for _, outer := range path {
+			switch outer := outer.(type) {
+			case *parser.MatrixSelector:
+				s.reach += outer.Range
+				s.inRange = true
+			case *parser.SubqueryExpr:
+				s.reach += outer.Range + outer.OriginalOffset
+			case *parser.Call:
+				s.inAbsent = s.inAbsent || strings.HasPrefix(outer.Func.Name, "absent")
+			}
+		}
+		all = append(all, s)
+		return nil
+	})
+	return all
+}
+
+func parseSelectors(text string) []selector {
+	expr, err := expressions.ParseExpr(text)
+	if err != nil {
+		return nil
+	}
+	return selectorsOf(expr)
+}
+
+// name returns the metric name that the selector requires, or "".
+func (s selector) name() string {
+	for _, m := range s.matchers {
+		if m.Name == model.MetricNameLabel && m.Type == labels.MatchEqual {
+			return m.Value
+		}
+	}
+	return ""
+}
+
+func (s selector) matchesName(name string) bool {
+	return !slices.ContainsFunc(s.matchers, func(m *labels.Matcher) bool { return m.Name == model.MetricNameLabel && !m.Matches(name) })
+}
+
+// dependencies describes which of a tenant's rules read the results of which recording rules.
+type dependencies struct {
+	files []*clusterpb.RuleFile
+	// recordings holds the recording rules by their metric name.
+	recordings map[string][]recording
+	// alerted holds the recorded metrics that an alert reads, also through other rules.
+	alerted map[string]bool
+}
+
+type recording struct {
+	expr             string
+	group            Key
+	interval, offset time.Duration
+}
+
+func (w *worker) dependencies() *dependencies {
+	st := w.cfg.State()
+	files := st.RuleFiles(w.key.Tenant)
+	w.tenant.mu.Lock()
+	defer w.tenant.mu.Unlock()
+	if d := w.tenant.dependencies; d != nil && slices.Equal(d.files, files) {
+		return d
+	}
+	d := &dependencies{files: files, recordings: map[string][]recording{}, alerted: map[string]bool{}}
+	var alerts []string
+	for _, g := range w.Definitions(st, w.key.Tenant) {
+		for _, r := range g.Spec.Rules {
+			if r.Alert != "" {
+				alerts = append(alerts, r.Expr)
+			} else {
+				d.recordings[r.Record] = append(d.recordings[r.Record], recording{r.Expr, g.Key, g.Interval(), g.QueryOffset()})
+			}
+		}
+	}
+	for _, expr := range alerts {
+		d.walk(expr, d.alerted, func(selector) bool { return true })
+	}
+	w.tenant.dependencies = d
+	return d
+}
+
+// walk visits the selectors of an expression. If visit returns true, it continues in the recording rules that the
+// selector reads, and adds their names to seen.
+func (d *dependencies) walk(expr string, seen map[string]bool, visit func(selector) bool) {
+	for _, s := range parseSelectors(expr) {
+		if !visit(s) {
+			continue
+		}
+		names := []string{s.name()}
+		if names[0] == "" {
+			names = slices.Collect(maps.Keys(d.recordings))
+		}
+		for _, name := range names {
+			if seen[name] || d.recordings[name] == nil || !s.matchesName(name) {
+				continue
+			}
+			seen[name] = true
+			for _, r := range d.recordings[name] {
+				d.walk(r.expr, seen, visit)
+			}
+		}
+	}
+}
+
+// inputsOf returns the selectors through which an expression needs senders' samples, and the time that such a sample
+// may take to pass the recording rules in between.
+func (d *dependencies) inputsOf(expr string, own Key) (inputs []selector, delay time.Duration) {
+	recorded := map[string]bool{}
+	d.walk(expr, recorded, func(s selector) bool {
+		name := s.name()
+		if !s.inAbsent && d.recordings[name] == nil && name != alertsMetric && name != forStateMetric {
+			inputs = append(inputs, s)
+		}
+		return !s.inAbsent
+	})
+	groups := map[Key]bool{}
+	for name := range recorded {
+		slowest := slices.MaxFunc(d.recordings[name], func(a, b recording) int { return cmp.Compare(a.interval+a.offset, b.interval+b.offset) })
+		if groups[slowest.group] {
+			continue
+		}
+		groups[slowest.group] = true
+		delay += slowest.interval
+		if slowest.group != own {
+			delay += slowest.offset
+		}
+	}
+	return inputs, min(delay, lookback)
+}
