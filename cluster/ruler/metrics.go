@@ -25,7 +25,7 @@ func newMetrics(r *Ruler) *metrics {
 		}),
 		failures:  f.NewCounter(prometheus.CounterOpts{Name: "muster_rule_evaluation_failures_total", Help: "Evaluations of single rules that failed, and are not retried."}),
 		skipped:   f.NewCounter(prometheus.CounterOpts{Name: "muster_rule_group_evaluations_skipped_total", Help: "Evaluations of rule groups that never ran, because the group is too slow or was stopped for more than an hour."}),
-		dropped:   f.NewCounter(prometheus.CounterOpts{Name: "muster_rule_results_dropped_total", Help: "Samples of rules that were given up, because writes failed for an hour or until their queue was full."}),
+		dropped:   f.NewCounter(prometheus.CounterOpts{Name: "muster_rule_results_dropped_total", Help: "Samples of rules that were given up after a failed write, because they were too old, did not fit in the queue, or were refused on a retry."}),
 		takeovers: f.NewCounter(prometheus.CounterOpts{Name: "muster_rule_group_takeovers_total", Help: "Rule groups that this node has continued from their checkpoint."}),
 	}
 }
