@@ -23,7 +23,7 @@ import (
 const (
 	// linkFailover is the time after a fault from which ready nodes must serve all requests.
 	linkFailover = 45 * time.Second
-	// revocationDelay is how long a node that reaches a working member may accept a revoked token.
+	// revocationDelay is the time for which a node that reaches a working member may accept a revoked token.
 	revocationDelay = 35 * time.Second
 )
 
