@@ -18,10 +18,16 @@ type Step struct {
 }
 
 // problem adds an alarm to the status that makes the cluster unhealthy.
-func (o *Status) problem(next []Step, format string, args ...any) {
+func (o *Status) problem(kind problemKind, next []Step, format string, args ...any) {
+	o.problemCounts[kind]++
 	text := fmt.Sprintf(format, args...)
 	o.Problems = append(o.Problems, text)
 	o.Alarms = append(o.Alarms, Alarm{true, text, append([]Step{}, next...)})
+}
+
+// problemOf returns a function like warn that adds problems of one kind.
+func (o *Status) problemOf(kind problemKind) func(next []Step, format string, args ...any) {
+	return func(next []Step, format string, args ...any) { o.problem(kind, next, format, args...) }
 }
 
 // warn adds an alarm that needs attention but leaves the cluster healthy.

@@ -168,7 +168,7 @@ func (o *Status) addGateways(healths []*clusterpb.Health, now int64) {
 	for _, f := range append(faults, catalogueFaults(healths, now)...) {
 		report := o.warn
 		if f.lasting {
-			report = o.problem
+			report = o.problemOf(problemHistory)
 		}
 		report(onNode(f.node, command), "%s", f.text)
 	}

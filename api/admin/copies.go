@@ -83,12 +83,12 @@ func (o *Status) addCopies(st *state.State, c *health.Coverage) {
 		case !f.IsProblem():
 			o.warn(nil, "%s", f)
 		case f.Kind == health.Lost && !st.Supports(state.AcceptedLosses):
-			o.problem([]Step{{When: "after the upgrade, if the samples cannot be restored from a backup", Command: acceptLossCommand}},
+			o.problem(problemLostSamples, []Step{{When: "after the upgrade, if the samples cannot be restored from a backup", Command: acceptLossCommand}},
 				"%s; upgrade all nodes, which this problem does not prevent: `%s` needs cluster version %d", f, acceptLossCommand, state.AcceptedLosses)
 		case f.Kind == health.Lost:
-			o.problem([]Step{{When: "if the samples cannot be restored from a backup", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
+			o.problem(problemLostSamples, []Step{{When: "if the samples cannot be restored from a backup", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
 		default:
-			o.problem([]Step{{When: "shows which nodes are down", Command: "muster cluster members"}}, "%s", f)
+			o.problem(problemReplicas, []Step{{When: "shows which nodes are down", Command: "muster cluster members"}}, "%s", f)
 		}
 	}
 }

@@ -59,6 +59,8 @@ type Status struct {
 	Maintenance    bool   `json:"maintenance"`
 	// Local is true if there is no leader and the status is based only on this node's local view.
 	Local bool `json:"local"`
+
+	problemCounts [problemKinds]int
 }
 
 // IsSilent reports whether the status lists the named node as not responding.
@@ -167,7 +169,8 @@ func healthsOf(n Node) []*clusterpb.Health {
 }
 
 // statusOf evaluates the cluster from the members' health reports to the leader. The stale argument
-// is the reason why this node's control state may be outdated, or nil if it is current.
+// is the reason why this node's control state may be outdated, or nil if it is current. Without a
+// planner, the status omits slot moves.
 func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale error, plan state.Planner, at time.Time) Status {
 	sure, now := markLateAsFailed(healths), at.UnixMilli()
 	o := Status{
@@ -179,13 +182,13 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	switch {
 	case stale != nil:
 		o.Leader, o.Local = "", true
-		o.problem(nil, "%s", DismissedText(stale))
+		o.problem(problemLeader, nil, "%s", DismissedText(stale))
 		if errors.As(stale, &alone) {
-			o.problem(missingVoters(alone), "this is the local view of %s; %s, queries work only with --partial; %s", alone.Node, alone.Writes, alone.Next())
+			o.problem(problemLeader, missingVoters(alone), "this is the local view of %s; %s, queries work only with --partial; %s", alone.Node, alone.Writes, alone.Next())
 		}
 	case leader == "":
 		o.Local = true
-		o.problem([]Step{{When: "if the voters do not come back", Command: "muster cluster recover --plan"}}, "no leader is known")
+		o.problem(problemLeader, []Step{{When: "if the voters do not come back", Command: "muster cluster recover --plan"}}, "no leader is known")
 	}
 	for _, r := range st.Rings() {
 		o.addRing(st, r, healths, plan)
@@ -222,7 +225,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s uploads to a different bucket than the other nodes: check its configuration, and that the bucket is mounted", name)
 	}
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
-		o.problem(nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
+		o.problem(problemLeader, nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
 	}
 	o.Outlook = o.outlookOf(st, sure, now)
 	o.ToleranceAdvice = o.adviseOnTolerance(st, sure)
@@ -252,10 +255,12 @@ func (o *Status) addRing(st *state.State, r *state.Ring, healths []*clusterpb.He
 		Name: r.Spec.GetName(), Revision: r.Spec.GetVersion(), ReplicationFactor: r.RF(),
 		Slots: r.Table.Slots(), Short: r.Short(),
 	}
-	rs.Move, rs.Moving = moveOf(st, r, plan, healths)
+	if plan != nil {
+		rs.Move, rs.Moving = moveOf(st, r, plan, healths)
+	}
 	o.Rings = append(o.Rings, rs)
 	if rs.Short > 0 {
-		o.problem(ringSteps(rs.Name), "ring %s: %d of %d slots have fewer than %d replicas", rs.Name, rs.Short, rs.Slots, rs.ReplicationFactor)
+		o.problem(problemReplicas, ringSteps(rs.Name), "ring %s: %d of %d slots have fewer than %d replicas", rs.Name, rs.Short, rs.Slots, rs.ReplicationFactor)
 	}
 	service := health.AvailabilityOf(st, r, healths)
 	if n := service.Unwritable; n > 0 {
@@ -266,7 +271,7 @@ func (o *Status) addRing(st *state.State, r *state.Ring, healths []*clusterpb.He
 				affected += ": " + state.ShortList(ids)
 			}
 		}
-		o.problem(ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503 because the slots are below their quorum%s", rs.Name, n, rs.Slots, affected)
+		o.problem(problemWrites, ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503 because the slots are below their quorum%s", rs.Name, n, rs.Slots, affected)
 	}
 	if n := service.Unreadable; n > 0 {
 		o.warn(ringSteps(rs.Name), "ring %s: query results for recent samples are incomplete for %d of %d slots", rs.Name, n, rs.Slots)
@@ -291,19 +296,19 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 		if health.IsStoppedAfterDrain(st, m, healths) {
 			n.State = drained
 		} else if n.Impaired != "" {
-			o.problem(mendNode(m, h.GetImpaired()), "%s runs but counts as failed: it %s", n.Name, n.Impaired)
+			o.problem(problemNodeImpaired, mendNode(m, h.GetImpaired()), "%s runs but counts as failed: it %s", n.Name, n.Impaired)
 		} else if line := silentText(n.Name, h); line != "" {
-			o.problem(reviveNode(n.Name, o.Leader != ""), "%s", line)
+			o.problem(problemNodeDown, reviveNode(n.Name, o.Leader != ""), "%s", line)
 		} else {
 			o.warnOf(n, h)
 		}
 		if n.Diverged != "" {
-			o.problem([]Step{{Command: "muster cluster verify"}}, "%s: %s", n.Name, n.Diverged)
+			o.problem(problemControlState, []Step{{Command: "muster cluster verify"}}, "%s: %s", n.Name, n.Diverged)
 		}
 		if text := bucketProblem(n.Name, h); text != "" && alive(h) {
 			report := o.warn
 			if bucketFailingFor(h) >= bucketGracePeriod {
-				report = o.problem
+				report = o.problemOf(problemBucket)
 			}
 			report(readLog(n.Name), "%s", text)
 		}

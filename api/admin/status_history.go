@@ -32,14 +32,14 @@ func (o *Status) addClaim(healths []*clusterpb.Health) {
 		switch c := h.GetReport().GetCatalogue().GetClaim(); {
 		case !alive(h) || c.GetRefusal() == "":
 		case c.GetBehind() != "":
-			o.problem(onNode(node, "grep OBJSTORE /etc/muster/muster.env"),
+			o.problem(problemBucketClaim, onNode(node, "grep OBJSTORE /etc/muster/muster.env"),
 				"%s and %s use different copies of the bucket, so %s keeps its blocks instead of uploading them: give all nodes the same bucket", node, c.GetBehind(), node)
 		case !refused.GetContested():
 			refused = c
 		}
 	}
 	if refused.GetContested() {
-		o.problem(takeOverSteps, "%s; the nodes keep their blocks", refused.GetRefusal())
+		o.problem(problemBucketClaim, takeOverSteps, "%s; the nodes keep their blocks", refused.GetRefusal())
 	} else if refused != nil {
 		o.warn(takeOverSteps, "%s", refused.GetRefusal())
 	}
@@ -78,9 +78,9 @@ func (o *Status) addBlockFaults(st *state.State, healths []*clusterpb.Health) {
 		o.warn([]Step{{When: "if the blocks cannot be restored", Command: acceptLossCommand}},
 			"%s; queries of those times are not complete; if a lifecycle rule deletes old blocks, set a shorter bucket_retention", lostBlocksText(s))
 	}
-	add(o.problem, log, s.GetOrphaned(),
+	add(o.problemOf(problemBlocks), log, s.GetOrphaned(),
 		"deletion marks hide samples that no other block has, in %s such as %s: restore the replacement that a mark names, or remove the block's two marks")
-	add(o.problem, takeOverSteps, s.GetMarkedByCopy(),
+	add(o.problemOf(problemBucketClaim), takeOverSteps, s.GetMarkedByCopy(),
 		"a copy of this cluster has marked %s for deletion, such as %s; the nodes ignore these marks, but Thanos follows them: stop the copy, and take over to remove them")
 	add(o.warn, log, s.GetWrittenByCopy(),
 		"a copy of this cluster has written %s from other blocks, such as %s, possibly without series that it has deleted: move them out of the bucket, and back if the status then reports a loss")

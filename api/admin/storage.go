@@ -12,7 +12,7 @@ import (
 // addStorage adds alarms for damaged blocks and for tenants whose TSDB too few replicas can open.
 func (o *Status) addStorage(st *state.State, healths []*clusterpb.Health) {
 	for _, c := range health.ClosedTenants(st, healths) {
-		o.problem(readLog(c.Nodes[0]), "%s", closedTenantText(c))
+		o.problem(problemWrites, readLog(c.Nodes[0]), "%s", closedTenantText(c))
 	}
 	for _, h := range healths {
 		r := h.GetReport()

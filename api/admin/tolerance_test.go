@@ -64,9 +64,9 @@ func TestToleranceAdviceNamesTheCauseAndTheCommand(t *testing.T) {
 
 func TestToleranceAdviceBeginsWithALoss(t *testing.T) {
 	o := &Status{ToleranceLimit: "query results are already incomplete"}
-	o.problem(readLog("n1"), "unrelated")
+	o.problem(problemBucket, readLog("n1"), "unrelated")
 	require.Empty(t, o.acceptLossSteps())
-	o.problem([]Step{{Command: acceptLossCommand}}, "lost")
+	o.problem(problemLostSamples, []Step{{Command: acceptLossCommand}}, "lost")
 	var c toleranceCauses
 	c.addTemporary(o)
 	require.Equal(t, acceptLossCommand, c.next[0].Command)

@@ -18,6 +18,11 @@ groups:
 
   - name: muster-cluster
     rules:
+      - alert: MusterUnhealthy
+        expr: max by (job, kind) (muster_cluster_problems) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.job }} is unhealthy ({{ $labels.kind }}): muster cluster status"}
       - alert: MusterNodeDown
         expr: up{job=~"muster.*"} == 0
         for: 5m
@@ -59,6 +64,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.tenant }} fills the memory and its writes get 503: muster cluster status names the metric and label that grew"}
+      - alert: MusterTenantStopped
+        expr: max by (job, tenant) (muster_tenant_stopped) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.tenant }} has stopped writing: check its senders and the load balancer"}
       - alert: MusterSamplesRefused
         expr: |
           job_tenant:muster_ingest_samples_refused:rate5m

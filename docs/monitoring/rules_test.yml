@@ -207,3 +207,26 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="MusterRuleGroupsFail"}', value: 1}
+
+  - name: a lasting problem and a stopped tenant alert once for all nodes, and a short problem does not
+    interval: 1m
+    input_series:
+      - {series: 'muster_cluster_problems{job="muster", instance="n1", kind="bucket"}', values: 1x20}
+      - {series: 'muster_cluster_problems{job="muster", instance="n2", kind="bucket"}', values: 0x7 2x12}
+      - {series: 'muster_cluster_problems{job="muster", instance="n1", kind="node_down"}', values: 0x8 1x2 0x8}
+      - {series: 'muster_cluster_problems{job="muster", instance="n1", kind="leader"}', values: 0x20}
+      - {series: 'muster_tenant_stopped{job="muster", instance="n1", tenant="a"}', values: 1x12 stale}
+      - {series: 'muster_tenant_stopped{job="muster", instance="n2", tenant="a"}', values: 1x12 stale}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: MusterUnhealthy
+        exp_alerts:
+          - exp_labels: {severity: critical, job: muster, kind: bucket}
+            exp_annotations: {summary: "muster is unhealthy (bucket): muster cluster status"}
+      - eval_time: 10m
+        alertname: MusterTenantStopped
+        exp_alerts:
+          - exp_labels: {severity: warning, job: muster, tenant: a}
+            exp_annotations: {summary: "a has stopped writing: check its senders and the load balancer"}
+      - eval_time: 15m
+        alertname: MusterTenantStopped

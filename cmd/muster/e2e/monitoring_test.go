@@ -37,6 +37,7 @@ var queriesWithoutData = map[string]string{
 	"MusterTenantThrottled":                            "the same",
 	"Memory budget used (writes are refused from 75%)": "the same",
 
+	"MusterTenantStopped":                               "only stopped tenants are exported",
 	"MusterWritesRefused":                               "these statuses are counted from the first one on",
 	"Rate-limited writes (top 10 tenants)":              "the same",
 	"Samples dropped by relabel rules (top 10 tenants)": "no tenant has rules",
