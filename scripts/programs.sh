@@ -10,13 +10,18 @@ set -uo pipefail
 # unpack NAME extracts a package, and any libraries missing on this machine, into the directory NAME.
 unpack() {
   local packages package
-  packages=$(apt-get install --simulate --no-install-recommends "$1" |
+  packages=$(apt-get install --simulate --reinstall --no-install-recommends "$1" |
     awk -v name="$1" '$1 == "Inst" && ($2 == name || $2 == name "-common" || $2 ~ /^lib/ && $2 !~ /^libjs-/) {print $2}')
   [ -n "$packages" ] && rm -rf "$1" && mkdir "$1" || return
   (cd "$1" && apt-get download $packages) || return
   for package in "$1"/*.deb; do
     dpkg-deb -x "$package" "$1" && rm "$package" || return
   done
+  # Debian's Alertmanager has no flag for the directory of its templates. Replace that path with one of the same
+  # length, which leads to the directory that the launcher opens as descriptor 9.
+  if [ "$1" = prometheus-alertmanager ]; then
+    LC_ALL=C sed -i 's|/usr/share/prometheus/alertmanager|/dev/fd/9//prometheus/alertmanager|g' "$1/usr/bin/$1"
+  fi
 }
 
 install_minio() {
@@ -45,6 +50,7 @@ program=\$root/usr/lib/$name/$name # bypass any launcher script, which would loo
 [ -x "\$program" ] || program=\$(echo "\$root"/usr/*bin/$name)
 # Some libraries keep private dependencies in subdirectories.
 libraries=\$(find "\$root/usr/lib" "\$root/lib" -name '*.so*' -printf '%h\n' 2>/dev/null | sort -u | paste -sd:)
+[ $name != prometheus-alertmanager ] || exec 9<"\$root/usr/share"
 exec env LD_LIBRARY_PATH="\$libraries" "\$program" "\$@"
 END
     chmod +x "bin/$name"
