@@ -199,7 +199,10 @@ endif
 .PHONY: robust
 robust: build ## kill, freeze and partition real nodes, and check their responses; SEEDS=4 SEED=1 DURATION=60s NODES=3..5; ONLY=leader,... selects parts (docs/testing.md)
 	$(GO) build -o $(BUILD)/robust ./scripts/robust
-	$(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(ROBUST)
+ifneq ($(findstring paging,$(ONLY)),)
+	@scripts/programs.sh $(BUILD) prometheus prometheus-alertmanager minio
+endif
+	PATH="$(abspath $(BUILD))/bin:$$PATH" $(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(ROBUST)
 ifeq ($(ONLY),)
 	@echo; echo "control plane, one process: 1,000 nodes, 100,000 tenants:"
 	$(GO) test -run '^$$' -bench 'ApplyPutTenant|PutRing|Snapshot|Footprint' -benchmem ./cluster/state | grep -E '^(cpu|Benchmark)'

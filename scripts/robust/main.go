@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-metrics/muster/scripts/robust/paging"
 	"github.com/muster-metrics/muster/scripts/robust/partial"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
@@ -75,6 +76,7 @@ var parts = []struct {
 	{"neighbours", noisyNeighbour, true},
 	{"heal", heal, true},
 	{"rules", ruleFailover, true},
+	{"paging", pagingIncidents, true},
 	{"partial", partialFailures, true},
 	{"large", largeTenant, true},
 }
@@ -92,14 +94,14 @@ func main() {
 	flag.StringVar(&o.consistency, "reads", "", "set to local to read with ?consistency=local, which is not linearizable, so the check must fail")
 	flag.StringVar(&o.only, "only", "", "parts to run, separated by commas: "+partNames())
 	flag.IntVar(&o.limit, "limit", 5000, "limits: the active_series limit of every tenant")
-	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog, growth, rules and partial, 300,000 for overload, 50,000 for heal, and a million for large")
+	flag.IntVar(&o.series, "series", 0, "number of series; 0 means 100,000 for backlog, growth, rules, paging and partial, 300,000 for overload, 50,000 for heal, and a million for large")
 	flag.DurationVar(&o.block, "block", 6*time.Minute, "large: block duration, in which each series gets eight samples")
 	flag.Int64Var(&o.memory, "memory", 0, "backlog: each node's memory budget in MiB; 0 means 3,500 bytes per series, at least 256 MiB")
 	flag.IntVar(&o.request, "request", 500, "heal: samples per request; larger requests use less CPU, smaller requests yield more latency measurements")
 	flag.IntVar(&o.late, "late", 10, "heal: every Nth request carries late samples, which cost much more; 0 disables late samples")
 	flag.StringVar(&o.scenario, "scenario", "", "heal: scenarios to run, separated by commas: "+healScenarioNames()+"; random runs --seeds times")
-	flag.StringVar(&o.faults, "faults", "", "partial: faults to apply, separated by commas: "+strings.Join(partial.Names(), ","))
-	flag.DurationVar(&o.hold, "hold", 0, "partial: prolongs each fault to this duration")
+	flag.StringVar(&o.faults, "faults", "", "partial: faults to apply, separated by commas: "+strings.Join(partial.Names(), ",")+"; paging: "+strings.Join(paging.Names(), ","))
+	flag.DurationVar(&o.hold, "hold", 0, "partial: prolongs each fault to this duration; paging: how long the load balancer is down, by default 7m")
 	flag.DurationVar(&o.away, "away", 10*time.Minute, "heal: how long a node is down; at least 20s")
 	flag.Float64Var(&o.share, "share", 0.7, "growth: write load as a fraction of the maximum throughput")
 	flag.Float64Var(&o.rate, "rate", 0, "samples per second; 0 means --share of the maximum throughput for growth and 20,000 for heal")

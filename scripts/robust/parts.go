@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/large"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/neighbours"
+	"github.com/muster-metrics/muster/scripts/robust/paging"
 	"github.com/muster-metrics/muster/scripts/robust/partial"
 	"github.com/muster-metrics/muster/scripts/robust/rules"
 	"github.com/muster-metrics/muster/scripts/robust/scenarios"
@@ -129,6 +130,12 @@ func noisyNeighbour(ctx context.Context, o options) error {
 // ruleFailover kills, freezes and drains each node while it evaluates rules.
 func ruleFailover(ctx context.Context, o options) error {
 	return o.play(ctx, "rules", cmp.Or(o.nodes, 3), o.first, rules.Config{Series: cmp.Or(o.series, 100_000)}.Run)
+}
+
+// pagingIncidents compares the cluster's notifications with those of a Prometheus during incidents.
+func pagingIncidents(ctx context.Context, o options) error {
+	c := paging.Config{Series: cmp.Or(o.series, 100_000), Faults: o.faults, Downtime: cmp.Or(o.hold, 7*time.Minute)}
+	return o.play(ctx, "paging", 3, o.first, c.Run)
 }
 
 // partialFailures breaks links and disks. It runs in a second process, which has a private network.

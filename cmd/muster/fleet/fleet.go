@@ -30,6 +30,8 @@ type Config struct {
 	Network string
 	// Args are added to every server's command line.
 	Args []string
+	// NodeArgs has further arguments for single servers, by node name.
+	NodeArgs map[string][]string
 	// Ports are the preferred ports. A port that is in use is replaced by a free port.
 	Ports Ports
 	// Proxied puts a proxy in front of each node's peer port, so that tests can simulate network

@@ -49,6 +49,7 @@ func (n *Node) Start(ctx context.Context) error {
 		n.cfg.Binary, "server", "--data-dir", n.Dir, "--node-name", n.Name, "--advertise-address", n.Host,
 		"--remote-write.address", n.Write, "--http.address", n.HTTP, "--grpc.address", n.GRPC, "--peer.address", n.door,
 	}, n.cfg.Args...)
+	args = append(args, n.cfg.NodeArgs[n.Name]...)
 	if n.cfg.Enter != nil {
 		args = append(n.cfg.Enter(n.Name), args...)
 	}

@@ -2,15 +2,7 @@ package rules
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net"
-	"net/http"
-	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -24,16 +16,9 @@ const (
 	resolved = "resolved"
 )
 
-// alertmanagerConfig reports each change of an alert to a webhook within a second, and nothing else.
-const alertmanagerConfig = `route: {receiver: hook, group_by: ['...'], group_wait: 0s, group_interval: 1s, repeat_interval: 24h}
-receivers: [{name: hook, webhook_configs: [{url: %q, send_resolved: true}]}]
-`
-
-// alertmanager is an Alertmanager process, and the webhook that it notifies.
+// alertmanager records the notifications of an Alertmanager.
 type alertmanager struct {
-	address, url string
-	process      *exec.Cmd
-	webhook      *httptest.Server
+	*testbed.Alertmanager
 
 	mu       sync.Mutex
 	received map[notification]time.Time
@@ -41,72 +26,21 @@ type alertmanager struct {
 
 type notification struct{ status, group, alert string }
 
-// startAlertmanager starts an Alertmanager on the loopback interface, without clustering.
-func startAlertmanager(ctx context.Context, dir string) (*alertmanager, error) {
-	binary, err := exec.LookPath("alertmanager")
-	if err != nil {
-		binary, err = exec.LookPath("prometheus-alertmanager")
-	}
-	if err != nil {
-		return nil, errors.New("neither alertmanager nor prometheus-alertmanager is on the PATH: install one, on Debian with `apt-get install prometheus-alertmanager`")
-	}
-	free, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	a := &alertmanager{address: free.Addr().String(), url: "http://" + free.Addr().String(), received: map[notification]time.Time{}}
-	a.webhook = httptest.NewServer(http.HandlerFunc(a.receive))
-	free.Close()
-	dir = filepath.Join(dir, "alertmanager")
-	config := filepath.Join(dir, "config.yml")
-	a.process = exec.CommandContext(ctx, binary, "--config.file="+config, "--storage.path="+dir,
-		"--web.listen-address="+a.address, "--cluster.listen-address=", "--log.level=error")
-	a.process.Stderr = os.Stderr
-	if err := a.start(ctx, config); err != nil {
-		a.stop()
-		return nil, fmt.Errorf("start %s: %w", binary, err)
-	}
-	return a, nil
+func startAlertmanager(ctx context.Context, bed *testbed.Run) (a *alertmanager, err error) {
+	a = &alertmanager{received: map[notification]time.Time{}}
+	a.Alertmanager, err = bed.StartAlertmanager(ctx, a.receive)
+	return a, err
 }
 
-func (a *alertmanager) start(ctx context.Context, config string) error {
-	if err := os.MkdirAll(filepath.Dir(config), 0o700); err != nil {
-		return err
-	}
-	if err := os.WriteFile(config, fmt.Appendf(nil, alertmanagerConfig, a.webhook.URL), 0o600); err != nil {
-		return err
-	}
-	if err := a.process.Start(); err != nil {
-		return err
-	}
-	return fleet.AwaitWithin(ctx, time.Minute, 100*time.Millisecond, a.endpoint().AwaitReady)
-}
-
-// endpoint returns a client for /-/ready and /metrics, which Alertmanager serves like a node.
+// endpoint returns a client for /metrics, which Alertmanager serves like a node.
 func (a *alertmanager) endpoint() *fleet.Node {
-	return &fleet.Node{Name: "Alertmanager", HTTP: a.address}
+	return &fleet.Node{Name: "Alertmanager", HTTP: a.Address}
 }
 
-func (a *alertmanager) stop() {
-	if a.process.Process != nil {
-		_ = a.process.Process.Kill()
-		_ = a.process.Wait()
-	}
-	a.webhook.Close()
-}
-
-func (a *alertmanager) receive(w http.ResponseWriter, req *http.Request) {
-	var message struct {
-		Status       string
-		CommonLabels struct{ Group, Alertname string }
-	}
-	if err := json.NewDecoder(req.Body).Decode(&message); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
+func (a *alertmanager) receive(status string, labels map[string]string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.received[notification{message.Status, message.CommonLabels.Group, message.CommonLabels.Alertname}] = time.Now()
+	a.received[notification{status, labels["group"], labels["alertname"]}] = time.Now()
 }
 
 // await waits until the webhook has received the status for the given alerts of all groups.

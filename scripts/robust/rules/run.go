@@ -48,11 +48,11 @@ func (c Config) Run(ctx context.Context, bed *testbed.Run) (err error) {
 		return fmt.Errorf("the scenario needs at least --nodes 3 and --series %d", groups)
 	}
 	r := &run{Run: bed, Config: c}
-	if r.alertmanager, err = startAlertmanager(ctx, bed.Dir); err != nil {
+	if r.alertmanager, err = startAlertmanager(ctx, bed); err != nil {
 		return err
 	}
-	defer r.alertmanager.stop()
-	if err := r.Start(ctx, fleet.Config{Args: []string{"--alertmanager.url", r.alertmanager.url}}); err != nil {
+	defer r.alertmanager.Stop()
+	if err := r.Start(ctx, fleet.Config{Args: []string{"--alertmanager.url", r.alertmanager.URL()}}); err != nil {
 		return err
 	}
 	defer r.Stop()

@@ -8,6 +8,7 @@
 //	shards.go  sets and changes tenants' shards
 //	rules.go   applies rule files
 //	logs.go    finds impairments in the nodes' logs
+//	server.go  runs Alertmanager and other third-party servers
 package testbed
 
 import (
