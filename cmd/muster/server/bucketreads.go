@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/reader"
+	"github.com/muster-metrics/muster/ship/stall"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
@@ -45,8 +46,9 @@ const defaultCacheBytes = 10 << 30
 
 func (n *Node) newBucketCache() {
 	const maxFiles = 8192 // an eighth of Linux' default limit on memory maps
+	n.stallGuard = stall.New(n.bucket.Unmonitored(), n.cfg.Timing)
 	n.bucketCache = reader.New(reader.Config{
-		Bucket:   n.bucket.Unmonitored(),
+		Bucket:   n.stallGuard,
 		Dir:      n.cfg.DataDir,
 		HasSpace: n.TSDB.Space().FitsTemporary,
 		Reg:      n.Reg,
