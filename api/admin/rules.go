@@ -272,5 +272,9 @@ func (a *api) checkAlertmanager(w *warnings, st *state.State, tenant string) {
 	if name == "default" {
 		remedy = "start every node with --alertmanager.url"
 	}
-	w.addf("Alertmanager %q is not configured on %s, so alerts that are evaluated there are not sent; %s", name, state.ShortList(nodes), remedy)
+	outcome := "are not sent"
+	if len(withAlertmanager(a.node.Health(), name)) > 0 {
+		outcome = "depend on other nodes"
+	}
+	w.addf("Alertmanager %q is not configured on %s, so alerts that are evaluated there %s; %s", name, state.ShortList(nodes), outcome, remedy)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// addRules adds the alarms of rules and notifications. All are warnings, because a tenant's rules must not make the
-// cluster unhealthy. Their number does not grow with the tenants or the nodes.
+// addRules adds the alarms of rules and notifications. Only an unreachable default Alertmanager is a problem, because a
+// tenant must not make the cluster unhealthy. Their number does not grow with the tenants or the nodes.
 func (o *Status) addRules(st *state.State, healths []*clusterpb.Health) {
 	if !st.HasRules() {
 		return
@@ -43,7 +43,8 @@ func (o *Status) addRules(st *state.State, healths []*clusterpb.Health) {
 		}
 		o.warn(list, "%s, by %s%s", late.describe("late"), time.Duration(late.example.GetLagMs()/1000)*time.Second, cause)
 	}
-	o.addUndelivered(live, false, "reach no Alertmanager")
+	o.addUnreachableAlertmanagers(live)
+	o.addUndelivered(live, false, "are not delivered")
 	o.addUndelivered(live, true, "reach only some of their Alertmanagers")
 	o.addLackingAlertmanagers(st, live)
 }
@@ -108,7 +109,11 @@ func (o *Status) addLackingAlertmanagers(st *state.State, live []*clusterpb.Heal
 		if name == "default" {
 			remedy = "set --alertmanager.url or --alertmanager.config-file on every node"
 		}
-		o.warn(onNode(nodes[name][0], "grep ALERTMANAGER /etc/muster/muster.env"), "Alertmanager %q is not configured on %s, which cannot send the alerts of %s: %s",
-			name, state.ShortList(nodes[name]), state.ShortList(tenants[name]), remedy)
+		outcome := "cannot send"
+		if len(withAlertmanager(live, name)) > 0 {
+			outcome = "must rely on other nodes to send"
+		}
+		o.warn(onNode(nodes[name][0], "grep ALERTMANAGER /etc/muster/muster.env"), "Alertmanager %q is not configured on %s, which %s the alerts of %s: %s",
+			name, state.ShortList(nodes[name]), outcome, state.ShortList(tenants[name]), remedy)
 	}
 }

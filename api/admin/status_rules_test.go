@@ -51,7 +51,7 @@ func TestStatusOnlyWarnsAboutRules(t *testing.T) {
 		{func(r *report) { r.Ready = false }, "no node evaluates rules.*"},
 		{func(r *report) { r.FailingGroups, r.Failing = 1, groups }, `rule group "f/g\\x1b" of tenant a is failing: "run 'x'\\n"`},
 		{func(r *report) { r.LateGroups, r.Late = 40, groups }, `40 rule groups are late, including .* by 1m30s: .*`},
-		{undelivered(false), `notifications of a, b reach no Alertmanager; on n1 .* 1m1s: "503"`},
+		{undelivered(false), `notifications of a, b are not delivered; on n1 .* 1m1s: "503"`},
 		{undelivered(true), `notifications of a, b reach only some .*`},
 		{func(r *report) { r.Alertmanagers = nil }, `Alertmanager "default" is not configured on n1, which cannot send the alerts of alerts: .*`},
 	} {

@@ -145,7 +145,7 @@ func (x TenantLoss_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantLoss_Kind.Descriptor instead.
 func (TenantLoss_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28, 0}
 }
 
 type Dismissal_Kind int32
@@ -208,7 +208,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{64, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{65, 0}
 }
 
 type ProposeRequest struct {
@@ -1613,7 +1613,9 @@ type RulerStatus struct {
 	// Sorted names of the sections in the node's Alertmanager configuration.
 	Alertmanagers []string `protobuf:"bytes,7,rep,name=alertmanagers,proto3" json:"alertmanagers,omitempty"`
 	// The first few tenants whose notifications currently fail.
-	Undelivered   []*UndeliveredAlerts `protobuf:"bytes,8,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
+	Undelivered []*UndeliveredAlerts `protobuf:"bytes,8,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
+	// The first few sections of which no Alertmanager accepts this node's probes, starting with "default".
+	Unreachable   []*UnreachableAlertmanager `protobuf:"bytes,9,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1704,6 +1706,93 @@ func (x *RulerStatus) GetUndelivered() []*UndeliveredAlerts {
 	return nil
 }
 
+func (x *RulerStatus) GetUnreachable() []*UnreachableAlertmanager {
+	if x != nil {
+		return x.Unreachable
+	}
+	return nil
+}
+
+// UnreachableAlertmanager describes a section of the Alertmanager configuration whose probes fail on a node.
+type UnreachableAlertmanager struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Section string                 `protobuf:"bytes,1,opt,name=section,proto3" json:"section,omitempty"`
+	Error   string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// How long the node's own probes have failed. Unless relayed is set, the probes through other members have too.
+	FailingMs int64 `protobuf:"varint,3,opt,name=failing_ms,json=failingMs,proto3" json:"failing_ms,omitempty"`
+	// Whether another member delivers the node's alerts.
+	Relayed bool `protobuf:"varint,4,opt,name=relayed,proto3" json:"relayed,omitempty"`
+	// Whether the error is an HTTP response.
+	Refused       bool `protobuf:"varint,5,opt,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnreachableAlertmanager) Reset() {
+	*x = UnreachableAlertmanager{}
+	mi := &file_clusterpb_control_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnreachableAlertmanager) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnreachableAlertmanager) ProtoMessage() {}
+
+func (x *UnreachableAlertmanager) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnreachableAlertmanager.ProtoReflect.Descriptor instead.
+func (*UnreachableAlertmanager) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *UnreachableAlertmanager) GetSection() string {
+	if x != nil {
+		return x.Section
+	}
+	return ""
+}
+
+func (x *UnreachableAlertmanager) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *UnreachableAlertmanager) GetFailingMs() int64 {
+	if x != nil {
+		return x.FailingMs
+	}
+	return 0
+}
+
+func (x *UnreachableAlertmanager) GetRelayed() bool {
+	if x != nil {
+		return x.Relayed
+	}
+	return false
+}
+
+func (x *UnreachableAlertmanager) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
 // RuleGroupProblem describes a failing or late rule group.
 type RuleGroupProblem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1718,7 +1807,7 @@ type RuleGroupProblem struct {
 
 func (x *RuleGroupProblem) Reset() {
 	*x = RuleGroupProblem{}
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1730,7 +1819,7 @@ func (x *RuleGroupProblem) String() string {
 func (*RuleGroupProblem) ProtoMessage() {}
 
 func (x *RuleGroupProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1743,7 +1832,7 @@ func (x *RuleGroupProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleGroupProblem.ProtoReflect.Descriptor instead.
 func (*RuleGroupProblem) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RuleGroupProblem) GetTenant() string {
@@ -1795,7 +1884,7 @@ type UndeliveredAlerts struct {
 
 func (x *UndeliveredAlerts) Reset() {
 	*x = UndeliveredAlerts{}
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1896,7 @@ func (x *UndeliveredAlerts) String() string {
 func (*UndeliveredAlerts) ProtoMessage() {}
 
 func (x *UndeliveredAlerts) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1909,7 @@ func (x *UndeliveredAlerts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeliveredAlerts.ProtoReflect.Descriptor instead.
 func (*UndeliveredAlerts) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UndeliveredAlerts) GetTenant() string {
@@ -1874,7 +1963,7 @@ type ThrottledTenant struct {
 
 func (x *ThrottledTenant) Reset() {
 	*x = ThrottledTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +1975,7 @@ func (x *ThrottledTenant) String() string {
 func (*ThrottledTenant) ProtoMessage() {}
 
 func (x *ThrottledTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +1988,7 @@ func (x *ThrottledTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ThrottledTenant.ProtoReflect.Descriptor instead.
 func (*ThrottledTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ThrottledTenant) GetTenant() string {
@@ -1979,7 +2068,7 @@ type MemoryShortage struct {
 
 func (x *MemoryShortage) Reset() {
 	*x = MemoryShortage{}
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1991,7 +2080,7 @@ func (x *MemoryShortage) String() string {
 func (*MemoryShortage) ProtoMessage() {}
 
 func (x *MemoryShortage) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2004,7 +2093,7 @@ func (x *MemoryShortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryShortage.ProtoReflect.Descriptor instead.
 func (*MemoryShortage) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MemoryShortage) GetAgoMs() int64 {
@@ -2042,7 +2131,7 @@ type RecentDrops struct {
 
 func (x *RecentDrops) Reset() {
 	*x = RecentDrops{}
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2143,7 @@ func (x *RecentDrops) String() string {
 func (*RecentDrops) ProtoMessage() {}
 
 func (x *RecentDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2156,7 @@ func (x *RecentDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentDrops.ProtoReflect.Descriptor instead.
 func (*RecentDrops) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecentDrops) GetBlocks() int64 {
@@ -2110,7 +2199,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2211,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2224,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Erasure) GetThrough() uint64 {
@@ -2166,7 +2255,7 @@ type UnfinishedErasure struct {
 
 func (x *UnfinishedErasure) Reset() {
 	*x = UnfinishedErasure{}
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2267,7 @@ func (x *UnfinishedErasure) String() string {
 func (*UnfinishedErasure) ProtoMessage() {}
 
 func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2280,7 @@ func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedErasure.ProtoReflect.Descriptor instead.
 func (*UnfinishedErasure) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UnfinishedErasure) GetIncarnation() uint64 {
@@ -2236,7 +2325,7 @@ type CatalogueStatus struct {
 
 func (x *CatalogueStatus) Reset() {
 	*x = CatalogueStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2248,7 +2337,7 @@ func (x *CatalogueStatus) String() string {
 func (*CatalogueStatus) ProtoMessage() {}
 
 func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2261,7 +2350,7 @@ func (x *CatalogueStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueStatus.ProtoReflect.Descriptor instead.
 func (*CatalogueStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CatalogueStatus) GetListedMs() int64 {
@@ -2332,7 +2421,7 @@ type ClaimStatus struct {
 
 func (x *ClaimStatus) Reset() {
 	*x = ClaimStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2344,7 +2433,7 @@ func (x *ClaimStatus) String() string {
 func (*ClaimStatus) ProtoMessage() {}
 
 func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2357,7 +2446,7 @@ func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStatus.ProtoReflect.Descriptor instead.
 func (*ClaimStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ClaimStatus) GetCounter() uint64 {
@@ -2420,7 +2509,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2521,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2534,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Compaction) GetReady() bool {
@@ -2517,7 +2606,7 @@ type DirectReads struct {
 
 func (x *DirectReads) Reset() {
 	*x = DirectReads{}
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2618,7 @@ func (x *DirectReads) String() string {
 func (*DirectReads) ProtoMessage() {}
 
 func (x *DirectReads) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2631,7 @@ func (x *DirectReads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReads.ProtoReflect.Descriptor instead.
 func (*DirectReads) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DirectReads) GetCacheBytes() int64 {
@@ -2603,7 +2692,7 @@ type BucketSummary struct {
 
 func (x *BucketSummary) Reset() {
 	*x = BucketSummary{}
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2704,7 @@ func (x *BucketSummary) String() string {
 func (*BucketSummary) ProtoMessage() {}
 
 func (x *BucketSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2717,7 @@ func (x *BucketSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketSummary.ProtoReflect.Descriptor instead.
 func (*BucketSummary) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BucketSummary) GetBlocks() int64 {
@@ -2761,7 +2850,7 @@ type AddedLabels struct {
 
 func (x *AddedLabels) Reset() {
 	*x = AddedLabels{}
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2773,7 +2862,7 @@ func (x *AddedLabels) String() string {
 func (*AddedLabels) ProtoMessage() {}
 
 func (x *AddedLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2786,7 +2875,7 @@ func (x *AddedLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddedLabels.ProtoReflect.Descriptor instead.
 func (*AddedLabels) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AddedLabels) GetTenant() string {
@@ -2813,7 +2902,7 @@ type SomeBlocks struct {
 
 func (x *SomeBlocks) Reset() {
 	*x = SomeBlocks{}
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +2914,7 @@ func (x *SomeBlocks) String() string {
 func (*SomeBlocks) ProtoMessage() {}
 
 func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +2927,7 @@ func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SomeBlocks.ProtoReflect.Descriptor instead.
 func (*SomeBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SomeBlocks) GetCount() int64 {
@@ -2870,7 +2959,7 @@ type StoreGateway struct {
 
 func (x *StoreGateway) Reset() {
 	*x = StoreGateway{}
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +2971,7 @@ func (x *StoreGateway) String() string {
 func (*StoreGateway) ProtoMessage() {}
 
 func (x *StoreGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +2984,7 @@ func (x *StoreGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreGateway.ProtoReflect.Descriptor instead.
 func (*StoreGateway) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StoreGateway) GetAddress() string {
@@ -2940,7 +3029,7 @@ type TenantLoss struct {
 
 func (x *TenantLoss) Reset() {
 	*x = TenantLoss{}
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2952,7 +3041,7 @@ func (x *TenantLoss) String() string {
 func (*TenantLoss) ProtoMessage() {}
 
 func (x *TenantLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2965,7 +3054,7 @@ func (x *TenantLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantLoss.ProtoReflect.Descriptor instead.
 func (*TenantLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TenantLoss) GetTenant() string {
@@ -3009,7 +3098,7 @@ type UnpromotedAttributes struct {
 
 func (x *UnpromotedAttributes) Reset() {
 	*x = UnpromotedAttributes{}
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3110,7 @@ func (x *UnpromotedAttributes) String() string {
 func (*UnpromotedAttributes) ProtoMessage() {}
 
 func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3123,7 @@ func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpromotedAttributes.ProtoReflect.Descriptor instead.
 func (*UnpromotedAttributes) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UnpromotedAttributes) GetTenant() string {
@@ -3063,7 +3152,7 @@ type TenantMetric struct {
 
 func (x *TenantMetric) Reset() {
 	*x = TenantMetric{}
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3164,7 @@ func (x *TenantMetric) String() string {
 func (*TenantMetric) ProtoMessage() {}
 
 func (x *TenantMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3177,7 @@ func (x *TenantMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantMetric.ProtoReflect.Descriptor instead.
 func (*TenantMetric) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TenantMetric) GetTenant() string {
@@ -3120,7 +3209,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3221,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3234,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -3199,7 +3288,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3211,7 +3300,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3224,7 +3313,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -3306,7 +3395,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3407,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3420,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -3420,7 +3509,7 @@ type Watermark struct {
 
 func (x *Watermark) Reset() {
 	*x = Watermark{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3521,7 @@ func (x *Watermark) String() string {
 func (*Watermark) ProtoMessage() {}
 
 func (x *Watermark) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3534,7 @@ func (x *Watermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
 func (*Watermark) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Watermark) GetRevision() uint64 {
@@ -3488,7 +3577,7 @@ type MissedStore struct {
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3500,7 +3589,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3513,7 +3602,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -3572,7 +3661,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3584,7 +3673,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +3686,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -3639,7 +3728,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3740,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +3753,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -3707,7 +3796,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3808,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3821,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -3813,7 +3902,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3825,7 +3914,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3838,7 +3927,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -3905,7 +3994,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3917,7 +4006,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3930,7 +4019,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -3995,7 +4084,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4096,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4109,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -4061,7 +4150,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4073,7 +4162,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4086,7 +4175,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -4155,7 +4244,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4167,7 +4256,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4180,7 +4269,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -4210,7 +4299,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4311,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4324,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -4260,7 +4349,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4272,7 +4361,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4285,7 +4374,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 type LogResponse struct {
@@ -4308,7 +4397,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4320,7 +4409,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4333,7 +4422,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -4405,7 +4494,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4417,7 +4506,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4430,7 +4519,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -4485,7 +4574,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4497,7 +4586,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4510,7 +4599,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -4620,7 +4709,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4632,7 +4721,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4645,7 +4734,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Health) GetReport() *Report {
@@ -4716,7 +4805,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4728,7 +4817,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4741,7 +4830,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -4779,7 +4868,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4791,7 +4880,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4804,7 +4893,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -4851,7 +4940,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4863,7 +4952,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4876,7 +4965,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -4894,7 +4983,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4906,7 +4995,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4919,7 +5008,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 type HandLeadershipRequest struct {
@@ -4934,7 +5023,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4946,7 +5035,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4959,7 +5048,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -4986,7 +5075,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4998,7 +5087,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5011,7 +5100,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -5041,7 +5130,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +5142,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +5155,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -5099,7 +5188,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5200,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5213,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -5146,7 +5235,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5158,7 +5247,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5171,7 +5260,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -5199,7 +5288,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5211,7 +5300,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5224,7 +5313,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -5278,7 +5367,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5290,7 +5379,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5303,7 +5392,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -5450,7 +5539,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5462,7 +5551,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5475,7 +5564,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -5548,7 +5637,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[61]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5649,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[61]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5662,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Announcement) GetNode() string {
@@ -5617,7 +5706,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[62]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5629,7 +5718,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[62]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5642,7 +5731,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -5687,7 +5776,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[63]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +5788,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[63]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +5801,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -5762,7 +5851,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[64]
+	mi := &file_clusterpb_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +5863,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[64]
+	mi := &file_clusterpb_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +5876,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -6013,7 +6102,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\fTakenAddress\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +
-	"\acluster\x18\x03 \x01(\tR\acluster\"\xe9\x02\n" +
+	"\acluster\x18\x03 \x01(\tR\acluster\"\xb7\x03\n" +
 	"\vRulerStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x16\n" +
 	"\x06groups\x18\x02 \x01(\x03R\x06groups\x12%\n" +
@@ -6023,7 +6112,15 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\afailing\x18\x05 \x03(\v2#.muster.cluster.v1.RuleGroupProblemR\afailing\x127\n" +
 	"\x04late\x18\x06 \x03(\v2#.muster.cluster.v1.RuleGroupProblemR\x04late\x12$\n" +
 	"\ralertmanagers\x18\a \x03(\tR\ralertmanagers\x12F\n" +
-	"\vundelivered\x18\b \x03(\v2$.muster.cluster.v1.UndeliveredAlertsR\vundelivered\"\x8b\x01\n" +
+	"\vundelivered\x18\b \x03(\v2$.muster.cluster.v1.UndeliveredAlertsR\vundelivered\x12L\n" +
+	"\vunreachable\x18\t \x03(\v2*.muster.cluster.v1.UnreachableAlertmanagerR\vunreachable\"\x9c\x01\n" +
+	"\x17UnreachableAlertmanager\x12\x18\n" +
+	"\asection\x18\x01 \x01(\tR\asection\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1d\n" +
+	"\n" +
+	"failing_ms\x18\x03 \x01(\x03R\tfailingMs\x12\x18\n" +
+	"\arelayed\x18\x04 \x01(\bR\arelayed\x12\x18\n" +
+	"\arefused\x18\x05 \x01(\bR\arefused\"\x8b\x01\n" +
 	"\x10RuleGroupProblem\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
@@ -6416,192 +6513,194 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_clusterpb_control_proto_goTypes = []any{
-	(Refusal_Kind)(0),              // 0: muster.cluster.v1.Refusal.Kind
-	(TenantLoss_Kind)(0),           // 1: muster.cluster.v1.TenantLoss.Kind
-	(Dismissal_Kind)(0),            // 2: muster.cluster.v1.Dismissal.Kind
-	(*ProposeRequest)(nil),         // 3: muster.cluster.v1.ProposeRequest
-	(*ProposeResponse)(nil),        // 4: muster.cluster.v1.ProposeResponse
-	(*Refusal)(nil),                // 5: muster.cluster.v1.Refusal
-	(*BarrierRequest)(nil),         // 6: muster.cluster.v1.BarrierRequest
-	(*BarrierResponse)(nil),        // 7: muster.cluster.v1.BarrierResponse
-	(*Report)(nil),                 // 8: muster.cluster.v1.Report
-	(*SelfCheck)(nil),              // 9: muster.cluster.v1.SelfCheck
-	(*Link)(nil),                   // 10: muster.cluster.v1.Link
-	(*Impairment)(nil),             // 11: muster.cluster.v1.Impairment
-	(*Condition)(nil),              // 12: muster.cluster.v1.Condition
-	(*TakenAddress)(nil),           // 13: muster.cluster.v1.TakenAddress
-	(*RulerStatus)(nil),            // 14: muster.cluster.v1.RulerStatus
-	(*RuleGroupProblem)(nil),       // 15: muster.cluster.v1.RuleGroupProblem
-	(*UndeliveredAlerts)(nil),      // 16: muster.cluster.v1.UndeliveredAlerts
-	(*ThrottledTenant)(nil),        // 17: muster.cluster.v1.ThrottledTenant
-	(*MemoryShortage)(nil),         // 18: muster.cluster.v1.MemoryShortage
-	(*RecentDrops)(nil),            // 19: muster.cluster.v1.RecentDrops
-	(*Erasure)(nil),                // 20: muster.cluster.v1.Erasure
-	(*UnfinishedErasure)(nil),      // 21: muster.cluster.v1.UnfinishedErasure
-	(*CatalogueStatus)(nil),        // 22: muster.cluster.v1.CatalogueStatus
-	(*ClaimStatus)(nil),            // 23: muster.cluster.v1.ClaimStatus
-	(*Compaction)(nil),             // 24: muster.cluster.v1.Compaction
-	(*DirectReads)(nil),            // 25: muster.cluster.v1.DirectReads
-	(*BucketSummary)(nil),          // 26: muster.cluster.v1.BucketSummary
-	(*AddedLabels)(nil),            // 27: muster.cluster.v1.AddedLabels
-	(*SomeBlocks)(nil),             // 28: muster.cluster.v1.SomeBlocks
-	(*StoreGateway)(nil),           // 29: muster.cluster.v1.StoreGateway
-	(*TenantLoss)(nil),             // 30: muster.cluster.v1.TenantLoss
-	(*UnpromotedAttributes)(nil),   // 31: muster.cluster.v1.UnpromotedAttributes
-	(*TenantMetric)(nil),           // 32: muster.cluster.v1.TenantMetric
-	(*RefusedTenant)(nil),          // 33: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                 // 34: muster.cluster.v1.Repair
-	(*Gap)(nil),                    // 35: muster.cluster.v1.Gap
-	(*Watermark)(nil),              // 36: muster.cluster.v1.Watermark
-	(*MissedStore)(nil),            // 37: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),           // 38: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),           // 39: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),        // 40: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),              // 41: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),           // 42: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),             // 43: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                 // 44: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),      // 45: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),     // 46: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),             // 47: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),            // 48: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),       // 49: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 50: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                 // 51: muster.cluster.v1.Health
-	(*PingRequest)(nil),            // 52: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),           // 53: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),        // 54: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),       // 55: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),  // 56: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil), // 57: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),           // 58: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),          // 59: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),       // 60: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),      // 61: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),            // 62: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),           // 63: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),           // 64: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),           // 65: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),          // 66: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),              // 67: muster.cluster.v1.Dismissal
-	nil,                            // 68: muster.cluster.v1.CatalogueStatus.ImportsEntry
-	nil,                            // 69: muster.cluster.v1.BucketSummary.TenantBytesEntry
-	(*Command)(nil),                // 70: muster.cluster.v1.Command
-	(*UploadProgress)(nil),         // 71: muster.cluster.v1.UploadProgress
-	(*ShardCount)(nil),             // 72: muster.cluster.v1.ShardCount
-	(*Member)(nil),                 // 73: muster.cluster.v1.Member
+	(Refusal_Kind)(0),               // 0: muster.cluster.v1.Refusal.Kind
+	(TenantLoss_Kind)(0),            // 1: muster.cluster.v1.TenantLoss.Kind
+	(Dismissal_Kind)(0),             // 2: muster.cluster.v1.Dismissal.Kind
+	(*ProposeRequest)(nil),          // 3: muster.cluster.v1.ProposeRequest
+	(*ProposeResponse)(nil),         // 4: muster.cluster.v1.ProposeResponse
+	(*Refusal)(nil),                 // 5: muster.cluster.v1.Refusal
+	(*BarrierRequest)(nil),          // 6: muster.cluster.v1.BarrierRequest
+	(*BarrierResponse)(nil),         // 7: muster.cluster.v1.BarrierResponse
+	(*Report)(nil),                  // 8: muster.cluster.v1.Report
+	(*SelfCheck)(nil),               // 9: muster.cluster.v1.SelfCheck
+	(*Link)(nil),                    // 10: muster.cluster.v1.Link
+	(*Impairment)(nil),              // 11: muster.cluster.v1.Impairment
+	(*Condition)(nil),               // 12: muster.cluster.v1.Condition
+	(*TakenAddress)(nil),            // 13: muster.cluster.v1.TakenAddress
+	(*RulerStatus)(nil),             // 14: muster.cluster.v1.RulerStatus
+	(*UnreachableAlertmanager)(nil), // 15: muster.cluster.v1.UnreachableAlertmanager
+	(*RuleGroupProblem)(nil),        // 16: muster.cluster.v1.RuleGroupProblem
+	(*UndeliveredAlerts)(nil),       // 17: muster.cluster.v1.UndeliveredAlerts
+	(*ThrottledTenant)(nil),         // 18: muster.cluster.v1.ThrottledTenant
+	(*MemoryShortage)(nil),          // 19: muster.cluster.v1.MemoryShortage
+	(*RecentDrops)(nil),             // 20: muster.cluster.v1.RecentDrops
+	(*Erasure)(nil),                 // 21: muster.cluster.v1.Erasure
+	(*UnfinishedErasure)(nil),       // 22: muster.cluster.v1.UnfinishedErasure
+	(*CatalogueStatus)(nil),         // 23: muster.cluster.v1.CatalogueStatus
+	(*ClaimStatus)(nil),             // 24: muster.cluster.v1.ClaimStatus
+	(*Compaction)(nil),              // 25: muster.cluster.v1.Compaction
+	(*DirectReads)(nil),             // 26: muster.cluster.v1.DirectReads
+	(*BucketSummary)(nil),           // 27: muster.cluster.v1.BucketSummary
+	(*AddedLabels)(nil),             // 28: muster.cluster.v1.AddedLabels
+	(*SomeBlocks)(nil),              // 29: muster.cluster.v1.SomeBlocks
+	(*StoreGateway)(nil),            // 30: muster.cluster.v1.StoreGateway
+	(*TenantLoss)(nil),              // 31: muster.cluster.v1.TenantLoss
+	(*UnpromotedAttributes)(nil),    // 32: muster.cluster.v1.UnpromotedAttributes
+	(*TenantMetric)(nil),            // 33: muster.cluster.v1.TenantMetric
+	(*RefusedTenant)(nil),           // 34: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                  // 35: muster.cluster.v1.Repair
+	(*Gap)(nil),                     // 36: muster.cluster.v1.Gap
+	(*Watermark)(nil),               // 37: muster.cluster.v1.Watermark
+	(*MissedStore)(nil),             // 38: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),            // 39: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),            // 40: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),         // 41: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),               // 42: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),            // 43: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),              // 44: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                  // 45: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),       // 46: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),      // 47: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),              // 48: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),             // 49: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),        // 50: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),       // 51: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                  // 52: muster.cluster.v1.Health
+	(*PingRequest)(nil),             // 53: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),            // 54: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),         // 55: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),        // 56: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),   // 57: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil),  // 58: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),            // 59: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),           // 60: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),        // 61: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),       // 62: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),             // 63: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),            // 64: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),            // 65: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),            // 66: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),           // 67: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),               // 68: muster.cluster.v1.Dismissal
+	nil,                             // 69: muster.cluster.v1.CatalogueStatus.ImportsEntry
+	nil,                             // 70: muster.cluster.v1.BucketSummary.TenantBytesEntry
+	(*Command)(nil),                 // 71: muster.cluster.v1.Command
+	(*UploadProgress)(nil),          // 72: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),              // 73: muster.cluster.v1.ShardCount
+	(*Member)(nil),                  // 74: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	70, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	71, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
 	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	44, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	42, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	38, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	39, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	71, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
-	41, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	34, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	37, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	35, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	36, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	33, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	30, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	31, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	32, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
-	32, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
-	29, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	72, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
-	22, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
-	20, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
-	17, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
-	18, // 23: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
-	19, // 24: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
+	45, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	43, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	39, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	40, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	72, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	42, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	35, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	38, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	36, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	37, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	34, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	31, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	32, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
+	33, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
+	33, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
+	30, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	73, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	23, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
+	21, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
+	18, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
+	19, // 23: muster.cluster.v1.Report.memory_shortage:type_name -> muster.cluster.v1.MemoryShortage
+	20, // 24: muster.cluster.v1.Report.recent_drops:type_name -> muster.cluster.v1.RecentDrops
 	14, // 25: muster.cluster.v1.Report.ruler:type_name -> muster.cluster.v1.RulerStatus
 	13, // 26: muster.cluster.v1.Report.taken_addresses:type_name -> muster.cluster.v1.TakenAddress
 	9,  // 27: muster.cluster.v1.Report.self_check:type_name -> muster.cluster.v1.SelfCheck
 	10, // 28: muster.cluster.v1.SelfCheck.faulty_links:type_name -> muster.cluster.v1.Link
-	15, // 29: muster.cluster.v1.RulerStatus.failing:type_name -> muster.cluster.v1.RuleGroupProblem
-	15, // 30: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
-	16, // 31: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
-	21, // 32: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
-	68, // 33: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	26, // 34: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	25, // 35: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
-	24, // 36: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
-	23, // 37: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
-	28, // 38: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 39: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 40: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 41: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	69, // 42: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	28, // 43: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 44: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 45: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 46: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 47: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 48: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 49: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 50: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
-	28, // 51: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	27, // 52: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
-	1,  // 53: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	35, // 54: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	35, // 55: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 56: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	40, // 57: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	51, // 58: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	67, // 59: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	43, // 60: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	40, // 61: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 62: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	11, // 63: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
-	12, // 64: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
-	12, // 65: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
-	5,  // 66: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 67: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	73, // 68: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	73, // 69: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 70: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	64, // 71: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	64, // 72: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	64, // 73: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	64, // 74: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	67, // 75: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 76: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 77: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 78: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 79: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	49, // 80: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	52, // 81: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	54, // 82: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	56, // 83: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	58, // 84: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	47, // 85: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	45, // 86: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	62, // 87: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	65, // 88: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	60, // 89: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 90: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 91: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 92: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	50, // 93: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	53, // 94: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	55, // 95: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	57, // 96: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	59, // 97: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	48, // 98: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	46, // 99: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	63, // 100: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	66, // 101: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	61, // 102: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	90, // [90:103] is the sub-list for method output_type
-	77, // [77:90] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	16, // 29: muster.cluster.v1.RulerStatus.failing:type_name -> muster.cluster.v1.RuleGroupProblem
+	16, // 30: muster.cluster.v1.RulerStatus.late:type_name -> muster.cluster.v1.RuleGroupProblem
+	17, // 31: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
+	15, // 32: muster.cluster.v1.RulerStatus.unreachable:type_name -> muster.cluster.v1.UnreachableAlertmanager
+	22, // 33: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
+	69, // 34: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	27, // 35: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	26, // 36: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
+	25, // 37: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
+	24, // 38: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
+	29, // 39: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 40: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 41: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 42: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	70, // 43: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	29, // 44: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 45: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 46: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 47: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 48: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 49: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 50: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 51: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
+	29, // 52: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	28, // 53: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
+	1,  // 54: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	36, // 55: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	36, // 56: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 57: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	41, // 58: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	52, // 59: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	68, // 60: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	44, // 61: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	41, // 62: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 63: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	11, // 64: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
+	12, // 65: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
+	12, // 66: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
+	5,  // 67: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 68: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	74, // 69: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	74, // 70: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 71: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	65, // 72: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	65, // 73: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	65, // 74: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	65, // 75: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	68, // 76: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 77: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 78: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 79: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 80: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	50, // 81: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	53, // 82: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	55, // 83: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	57, // 84: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	59, // 85: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	48, // 86: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	46, // 87: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	63, // 88: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	66, // 89: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	61, // 90: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 91: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 92: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 93: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	51, // 94: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	54, // 95: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	56, // 96: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	58, // 97: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	60, // 98: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	49, // 99: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	47, // 100: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	64, // 101: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	67, // 102: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	62, // 103: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	91, // [91:104] is the sub-list for method output_type
+	78, // [78:91] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -6611,14 +6710,14 @@ func file_clusterpb_control_proto_init() {
 	}
 	file_clusterpb_state_proto_init()
 	file_clusterpb_command_proto_init()
-	file_clusterpb_control_proto_msgTypes[33].OneofWrappers = []any{}
+	file_clusterpb_control_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -29,6 +29,42 @@ const maxSections = 1000
 // Alertmanagers maps the name of each configured section to its Alertmanagers.
 type Alertmanagers map[string][]*Target
 
+// DefaultSection receives the alerts of the tenants that name no other section.
+const DefaultSection = "default"
+
+func (a Alertmanagers) has(d destination) bool { return d.index == 0 || d.index < len(a[d.section]) }
+
+// target returns nil if the destination is not configured.
+func (a Alertmanagers) target(d destination) *Target {
+	if d.index >= len(a[d.section]) {
+		return nil
+	}
+	return a[d.section][d.index]
+}
+
+// url returns "" if the destination is not configured.
+func (a Alertmanagers) url(d destination) string {
+	if t := a.target(d); t != nil {
+		return t.String()
+	}
+	return ""
+}
+
+func (a Alertmanagers) routes(tenant, section string) (all []route) {
+	for i := range max(len(a[section]), 1) {
+		all = append(all, route{tenant, destination{section, i}})
+	}
+	return all
+}
+
+func (a Alertmanagers) closeIdle() {
+	for _, targets := range a {
+		for _, t := range targets {
+			t.closeIdle()
+		}
+	}
+}
+
 // A Target is one Alertmanager.
 type Target struct {
 	url       *url.URL // without credentials
@@ -62,7 +98,7 @@ func FromURLs(urls ...string) (Alertmanagers, error) {
 		if err != nil {
 			return nil, fmt.Errorf("URL %d: %w", i+1, err)
 		}
-		all["default"] = append(all["default"], targets...)
+		all[DefaultSection] = append(all[DefaultSection], targets...)
 	}
 	return all, nil
 }

@@ -1,11 +1,12 @@
 // Package notify sends the alerts of tenants' rules to Alertmanagers. Each tenant has a queue for each of its
-// Alertmanagers, so that neither another tenant nor another Alertmanager can delay or displace its alerts. As in
-// Prometheus, a failed request is not retried: the ruler resends alerts periodically.
+// Alertmanagers, so that neither another tenant nor another Alertmanager can delay or displace its alerts.
+//
+// A batch that this node cannot deliver goes through another member (relay.go). If that fails too, the queue keeps the
+// latest notification of each alert (queue.go), and retries when a probe succeeds (probe.go).
 package notify
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -14,7 +15,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -33,9 +33,14 @@ const (
 type Config struct {
 	Alertmanagers Alertmanagers
 	State         func() *state.State
-	Timing        timing.Timing
-	Log           *slog.Logger
-	Reg           prometheus.Registerer
+	// Now returns the cluster time.
+	Now func() time.Time
+	// Members returns the other members, and Relay calls Notifier.Deliver on one of them.
+	Members func() []string
+	Relay   func(ctx context.Context, member string, batch Batch) (Receipt, error)
+	Timing  timing.Timing
+	Log     *slog.Logger
+	Reg     prometheus.Registerer
 }
 
 // A Notifier sends the alerts of all tenants.
@@ -43,86 +48,111 @@ type Notifier struct {
 	cfg          Config
 	sent, failed prometheus.Counter
 	// requests is canceled when the flush at shutdown times out.
-	requests context.Context
-	abort    context.CancelFunc
-	pending  sync.WaitGroup // counts the alerts in all queues
-	managers sync.WaitGroup
+	requests         context.Context
+	abort            context.CancelFunc
+	senders, probers sync.WaitGroup
 
 	mu       sync.Mutex
 	sections Alertmanagers
 	queues   map[route]*queue
+	probes   map[destination]*probe
 	stopped  bool
 }
 
-// A route identifies a queue. Its target is nil if the node lacks the tenant's section.
+// A destination is a position in a section, so that its alerts stay in order when the configuration is reloaded. A
+// section that this node lacks has one destination.
+type destination struct {
+	section string
+	index   int
+}
+
+// A route identifies a queue.
 type route struct {
-	tenant, section string
-	target          *Target
+	tenant string
+	destination
 }
 
 // New returns a Notifier. The caller must call Run.
 func New(cfg Config) *Notifier {
 	f := promauto.With(cfg.Reg)
 	n := &Notifier{
-		cfg: cfg, sections: cfg.Alertmanagers, queues: map[route]*queue{},
+		cfg: cfg, sections: cfg.Alertmanagers, queues: map[route]*queue{}, probes: map[destination]*probe{},
 		sent: f.NewCounter(prometheus.CounterOpts{
 			Name: "muster_rule_notifications_sent_total", Help: "Alerts that an Alertmanager has accepted, counted once for each Alertmanager.",
 		}),
 		failed: f.NewCounter(prometheus.CounterOpts{
-			Name: "muster_rule_notifications_failed_total", Help: "Alerts that did not reach an Alertmanager because a request failed, a queue was full or no Alertmanager is configured.",
+			Name: "muster_rule_notifications_failed_total", Help: "Alerts that did not reach an Alertmanager at the first attempt, directly or through another node, because a request failed, a queue was full or no Alertmanager is configured.",
 		}),
 	}
 	n.requests, n.abort = context.WithCancel(context.Background()) //nolint:gosec // Run calls abort
 	return n
 }
 
-// SetAlertmanagers replaces the configuration. Queued alerts still go to their previous Alertmanagers.
+// SetAlertmanagers replaces the configuration. Queued alerts go to the new Alertmanagers.
 func (n *Notifier) SetAlertmanagers(sections Alertmanagers) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	previous := n.sections
 	n.sections = sections
-}
-
-// Run removes idle queues until ctx is canceled, and then briefly tries to deliver the queued alerts.
-func (n *Notifier) Run(ctx context.Context) error {
-	ticker := time.NewTicker(n.cfg.Timing.Interval(time.Minute))
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			n.removeIdle(idleTimeout)
-		case <-ctx.Done():
-			n.stop()
-			return nil
+	for _, q := range n.queues {
+		if previous.url(q.destination) != sections.url(q.destination) {
+			q.problem = ""
+			q.delivered = false
 		}
 	}
+	previous.closeIdle()
 }
 
-func (n *Notifier) stop() {
+// Run probes the Alertmanagers and removes idle queues until ctx is canceled, and then briefly tries to deliver the
+// queued alerts.
+func (n *Notifier) Run(ctx context.Context) error {
+	timing.Every(ctx, n.cfg.Timing.Interval(probeEvery), n.maintain)
 	n.mu.Lock()
 	n.stopped = true
 	n.mu.Unlock()
 	timeout := time.AfterFunc(flushTimeout, n.abort)
 	defer timeout.Stop()
-	n.pending.Wait()
-	n.removeIdle(0)
-	n.managers.Wait()
+	n.senders.Wait()
+	n.abort()
+	n.probers.Wait()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.sections.closeIdle()
+	return nil
 }
 
-func (n *Notifier) removeIdle(age time.Duration) {
-	var idle []*queue
+// maintain removes obsolete retries and idle queues, and keeps a probe running for each destination in use.
+func (n *Notifier) maintain() {
+	st := n.cfg.State()
+	used := map[string]bool{DefaultSection: st.HasRules()}
+	for _, id := range st.RuleTenants() {
+		used[st.RuleOptions(st.Tenant(id)).Alertmanager] = true
+	}
 	n.mu.Lock()
+	defer n.mu.Unlock()
+	wanted := map[destination]bool{}
 	for r, q := range n.queues {
-		if len(q.sizes) == 0 && time.Since(q.usedAt) >= age {
-			idle = append(idle, q)
+		q.dropObsolete()
+		if !q.sending && len(q.retries) == 0 && time.Since(q.usedAt) >= idleTimeout {
 			delete(n.queues, r)
+		} else if n.sections.has(r.destination) {
+			wanted[r.destination] = true
 		}
 	}
-	n.mu.Unlock()
-	for _, q := range idle {
-		if q.manager != nil {
-			q.manager.Stop()
-			q.target.closeIdle()
+	for section, targets := range n.sections {
+		for i := range targets {
+			if used[section] {
+				wanted[destination{section, i}] = true
+			}
+		}
+	}
+	for d := range wanted {
+		n.probeOf(d)
+	}
+	for d, p := range n.probes {
+		if !wanted[d] {
+			p.stop()
+			delete(n.probes, d)
 		}
 	}
 }
@@ -136,26 +166,19 @@ func (n *Notifier) Send(tenant, expr string, alerts []*rules.Alert) {
 	}
 	options := st.RuleOptions(t)
 	all := notifications(alerts, st.Settings().GetTenantLabel(), tenant, options.ExternalLabels, generatorURL(options, tenant, expr))
+	sections := n.configured()
+	for _, r := range sections.routes(tenant, options.Alertmanager) {
+		n.enqueue(r, newEntries(all, sections.target(r.destination), n.cfg.Now()))
+	}
+}
+
+func (n *Notifier) configured() Alertmanagers {
 	n.mu.Lock()
-	routes := n.routes(tenant, options.Alertmanager)
-	n.mu.Unlock()
-	for _, r := range routes {
-		n.enqueue(r, r.target.relabelled(all))
-	}
+	defer n.mu.Unlock()
+	return n.sections
 }
 
-// routes returns a tenant's current routes. The caller holds n.mu.
-func (n *Notifier) routes(tenant, section string) (all []route) {
-	for _, target := range n.sections[section] {
-		all = append(all, route{tenant, section, target})
-	}
-	if len(all) == 0 {
-		return []route{{tenant, section, nil}}
-	}
-	return all
-}
-
-func (n *Notifier) enqueue(r route, alerts []*notifier.Alert) {
+func (n *Notifier) enqueue(r route, alerts []entry) {
 	if len(alerts) == 0 {
 		return
 	}
@@ -167,24 +190,21 @@ func (n *Notifier) enqueue(r route, alerts []*notifier.Alert) {
 	}
 	q := n.queues[r]
 	if q == nil {
-		q = &queue{Notifier: n, route: r}
+		q = &queue{Notifier: n, route: r, retries: map[uint64]entry{}}
 		n.queues[r] = q
 	}
 	q.usedAt = time.Now()
-	if r.target == nil {
-		q.fail(len(alerts), fmt.Errorf("no Alertmanager %q is configured: set --alertmanager.url for the default, or add the section to --alertmanager.config-file", r.section))
-		return
-	}
 	q.add(alerts)
 }
 
-// Report adds the names of the sections and the first tenants with undelivered alerts to a heartbeat. Tenants that
-// reach no Alertmanager come first.
+// Report adds the names of the sections, the first unreachable ones and the first tenants with undelivered alerts to a
+// heartbeat. Tenants that reach no Alertmanager come first.
 func (n *Notifier) Report(status *clusterpb.RulerStatus) {
 	st := n.cfg.State()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	status.Alertmanagers = slices.Sorted(maps.Keys(n.sections))
+	status.Unreachable = n.unreachable()
 	failing := map[string]bool{}
 	for _, q := range n.queues {
 		if q.problem != "" && st.Tenant(q.tenant) != nil {
@@ -208,7 +228,7 @@ func (n *Notifier) Report(status *clusterpb.RulerStatus) {
 // undelivered returns the oldest failure of a tenant's current routes.
 func (n *Notifier) undelivered(tenant, section string) *clusterpb.UndeliveredAlerts {
 	u := &clusterpb.UndeliveredAlerts{Tenant: tenant}
-	for _, r := range n.routes(tenant, section) {
+	for _, r := range n.sections.routes(tenant, section) {
 		switch q := n.queues[r]; {
 		case q == nil:
 		case q.problem == "":

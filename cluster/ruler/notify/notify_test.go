@@ -40,15 +40,17 @@ type fixture struct {
 
 	lock     sync.Mutex
 	received map[string][]model.Alert // by password and path prefix
+	members  map[string]*Notifier
+	fault    string // replaces the prefix /flaky
 }
 
 func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 	testkit.Bubble(t, func(t *testing.T) {
-		f := &fixture{t: t, cluster: statetest.New(t, time.Now, nil), received: map[string][]model.Alert{}}
+		f := &fixture{t: t, cluster: statetest.New(t, time.Now, nil), received: map[string][]model.Alert{}, members: map[string]*Notifier{}}
 		f.cluster.PutTenant("a")
 		f.cluster.PutTenant("b")
 		f.host = testkit.NewServer(t, f).Listener.Addr().String()
-		f.Notifier = New(Config{State: f.cluster.State, Log: slog.New(slog.NewTextHandler(&f.log, nil))})
+		f.Notifier = New(Config{State: f.cluster.State, Now: time.Now, Members: f.memberNames, Relay: f.relay, Log: slog.New(slog.NewTextHandler(&f.log, nil))})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { assert.NoError(t, f.Run(ctx)) })
@@ -63,13 +65,23 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 
 func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
-	switch prefix := strings.TrimSuffix(r.URL.Path, "/api/v2/alerts"); {
+	prefix := strings.TrimSuffix(r.URL.Path, "/api/v2/alerts")
+	f.lock.Lock()
+	if prefix == "/flaky" && f.fault != "" {
+		prefix = f.fault
+	}
+	f.lock.Unlock()
+	switch {
+	case prefix == "/down" || bytes.Contains(body, []byte("Poison")):
+		w.WriteHeader(http.StatusServiceUnavailable)
+	case prefix == "/echo":
+		http.Error(w, "wrong\npassword secret in "+r.Header.Get("Authorization")+strings.Repeat(" é\xff", 1<<10), http.StatusUnauthorized)
 	case prefix == "/hang":
 		<-r.Context().Done()
 	case prefix == "/redirect":
 		http.Redirect(w, r, "/login", http.StatusFound)
 	case prefix == "/picky" && bytes.Contains(body, []byte("Bad")):
-		w.WriteHeader(http.StatusBadRequest)
+		http.Error(w, `"invalid label set"`, http.StatusBadRequest)
 	case r.Method == http.MethodPost:
 		var alerts []model.Alert
 		assert.NoError(f.t, json.Unmarshal(body, &alerts))
@@ -81,14 +93,16 @@ func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (f *fixture) use(prefixes ...string) {
+func (f *fixture) use(prefixes ...string) { f.SetAlertmanagers(f.sectionsAt(prefixes...)) }
+
+func (f *fixture) sectionsAt(prefixes ...string) Alertmanagers {
 	var urls []string
 	for _, prefix := range prefixes {
 		urls = append(urls, "http://me:secret@"+f.host+prefix)
 	}
 	sections, err := FromURLs(urls...)
 	require.NoError(f.t, err)
-	f.SetAlertmanagers(sections)
+	return sections
 }
 
 func (f *fixture) fire(tenant, name string, count int) {
@@ -153,12 +167,14 @@ own:
 func TestFailuresAreReportedUntilTheyEnd(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		f.fire("a", "A", 1)
-		require.Contains(t, f.reportAfter(0).Undelivered[0].Error, `no Alertmanager "default"`)
+		require.Contains(t, f.reportAfter(time.Second).Undelivered[0].Error, `no Alertmanager "default"`)
 		f.use("/picky", "/ok/")
 		require.Empty(t, f.reportAfter(0).Undelivered)
+		time.Sleep(probeEvery)
+		require.Len(t, f.got("/picky"), 1, "the retry uses the new configuration")
 		f.fire("a", "Bad", 2)
 		u := f.reportAfter(time.Minute).Undelivered[0]
-		require.Equal(t, "http://"+f.host+"/picky/api/v2/alerts responded with 400 Bad Request", u.Error)
+		require.Equal(t, "http://"+f.host+"/picky/api/v2/alerts refused the request with 400 Bad Request: invalid label set", u.Error)
 		require.True(t, u.Partly)
 		require.InDelta(t, 60_000, u.FailingMs, 1000)
 		f.fire("a", "A", 1)
@@ -171,7 +187,7 @@ func TestFailuresAreReportedUntilTheyEnd(t *testing.T) {
 			require.False(t, u.Partly)
 		}
 		f.shutDown()
-		f.requireCounts(4, 5)
+		f.requireCounts(5, 5)
 		require.Len(t, f.received["secret/ok"], 3)
 		require.Contains(t, f.log.String(), "deadline exceeded")
 		require.NotContains(t, f.log.String(), "secret")
@@ -206,6 +222,7 @@ func TestIdleQueuesAreRemovedAndCreatedAgain(t *testing.T) {
 			time.Sleep(2 * idleTimeout)
 			f.mu.Lock()
 			assert.Empty(t, f.queues)
+			assert.Empty(t, f.probes)
 			f.mu.Unlock()
 		}
 		f.requireCounts(20, 0)

@@ -24,7 +24,9 @@ func TestRulesAsTheManualSetsThemUp(t *testing.T) {
 		received.Store("")
 		alertmanager := testkit.NewServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			text, _ := io.ReadAll(r.Body)
-			received.Store(string(text))
+			if string(text) != "[]" { // not a probe
+				received.Store(string(text))
+			}
 		}))
 		page := strings.ReplaceAll(readDoc(t, rulesPage), "10.0.0.5:9093", alertmanager.Listener.Addr().String())
 		flags, err := configFromFlags(t, "--alertmanager.url", matchIn(t, page, "`--alertmanager.url (.*?)`"))

@@ -6,7 +6,6 @@ import (
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/ruler"
-	"github.com/muster-metrics/muster/cluster/ruler/notify"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -16,13 +15,7 @@ const minRuleConcurrency = 8
 // newRuler builds the components that evaluate rules and send their alerts.
 func (n *Node) newRuler() {
 	log := n.component("rules")
-	n.notifier = notify.New(notify.Config{
-		Alertmanagers: n.cfg.Alertmanagers,
-		State:         n.Cluster.State,
-		Timing:        n.cfg.Timing,
-		Log:           log,
-		Reg:           n.Reg,
-	})
+	n.newNotifier()
 	gate := querylimit.NewGate(func() int { return max(int(n.Cluster.State().QuerySettings().Concurrency), minRuleConcurrency) })
 	n.Ruler = ruler.New(ruler.Config{
 		Node:        n.cfg.Name,

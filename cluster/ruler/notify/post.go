@@ -1,0 +1,114 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/version"
+	"github.com/prometheus/prometheus/notifier"
+)
+
+const maxResponseBytes = 64 << 10
+
+// A refusalError is an HTTP response that does not accept the alerts.
+type refusalError struct {
+	status int
+	text   string
+}
+
+func (e refusalError) Error() string { return e.text }
+
+// statusOf returns the HTTP status of a refusal, or 0.
+func statusOf(err error) int {
+	var refusal refusalError
+	if errors.As(err, &refusal) {
+		return refusal.status
+	}
+	return 0
+}
+
+// isInvalid reports whether a request was refused for its content, so that a retry would fail too.
+func isInvalid(err error) bool {
+	return slices.Contains([]int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}, statusOf(err))
+}
+
+// describe returns an error's text for the log and for heartbeats.
+func describe(err error) string {
+	text := err.Error()
+	if statusOf(err) == 0 {
+		text, _, _ = strings.Cut(redact(err), "\n") // further lines can quote the response of an OAuth server
+	}
+	return strings.ToValidUTF8(fmt.Sprintf("%.400s", text), "?")
+}
+
+// post sends alerts that have been relabelled. Without alerts, it is a probe.
+func (t *Target) post(ctx context.Context, alerts []*notifier.Alert) error {
+	list := make([]notifier.Alert, len(alerts))
+	for i, a := range alerts {
+		list[i] = *a
+		list[i].StartsAt = a.StartsAt.UTC().Truncate(time.Millisecond) // the precision that Prometheus sends
+		list[i].EndsAt = a.EndsAt.UTC().Truncate(time.Millisecond)
+	}
+	body, err := json.Marshal(list)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(t.timeout))
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, t.String(), bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("User-Agent", version.PrometheusUserAgent())
+	resp, err := t.client.Do(req)
+	if err != nil {
+		return fmt.Errorf("cannot reach the Alertmanager: %w", err)
+	}
+	defer resp.Body.Close()
+	content, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes)) // the status alone decides
+	switch {
+	case resp.StatusCode/100 != 2:
+		text := fmt.Sprintf("%s refused the request with %d %s: %s", t, resp.StatusCode, http.StatusText(resp.StatusCode), reason(content, resp.Request.Header))
+		return refusalError{resp.StatusCode, strings.TrimSuffix(text, ": ")}
+	case resp.Request.Method != http.MethodPost:
+		return refusalError{http.StatusFound, fmt.Sprintf("%s responded with a redirect that discards the alerts: check the URL and the credentials", t)}
+	}
+	return nil
+}
+
+// reason returns the start of a response as one line. It hides the request's credentials, which a proxy may repeat.
+func reason(content []byte, sent http.Header) string {
+	var text string
+	if json.Unmarshal(content, &text) != nil { // Alertmanager's reasons are JSON strings
+		text = string(content)
+	}
+	var secrets []string
+	for name, values := range sent {
+		if name != "Content-Type" && name != "User-Agent" {
+			secrets = append(secrets, values...)
+		}
+	}
+	_, token, _ := strings.Cut(sent.Get("Authorization"), " ")
+	basic, _ := base64.StdEncoding.DecodeString(token) // other schemes have no password
+	_, password, _ := strings.Cut(string(basic), ":")
+	secrets = append(secrets, token, password)
+	slices.SortFunc(secrets, func(a, b string) int { return len(b) - len(a) })
+	var pairs []string
+	for _, secret := range secrets {
+		if secret != "" {
+			pairs = append(pairs, secret, "xxxxx")
+		}
+	}
+	text = strings.NewReplacer(pairs...).Replace(text)
+	return fmt.Sprintf("%.250s", strings.Join(strings.Fields(text), " "))
+}
