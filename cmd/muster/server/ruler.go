@@ -7,7 +7,6 @@ import (
 	"github.com/muster-metrics/muster/cluster/arrivals"
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/ruler"
-	"github.com/muster-metrics/muster/cluster/ruler/notify"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -29,13 +28,7 @@ func (n *Node) newArrivals() {
 // newRuler builds the components that evaluate rules and send their alerts.
 func (n *Node) newRuler() {
 	log := n.component("rules")
-	n.notifier = notify.New(notify.Config{
-		Alertmanagers: n.cfg.Alertmanagers,
-		State:         n.Cluster.State,
-		Timing:        n.cfg.Timing,
-		Log:           log,
-		Reg:           n.Reg,
-	})
+	n.newNotifier()
 	n.arrivals.Connect(n.members)
 	concurrency := func() int { return max(int(n.Cluster.State().QuerySettings().Concurrency), minRuleConcurrency) }
 	n.Ruler = ruler.New(ruler.Config{
