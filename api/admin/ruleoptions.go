@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -15,6 +16,7 @@ type rulesObject struct {
 	ExternalURL    *string           `json:"external_url,omitempty"`
 	GeneratorURL   *string           `json:"generator_url,omitempty"`
 	SelfService    *bool             `json:"self_service,omitempty"`
+	MaxSampleWait  *duration         `json:"max_sample_wait,omitempty"`
 }
 
 func rulesOf(o *clusterpb.RuleOptions) *rulesObject {
@@ -22,6 +24,7 @@ func rulesOf(o *clusterpb.RuleOptions) *rulesObject {
 		return nil
 	}
 	out := &rulesObject{Alertmanager: o.Alertmanager, ExternalURL: o.ExternalUrl, GeneratorURL: o.GeneratorUrl, SelfService: o.SelfService}
+	out.MaxSampleWait = durationOrNil(o.MaxSampleWaitMs)
 	if o.GetExternalLabels() != nil {
 		out.ExternalLabels = map[string]string{}
 		for _, l := range o.GetExternalLabels().GetLabels() {
@@ -32,18 +35,35 @@ func rulesOf(o *clusterpb.RuleOptions) *rulesObject {
 }
 
 // options converts the object to its protobuf form. It returns nil if no field is set.
-func (o *rulesObject) options() *clusterpb.RuleOptions {
+func (o *rulesObject) options(prefix string) (*clusterpb.RuleOptions, error) {
 	if o == nil {
-		return nil
+		return nil, nil
+	}
+	wait, err := o.MaxSampleWait.milliseconds(prefix + "max_sample_wait")
+	if err != nil {
+		return nil, err
 	}
 	out := &clusterpb.RuleOptions{Alertmanager: o.Alertmanager, ExternalUrl: o.ExternalURL, GeneratorUrl: o.GeneratorURL, SelfService: o.SelfService}
+	out.MaxSampleWaitMs = wait
 	if o.ExternalLabels != nil {
 		out.ExternalLabels = externalLabels(o.ExternalLabels)
 	}
 	if out.SizeVT() == 0 {
-		return nil
+		return nil, nil
 	}
-	return out
+	return out, nil
+}
+
+// keepSampleWait copies rules.max_sample_wait to settings that omit it, because its initial value depends on the
+// release that created the cluster.
+func keepSampleWait(old, next *clusterpb.Settings) {
+	was := old.GetTenantDefaults().GetRules()
+	if was == nil || was.MaxSampleWaitMs == nil {
+		return
+	}
+	rules := cmp.Or(next.GetTenantDefaults().GetRules(), &clusterpb.RuleOptions{})
+	rules.MaxSampleWaitMs = cmp.Or(rules.MaxSampleWaitMs, was.MaxSampleWaitMs)
+	next.TenantDefaults.Rules = rules
 }
 
 func externalLabels(values map[string]string) *clusterpb.ExternalLabels {

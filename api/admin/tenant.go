@@ -100,7 +100,8 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	ha, err6 := o.HA.options(prefix + "ha.")
 	inBucket, err7 := o.BucketRetention.milliseconds(prefix + "bucket_retention")
 	shards, err8 := o.Shards.count(prefix + "shards")
-	if err := cmp.Or(err1, err2, err3, err4, err5, err6, err7, err8); err != nil {
+	ruleOptions, err9 := o.Rules.options(prefix + "rules.")
+	if err := cmp.Or(err1, err2, err3, err4, err5, err6, err7, err8, err9); err != nil {
 		return nil, err
 	}
 	if o.Query != nil && o.Query.ExperimentalFunctions == nil {
@@ -109,7 +110,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, BucketRetentionMs: inBucket, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future, Durability: o.Durability,
 		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha, Shards: shards, Otlp: o.OTLP.options(),
-		Rules: o.Rules.options(),
+		Rules: ruleOptions,
 	}
 	if r := state.CheckSpecLimits(prefix, spec); r != nil {
 		return nil, refusal(r)
