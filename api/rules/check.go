@@ -33,6 +33,10 @@ const (
 // Check validates a tenant's rule file, and returns it in the form that PutRules takes. An error has the line, group
 // and rule of the first problem; the caller adds the file's name.
 func Check(st *state.State, tenant, namespace string, raw []byte) (*clusterpb.RuleFile, error) {
+	return check(st, tenant, namespace, raw, st.Supports(state.MimirRuleFields))
+}
+
+func check(st *state.State, tenant, namespace string, raw []byte, allowMimirFields bool) (*clusterpb.RuleFile, error) {
 	if err := state.CheckNamespace(namespace); err != nil {
 		return nil, err
 	}
@@ -46,6 +50,10 @@ func Check(st *state.State, tenant, namespace string, raw []byte) (*clusterpb.Ru
 	file, err := rulefile.Parse(string(text))
 	if err != nil {
 		return nil, explainRuleFile(text, err)
+	}
+	if file.MimirField != "" && !allowMimirFields {
+		return nil, fmt.Errorf("the field %s needs cluster version %d: upgrade all nodes, or use NAMESPACE=FILE instead of namespace and query_offset instead of evaluation_delay",
+			file.MimirField, state.MimirRuleFields)
 	}
 	checked := &clusterpb.RuleFile{Namespace: namespace, Text: string(text), ExpandedBytes: uint32(file.ExpandedBytes)}
 	experimental := st.TenantConfig(st.Tenant(tenant)).ExperimentalFunctions

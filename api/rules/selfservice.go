@@ -45,7 +45,7 @@ type tenantHandler func(w http.ResponseWriter, r *http.Request, tenant string) e
 func (a *API) TenantRoutes() map[string]tenancy.Handler {
 	read, change := a.authorized(a.serveRead), a.authorized(a.serveChange)
 	routes := map[string]tenancy.Handler{}
-	for _, prefix := range []string{"/config/v1/rules", "/prometheus/config/v1/rules", "/rules"} {
+	for _, prefix := range []string{"/config/v1/rules", "/prometheus/config/v1/rules", "/api/prom/rules", "/rules"} {
 		routes["GET "+prefix] = read
 		routes["GET "+prefix+"/{namespace}"] = read
 		routes["GET "+prefix+"/{namespace}/{group}"] = read
@@ -108,7 +108,7 @@ func (a *API) serveRead(w http.ResponseWriter, r *http.Request, tenant string) e
 	switch {
 	case len(found) == 0 && name != "":
 		return errNoGroup
-	case len(found) == 0:
+	case len(found) == 0 && namespace != "":
 		return errNoGroups
 	}
 	w.Header().Set("Content-Type", "application/yaml")
@@ -120,6 +120,9 @@ func (a *API) serveRead(w http.ResponseWriter, r *http.Request, tenant string) e
 	if name != "" {
 		sendYAML(w, found[namespace][0])
 		return nil
+	}
+	if len(found) == 0 { // Alloy does not start until this listing succeeds
+		sendYAML(w, found)
 	}
 	for _, key := range slices.Sorted(maps.Keys(found)) { // encoding each namespace separately needs less memory
 		sendYAML(w, map[string]any{key: found[key]})

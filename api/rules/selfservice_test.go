@@ -22,9 +22,9 @@ func group(name any) string { return fmt.Sprintf("name: g%v\nrules:\n- record: r
 
 func TestTenantManagesItsRules(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		for _, prefix := range []string{"/config/v1/rules", "/prometheus/config/v1/rules", "/rules"} {
+		for _, prefix := range []string{"/config/v1/rules", "/prometheus/config/v1/rules", "/api/prom/rules", "/rules"} {
 			namespace := prefix + "/my%20team%2Fx"
-			require.Contains(t, b.expect(404, "a", "GET "+prefix, ""), "no rule groups found")
+			require.Equal(t, "{}\n", b.get(prefix))
 			b.expect(202, "a", "POST "+namespace, group(1)+"interval: 5m\n")
 			b.expect(202, "a", "POST "+namespace, "\ufeff# comment\r\n---\r\n"+strings.ReplaceAll(group("/2"), "\n", "\r\n"))
 			b.expect(202, "a", "POST "+namespace, group(1))
@@ -173,5 +173,26 @@ func TestChangesWaitForTheRateLimit(t *testing.T) {
 		}
 		require.InDelta(t, 450, counts[http.StatusAccepted], 5)
 		b.expect(202, "a", "POST /rules/f", group(2))
+	})
+}
+
+func TestEvaluationDelayIsStoredAsQueryOffset(t *testing.T) {
+	withBed(t, func(t *testing.T, b *bed) {
+		for fields, want := range map[string]string{"evaluation_delay: 2m": "2m", "query_offset: 1m\nevaluation_delay: 2m": "1m"} {
+			b.expect(202, "a", "POST /rules/f", group(1)+fields)
+			require.YAMLEq(t, group(1)+"query_offset: "+want, b.get("/rules/f/g1"))
+			require.NotContains(t, b.State().RuleFile("a", "f").GetText(), "evaluation_delay")
+		}
+		require.Contains(t, b.expect(400, "a", "POST /rules/f", group(1)+"evaluation_delay: soon"), "want a duration")
+	})
+}
+
+func TestAGroupWithoutContentReplacesNoRules(t *testing.T) {
+	withBed(t, func(t *testing.T, b *bed) {
+		b.expect(202, "a", "POST /rules/f", group(1))
+		for _, blank := range []string{"", "# comment", "null", "name: g1", "name: g1\nrules:\n-"} {
+			b.expect(400, "a", "POST /rules/f", blank)
+		}
+		require.YAMLEq(t, group(1), b.get("/rules/f/g1"))
 	})
 }

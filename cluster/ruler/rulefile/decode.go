@@ -27,6 +27,10 @@ type File struct {
 	Positions map[string]Position
 	// ExpandedBytes is the size with YAML aliases expanded, and with each group's labels copied to its rules.
 	ExpandedBytes int
+	// MimirField is "namespace" or "evaluation_delay" if the file has such a field.
+	MimirField string
+
+	hasContent bool
 }
 
 // A Position locates a group or a rule in the text.
@@ -75,6 +79,31 @@ func Parse(text string) (File, error) {
 	return f, nil
 }
 
+// IsBlank reports whether a valid file has neither a rule nor an explicitly empty list of groups or rules. Programs
+// that fail leave such files.
+func IsBlank(text string) bool {
+	f, err := Parse(text)
+	return err == nil && !f.hasContent
+}
+
+// list is like Position.each, and counts `[]` as content.
+func (f *File) list(p Position, visit func(*yaml.Node) error) func(*yaml.Node) error {
+	return func(n *yaml.Node) error {
+		if resolve(n).Kind == yaml.SequenceNode && len(resolve(n).Content) == 0 {
+			f.hasContent = true
+		}
+		return p.each(visit)(n)
+	}
+}
+
+// mimirField returns a function that decodes a field that Prometheus does not have.
+func (f *File) mimirField(p Position, name string, into any) func(*yaml.Node) error {
+	return func(n *yaml.Node) error {
+		f.MimirField = name
+		return p.scalar(n, name, into)
+	}
+}
+
 func (f *File) addDocument(n *yaml.Node) error {
 	var p Position
 	switch kind := peek(n, "kind"); kind {
@@ -90,23 +119,30 @@ func (f *File) addDocument(n *yaml.Node) error {
 }
 
 func (f *File) addGroups(n *yaml.Node) error {
-	var p Position
-	return p.decode(n, targets{"groups": p.each(f.addGroup)})
+	p := Position{Parts: map[string]int{}}
+	return p.decode(n, targets{
+		"groups":    f.list(p, f.addGroup),
+		"namespace": f.mimirField(p, "namespace", new(string)), // only Split uses the value
+	})
 }
 
 func (f *File) addGroup(n *yaml.Node) error {
 	var g rulefmt.RuleGroup
+	var delay *model.Duration
 	p := Position{Line: n.Line, Name: fmt.Sprintf("group %.100q", peek(n, "name")), Parts: map[string]int{}}
 	addRule := func(n *yaml.Node) error {
 		r, at, err := decodeRule(n, fmt.Sprintf("%s, rule %d", p.Name, len(g.Rules)+1))
 		g.Rules = append(g.Rules, r)
 		p.Rules = append(p.Rules, at)
+		f.hasContent = true
 		return err
 	}
 	err := p.decode(n, targets{
-		"name": &g.Name, "interval": &g.Interval, "query_offset": &g.QueryOffset, "limit": &g.Limit, "labels": &g.Labels, "rules": p.each(addRule),
+		"name": &g.Name, "interval": &g.Interval, "query_offset": &g.QueryOffset, "limit": &g.Limit, "labels": &g.Labels, "rules": f.list(p, addRule),
+		"evaluation_delay":          f.mimirField(p, "evaluation_delay", &delay),
 		"partial_response_strategy": nil, // Thanos' field has no effect, because rules never use partial results
 	})
+	g.QueryOffset = cmp.Or(g.QueryOffset, delay)
 	earlier, repeated := f.Positions[g.Name]
 	switch {
 	case err != nil:

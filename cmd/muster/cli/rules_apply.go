@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
@@ -19,7 +20,8 @@ func rulesApply(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "apply", Usage: "store rule files; atomic and idempotent", ArgsUsage: "[NAMESPACE=]FILE ...",
 		Description: "Each file is a Prometheus rule file or a Kubernetes PrometheusRule, and replaces one namespace.\n" +
-			"The namespace defaults to the file's base name without its extension. NAMESPACE=- reads stdin.\n" +
+			"The namespace defaults to the file's field namespace, or to its base name without the extension. NAMESPACE=- reads stdin.\n" +
+			"A file without content is refused if it would delete rules; a file with `groups: []` is not.\n" +
 			"All rules of a tenant share one version, which `muster rules list --tenant ID` shows.",
 		Flags: changeFlags(rulesTenantFlag(), &cli.BoolFlag{Name: "prune", Usage: "delete the tenant's other namespaces"}),
 		Action: func(c *cli.Context) error {
@@ -51,9 +53,6 @@ func readRuleFiles(args []string) (files []admin.RuleUpload, err error) {
 		if info, err := os.Stat(file); err == nil && info.IsDir() {
 			return nil, usageError(fmt.Errorf("%s is a directory: name its files, such as %s", file, filepath.Join(file, "*.yml")))
 		}
-		if other, taken := sources[namespace]; taken {
-			return nil, usageError(fmt.Errorf("%s and %s both have the namespace %q: choose another with NAMESPACE=FILE", other, file, namespace))
-		}
 		text, err := readFileOrStdin(file)
 		switch {
 		case err != nil:
@@ -63,11 +62,25 @@ func readRuleFiles(args []string) (files []admin.RuleUpload, err error) {
 		case len(text) == 0 && file == "-": // the previous command of a pipeline has probably failed
 			return nil, usageError(errors.New("stdin is empty: `muster rules delete` removes a namespace"))
 		}
-		sources[namespace], usedStdin = file, usedStdin || file == "-"
+		parts := []rulefile.Part{{Namespace: namespace, Text: string(text)}}
+		if arg == file {
+			parts = rulefile.Split(string(text), namespace)
+		}
 		if file == "-" {
+			usedStdin = true
 			file = "stdin"
 		}
-		files = append(files, admin.RuleUpload{Namespace: namespace, Text: new(string(text)), Name: file})
+		for _, p := range parts {
+			if other, taken := sources[p.Namespace]; taken {
+				return nil, usageError(fmt.Errorf("%s and %s both have the namespace %q: choose another with NAMESPACE=FILE", other, file, p.Namespace))
+			}
+			sources[p.Namespace] = file
+			name := file
+			if len(parts) > 1 { // line numbers count from the start of the part
+				name = fmt.Sprintf("%s, within namespace %q", file, p.Namespace)
+			}
+			files = append(files, admin.RuleUpload{Namespace: p.Namespace, Text: &p.Text, Name: name})
+		}
 	}
 	return files, nil
 }
