@@ -72,3 +72,8 @@ func TestReportsAreAdmittedLikeQueries(t *testing.T) {
 		require.Equal(t, want, w.Code, pattern)
 	}
 }
+
+func TestATenantSeesThatItsRulesWaitForSamples(t *testing.T) {
+	require.Equal(t, "alerts are held, because their samples are late; recording rules wait, because samples are late",
+		delayForTenant("6 alerts are held, because their samples are outstanding; recording rules wait for n1"))
+}

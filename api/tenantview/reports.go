@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/api/usage"
@@ -105,12 +106,27 @@ func (a API) ruleGroupsOf(ctx context.Context, t *clusterpb.Tenant) any {
 		groups = append(groups, ruleGroup{
 			Namespace: g.Namespace, Group: g.Group, Rules: g.Rules, IntervalSeconds: g.IntervalSeconds,
 			LagSeconds: g.LagSeconds, Late: g.Late, LastEvaluation: g.LastEvaluation, Firing: g.Firing, Pending: g.Pending,
-			Delay:   replaced(g.Delay, "evaluations are delayed or their state is unknown, so alerts may be missing: an operator can see why"),
+			Delay:   delayForTenant(g.Delay),
 			Error:   replaced(g.Error, "a rule has failed: the list of rules shows its error"),
 			Warning: replaced(g.Warning, "a rule's result may be incomplete: an operator can see why"),
 		})
 	}
 	return map[string][]ruleGroup{"groups": groups}
+}
+
+// delayForTenant returns fixed texts, because a group's delay can name nodes.
+func delayForTenant(delay string) string {
+	var reasons []string
+	if strings.Contains(delay, "held, because") {
+		reasons = append(reasons, "alerts are held, because their samples are late")
+	}
+	if strings.Contains(delay, "recording rules wait") {
+		reasons = append(reasons, "recording rules wait, because samples are late")
+	}
+	if len(reasons) > 0 {
+		return strings.Join(reasons, "; ")
+	}
+	return replaced(delay, "evaluations are delayed or their state is unknown, so alerts may be missing: an operator can see why")
 }
 
 // replaced returns the replacement of a text, unless the text is empty.

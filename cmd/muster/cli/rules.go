@@ -92,9 +92,13 @@ func (s stdio) ruleGroups(a admin.RuleGroups) {
 		if g.Late {
 			lag += " (late)"
 		}
+		problem := cmp.Or(g.Error, g.Delay, g.Warning, "-")
+		if g.Error != "" && g.Delay != "" {
+			problem += "; " + g.Delay
+		}
 		rows = append(rows, []string{
 			g.Tenant, g.Namespace, g.Group, fmt.Sprint(g.Rules), seconds(g.IntervalSeconds), dash(g.Owner), lag,
-			fmt.Sprint(g.Firing), fmt.Sprint(g.Pending), cmp.Or(g.Error, g.Delay, g.Warning, "-"),
+			fmt.Sprint(g.Firing), fmt.Sprint(g.Pending), problem,
 		})
 	}
 	s.table([]string{"TENANT", "NAMESPACE", "GROUP", "RULES", "INTERVAL", "OWNER", "LAG", "FIRING", "PENDING", "PROBLEM"}, rows)
