@@ -103,7 +103,9 @@ type Config struct {
 	GuessesNames func(tenant string, mint, maxt int64) bool
 	// RuleGroups returns the state of a tenant's rule groups, or of all groups for "". It may be nil.
 	RuleGroups func(ctx context.Context, tenant string) []rules.GroupSummary
-	Log        *slog.Logger
+	// DoubledMetrics returns the files' recorded metrics that a sender also writes. It may be nil.
+	DoubledMetrics func(ctx context.Context, tenant string, files []*clusterpb.RuleFile) []string
+	Log            *slog.Logger
 }
 
 // api holds the dependencies and helpers that all route handlers share.

@@ -7,11 +7,16 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/muster-metrics/muster/api/rules"
+	"github.com/muster-metrics/muster/cluster/ruler/rulefile"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
+
+// maxDoubledSearch limits how long a change of rules waits for its warning about doubled metrics.
+const maxDoubledSearch = 3 * time.Second
 
 // RuleFile is the API representation of a rule namespace.
 type RuleFile struct {
@@ -54,6 +59,10 @@ type RuleUpload struct {
 	Text *string `json:"text"`
 	// Name is the file's name for error messages.
 	Name string `json:"name,omitempty"`
+}
+
+func (u RuleUpload) displayName() string {
+	return cmp.Or(state.Truncate(u.Name, 1024), fmt.Sprintf("namespace %q", shorten(u.Namespace)))
 }
 
 // ChangedRules is the response to a change of rules.
@@ -177,6 +186,10 @@ func (a *rulesAPI) changeRules(r *http.Request, o RulesRequest) (change, error) 
 		return change{}, err
 	}
 	changes, logged := namespaceChanges(st, put), cmd
+	if err := checkBlankFiles(st, put, o.Files, changes); err != nil {
+		return change{}, err
+	}
+	doubled := a.doubledWarnings(ctx, put, min(limit/4, maxDoubledSearch))
 	if len(changes) == 0 && len(o.Delete) == 0 && isAccepted(st, cmd) { // a periodic apply must not fill Raft's log with the texts
 		logged = &clusterpb.Command{Change: &clusterpb.Command_PutRules{PutRules: &clusterpb.PutRules{Tenant: id, Incarnation: put.Incarnation}}}
 	}
@@ -185,7 +198,7 @@ func (a *rulesAPI) changeRules(r *http.Request, o RulesRequest) (change, error) 
 		current: func(now *state.State) (object, error) { return a.files(r, now) },
 		answer: func(out Outcome) any {
 			hasEvent := !out.DryRun && a.node.State().Event(out.Revision) != nil
-			return ChangedRules{out, len(changes) == 0 && !hasEvent, changes, FieldWarnings{a.ruleWarnings(st, cmd)}}
+			return ChangedRules{out, len(changes) == 0 && !hasEvent, changes, FieldWarnings{append(a.ruleWarnings(st, cmd), doubled...)}}
 		},
 	}, nil
 }
@@ -199,7 +212,7 @@ func isAccepted(st *state.State, cmd *clusterpb.Command) bool {
 func checkUploads(st *state.State, tenant string, uploads []RuleUpload) (files []*clusterpb.RuleFile, err error) {
 	total := 0
 	for _, u := range uploads {
-		name := cmp.Or(state.Truncate(u.Name, 1024), fmt.Sprintf("namespace %q", shorten(u.Namespace)))
+		name := u.displayName()
 		if err := state.CheckNamespace(u.Namespace); err != nil {
 			return nil, bad("files", "%s: %v", cmp.Or(shorten(u.Name), "files"), err)
 		}
@@ -219,6 +232,56 @@ func checkUploads(st *state.State, tenant string, uploads []RuleUpload) (files [
 		files = append(files, f)
 	}
 	return files, nil
+}
+
+// checkBlankFiles refuses a file without content that replaces rules, or with which rules are pruned: it may have had
+// a field namespace. Beside files with content, a file that is already stored without content does not stop a prune.
+func checkBlankFiles(st *state.State, put *clusterpb.PutRules, uploads []RuleUpload, changes []NamespaceChange) error {
+	replaced := map[string]bool{}
+	pruned := ""
+	for _, c := range changes {
+		old := st.RuleFile(put.GetTenant(), c.Namespace)
+		switch {
+		case old.GetRules() == 0 || slices.Contains(put.GetDelete(), c.Namespace) || isBlank(old):
+		case c.Change == "-":
+			pruned = c.Namespace
+		default:
+			replaced[c.Namespace] = true
+		}
+	}
+	onlyBlank := pruned != "" && !slices.ContainsFunc(put.GetFiles(), func(f *clusterpb.RuleFile) bool { return !isBlank(f) })
+	for i, f := range put.GetFiles() {
+		lost := ""
+		switch {
+		case replaced[f.GetNamespace()]:
+			lost = f.GetNamespace()
+		case onlyBlank || st.RuleFile(put.GetTenant(), f.GetNamespace()) == nil:
+			lost = pruned
+		}
+		if lost != "" && isBlank(f) {
+			p := bad("files", "%s has no rules, and applying it would delete the rules of namespace %q", uploads[i].displayName(), lost)
+			p.Next = "check what produced the file, or write \"groups: []\" into it to delete the rules; nothing was changed"
+			return p
+		}
+	}
+	return nil
+}
+
+func isBlank(f *clusterpb.RuleFile) bool { return rulefile.IsBlank(f.GetText()) }
+
+// doubledWarnings names the files' recorded metrics that a sender also writes. The status reports those that are not
+// found in time.
+func (a *rulesAPI) doubledWarnings(ctx context.Context, put *clusterpb.PutRules, limit time.Duration) []string {
+	if a.cfg.DoubledMetrics == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	metrics := a.cfg.DoubledMetrics(ctx, put.GetTenant(), put.GetFiles())
+	if len(metrics) == 0 {
+		return nil
+	}
+	return []string{doubledText(put.GetTenant(), metrics)}
 }
 
 // namespaceChanges returns the effect of a command on a state, sorted by namespace.

@@ -105,3 +105,44 @@ func TestTheLargestRulesPassThroughAFollower(t *testing.T) {
 		require.Len(t, b.node.State().RuleFile("b", "d").GetText(), len(text))
 	})
 }
+
+func TestAFileWithoutContentDeletesNoRules(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		prune := func(body string) string { return `{"prune":true,` + body[1:] }
+		b.call("PUT", "/tenants/a", `{}`, 200)
+		b.call("PUT", rulesOfA, uploads(t, oneRule, "x", "y"), 200)
+		for _, blank := range []string{
+			"", " \n", "\ufeff", "# comment\n", "---\n---\n", "null", "~", "{}", "groups:", "groups:\n-", "groups:\n- name: g\n  rules:\n", "namespace: x",
+			"kind: PrometheusRule", "kind: PrometheusRule\nspec:\n  groups:", "kind: List\nitems: []",
+		} {
+			b.call("PUT", rulesOfA, uploads(t, blank, "placeholder"), 200)
+			for _, body := range []string{uploads(t, blank, "x"), prune(uploads(t, blank, "new")), prune(uploads(t, blank, "placeholder"))} {
+				require.Contains(t, b.call("PUT", rulesOfA, body, 400).text, "has no rules", blank)
+			}
+		}
+		const beside = `{"prune":true,"files":[{"namespace":"x","text":%q},{"namespace":%q,"text":""}]}`
+		b.call("PUT", rulesOfA, fmt.Sprintf(beside, oneRule, "new"), 400)
+		b.call("PUT", rulesOfA, fmt.Sprintf(beside, oneRule, "placeholder"), 200)
+		require.Nil(t, b.node.State().RuleFile("a", "y"))
+
+		for _, empty := range []string{"groups: []", "groups: [{name: g, rules: []}]", "kind: PrometheusRule\nspec: {groups: []}"} {
+			b.call("PUT", rulesOfA, uploads(t, oneRule, "x", "y"), 200)
+			b.call("PUT", rulesOfA, prune(uploads(t, empty, "x")), 200)
+			require.Len(t, b.node.State().RuleFiles("a"), 1)
+		}
+	})
+}
+
+func TestSettingsThatOmitMaxSampleWaitKeepIt(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		put := func(body string) time.Duration {
+			b.call("PUT", "/settings", body, 200)
+			return b.node.State().RuleOptions(nil).MaxSampleWait
+		}
+		require.Equal(t, 15*time.Minute, put(`{"tenant_defaults":{}}`))
+		require.Zero(t, put(`{"tenant_defaults":{"rules":{"max_sample_wait":"0s"}}}`))
+		require.Zero(t, put(`{}`))
+	})
+}

@@ -213,6 +213,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addClaim(healths)
 	o.addBlockFaults(st, healths)
 	o.addRules(st, healths)
+	o.addDoubledMetrics(st, healths)
 	o.Bucket = bucketStatusOf(healths, now)
 	o.addUnusedBucketRetention(st, healths)
 	for _, name := range nodesWithoutBucket(healths) {

@@ -30,7 +30,7 @@ var imports = map[string][]string{
 }
 
 // Of the packages in cluster, only these handle samples. The others make up the control plane.
-var samplePackages = []string{"cluster/read", "cluster/repair", "cluster/decommission", "cluster/ruler", "cluster/ruler/notify", "cluster/ruler/rulefile"}
+var samplePackages = []string{"cluster/read", "cluster/repair", "cluster/decommission", "cluster/ruler", "cluster/ruler/doubled", "cluster/ruler/notify", "cluster/ruler/rulefile"}
 
 func handlesSamples(pkg string) bool {
 	return strings.HasPrefix(pkg, "tsdb") && pkg != "tsdb/durable" || slices.Contains(samplePackages, pkg)

@@ -23,7 +23,7 @@ func TestRulesCommands(t *testing.T) {
 			"node.yml": group("cpu", "record: r", "up") + group("old", "record: o", "up"),
 			"next.yml": group("cpu", "record: r", "sum(up)") + group("alerts", "alert: Always", "vector(1)"),
 			"bad.yml":  group("cpu", "record: r", "sum(up"),
-			"a=b.yml":  "",
+			"a=b.yml":  "  []\n",
 		} {
 			text := "\ufeff" + strings.ReplaceAll("groups:\n"+groups, "\n", "\r\n")
 			require.NoError(t, os.WriteFile(filepath.Join(b.dir, name), []byte(text), 0o600))
@@ -78,7 +78,7 @@ func TestRuleOptionsOfATenant(t *testing.T) {
 			require.Equal(t, exitUsage, code, msg)
 		}
 		apply := func(text string) string { return b.cli(0, "tenant", "apply", "-f", yamlFile(t, text)) }
-		for _, options := range []string{`{external_labels: {z: 1.0, a: "b, c"}}`, `{}`, `{external_url: ""}`, `{}`, `{external_labels: {}}`, `{}`, `{alertmanager: "default"}`} {
+		for _, options := range []string{`{external_labels: {z: 1.0, a: "b, c"}}`, `{}`, `{external_url: ""}`, `{}`, `{external_labels: {}}`, `{}`, `{alertmanager: "default"}`, `{max_sample_wait: 0}`, `{max_sample_wait: 90s}`} {
 			require.Contains(t, apply("id: a\nrules: "+options), "1 changed", options)
 			require.Contains(t, apply("id: a\nrules: "+options), "1 unchanged", options)
 			require.Contains(t, apply(b.cli(0, "tenant", "show", "a")), "1 unchanged", options)

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/cluster/repair"
+	"github.com/muster-metrics/muster/cluster/ruler/doubled"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/bucketwatch"
 	"github.com/muster-metrics/muster/cmd/muster/datadir"
@@ -56,6 +57,7 @@ type localReport struct {
 	watermarks *repair.Watermarks
 	eraser     *deletedseries.Eraser
 	ruler      func() *clusterpb.RulerStatus
+	recorded   *doubled.Finder
 
 	freeBytes    durable.Reading[int64]
 	otherBackups atomic.Pointer[[]string] // see warnOfSecondCluster
@@ -150,6 +152,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 		out.OtherBackups = *names
 	}
 	out.Ruler = r.ruler()
+	out.DoubledMetrics = r.recorded.Report()
 	out.RecentDrops = r.dropper.Recent(maxReportedTenants)
 }
 

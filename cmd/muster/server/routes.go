@@ -123,6 +123,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		TenantSeries:     n.usage.Series,
 		CountSeries:      n.prom.CountSeries,
 		RuleGroups:       n.prom.Rules.Summaries,
+		DoubledMetrics:   n.report.recorded.InFiles,
 		GuessesNames:     n.guessesNames,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
 		ReadTimeout:      t.Wait,

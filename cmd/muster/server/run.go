@@ -121,6 +121,7 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		n.stats.Run,
 		n.usage.Run,
 		deletedseries.Evictor{Config: n.deletedSeriesConfig()}.Run,
+		n.report.recorded.Run,
 		n.report.eraser.Run,
 		n.Ruler.Run,
 		n.notifier.Run,
