@@ -85,7 +85,9 @@ func TestOnlyPermittedCallersManageRules(t *testing.T) {
 				require.Contains(t, b.expect(403, token, request, group(1)), want)
 			}
 			b.expect(403, "b", request, group(1), "X-Scope-OrgID", "a")
-			if !strings.HasPrefix(request, "POST") {
+			if strings.HasSuffix(request, "/rules") {
+				require.Equal(t, "{}\n", b.expect(200, "b", request+"?tenant=a", ""))
+			} else if !strings.HasPrefix(request, "POST") {
 				b.expect(404, "b", request+"?tenant=a", "")
 			}
 		}
