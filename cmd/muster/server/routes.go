@@ -124,6 +124,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		TenantSeries:     n.usage.Series,
 		CountSeries:      n.prom.CountSeries,
 		RuleGroups:       n.prom.Rules.Summaries,
+		DoubledMetrics:   n.report.recorded.InFiles,
 		GuessesNames:     n.guessesNames,
 		StoppedTenants:   n.arrivals.Stopped,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
