@@ -96,7 +96,7 @@ func TestOnlyASendersCurrentSamplesCount(t *testing.T) {
 		"ended series":              {ended, false},
 		"other metric":              {series("rr", 70, 10), false},
 	} {
-		b := newBed([]promql.Series{series(ruler.CheckpointMetric, 180, 120), series(partialCheckpointMetric, 90, 60), c.series}, "r")
+		b := newBed([]promql.Series{series(ruler.CheckpointMetric, 180, 120), series(ruler.PartialCheckpointMetric, 90, 60), c.series}, "r")
 		require.Equal(t, c.doubled, len(b.doubled(t)) > 0, name)
 	}
 }

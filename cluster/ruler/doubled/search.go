@@ -21,8 +21,6 @@ import (
 )
 
 const (
-	partialCheckpointMetric = "muster_rule_group_partly_evaluated"
-
 	// margin allows for the delay and the clock of a sender.
 	margin = time.Minute
 	// The time ranges of reads double from minWindow to maxWindow, so that groups share their reads.
@@ -164,7 +162,7 @@ func (s *scan) read(ctx context.Context, names []string, visit func(storage.Seri
 
 // readCheckpoints covers all results in the range, because a checkpoint is never older than its results.
 func (s *scan) readCheckpoints(ctx context.Context) error {
-	return s.read(ctx, []string{ruler.CheckpointMetric, partialCheckpointMetric}, func(series storage.Series) error {
+	return s.read(ctx, []string{ruler.CheckpointMetric, ruler.PartialCheckpointMetric}, func(series storage.Series) error {
 		err := s.eachSample(series, func(_ int64, seconds float64) {
 			if !math.IsNaN(seconds) && len(s.own) <= maxCheckpoints {
 				s.own[int64(math.Round(seconds*1000))] = true

@@ -33,7 +33,7 @@ func (n *Node) newBucketReads() (err error) {
 	if n.holdings != nil {
 		cfg.Holdings = n.holdings
 	}
-	cfg.Busy = func() bool { return n.prom.HasQueue() }
+	cfg.Busy = func() bool { return n.prom.HasQueue() || n.ruleGate.Waiting() > 0 || n.slowRuleGate.Waiting() > 0 }
 	cfg.Timing = n.cfg.Timing
 	cfg.Log = n.component(component)
 	cfg.Reg = n.Reg

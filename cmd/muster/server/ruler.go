@@ -31,6 +31,8 @@ func (n *Node) newRuler() {
 	n.newNotifier()
 	n.arrivals.Connect(n.members)
 	concurrency := func() int { return max(int(n.Cluster.State().QuerySettings().Concurrency), minRuleConcurrency) }
+	n.ruleGate = querylimit.NewGate(concurrency)
+	n.slowRuleGate = querylimit.NewGate(concurrency)
 	n.Ruler = ruler.New(ruler.Config{
 		Node:        n.cfg.Name,
 		State:       n.Cluster.State,
@@ -40,8 +42,8 @@ func (n *Node) newRuler() {
 		Reader:      prom.RuleReads{API: n.prom},
 		Write:       n.ingest.WriteSamples,
 		Notify:      n.notifier.Send,
-		Admit:       querylimit.NewGate(concurrency).Start,
-		AdmitSlow:   querylimit.NewGate(concurrency).Start,
+		Admit:       n.ruleGate.Start,
+		AdmitSlow:   n.slowRuleGate.Start,
 		Arrivals:    n.arrivals.Of,
 		MemoryBytes: n.cfg.MemoryBudget / 8,
 		Timing:      n.cfg.Timing,
