@@ -18,14 +18,16 @@ type arrivalLog struct {
 	lines []string
 }
 
-func (l *arrivalLog) Stored(tenant string, newest int64)     { l.add("stored", tenant, newest-now()) }
-func (l *arrivalLog) Deferred(tenant string, throttled bool) { l.add("deferred", tenant, throttled) }
+func (l *arrivalLog) Stored(tenant string, newest int64) {
+	l.add(tenant, fmt.Sprint("stored ", newest-now()))
+}
+func (l *arrivalLog) Deferred(tenant string) { l.add(tenant, "deferred") }
 
-func (l *arrivalLog) add(outcome, tenant string, detail any) {
+func (l *arrivalLog) add(tenant, line string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if tenant == tenantID {
-		l.lines = append(l.lines, fmt.Sprintf("%s %v", outcome, detail))
+		l.lines = append(l.lines, line)
 	}
 }
 
@@ -61,7 +63,7 @@ func TestOnlySendersCountAsArrivals(t *testing.T) {
 		}
 		for _, n := range b.nodes[:2] { // deferred by the replicas, and on arrival
 			n.mustPost(request, http.StatusServiceUnavailable)
-			require.Equal(t, []string{"deferred true"}, log.take())
+			require.Equal(t, []string{"deferred"}, log.take())
 		}
 	})
 }

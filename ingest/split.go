@@ -163,7 +163,7 @@ func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *bat
 			})
 		} else if samples, first := split.Unwritten(p.Part); samples > 0 {
 			status := statusOf(p.Err)
-			i.reportFailure(p.Tenant, status, false)
+			i.reportFailure(p.Tenant, status)
 			all.Fail(account.Reason{Text: where + p.Err.Error(), Count: samples, Series: first}, status, retryAfterOf(p.Err))
 			counts = append(counts, func() { i.Account.RefusedPart(home, samples, status, p.Err.Error()) })
 		}

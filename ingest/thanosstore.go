@@ -110,7 +110,7 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 			rep, err := i.writeForwarded(ctx, p, req.Replica > 0)
 			if err != nil {
 				i.countRefusedTuple(ctx, p.Tenant, err)
-				i.reportFailure(p.Tenant, statusOf(err), false)
+				i.reportFailure(p.Tenant, statusOf(err))
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -30,7 +30,7 @@ func (i *Ingester) serve(w http.ResponseWriter, r *http.Request, tenant string, 
 	if err != nil { // the whole request failed, and none of its samples were stored
 		w.Header().Set("Retry-After", retryAfterOf(err))
 		status, text = statusOf(err), err.Error()+"\n"
-		i.reportFailure(tenant, status, q.Throttled)
+		i.reportFailure(tenant, status)
 	}
 	if concernsNode(err) || status == http.StatusServiceUnavailable && i.fence.Latest().IsCutOff() {
 		w.Header().Set("Connection", "close")

@@ -17,6 +17,7 @@ const (
 	steadyWrites = 3
 	steadyAfter  = 20 * time.Second
 	maxSteadyLag = 6 * time.Minute
+	fewLags      = 12
 	maxLags      = 15
 	// maxBacklog is the time after which samples that keep arriving late define the usual lag.
 	maxBacklog = time.Hour
@@ -52,9 +53,10 @@ func (p Period) join(other Period, pause time.Duration) Period {
 type Delays struct {
 	// Gap begins at the last sample before no sender was current, and includes the delivery of the backlogs.
 	Gap Period `json:"gap,omitzero"`
-	// Deferred covers the writes that got 429 or 503, and Throttled the ones for which the tenant lacked memory.
-	Deferred  Period `json:"deferred,omitzero"`
-	Throttled Period `json:"throttled,omitzero"`
+	// Deferred covers the writes that got 429 or 503.
+	Deferred Period `json:"deferred,omitzero"`
+	// Unwritten covers the failed writes of rules that kept running. It says nothing about the senders.
+	Unwritten Period `json:"unwritten,omitzero"`
 }
 
 // A rhythm describes how a tenant usually writes.
@@ -70,7 +72,8 @@ type rhythm struct {
 	Minute model.Time     `json:"minute"`
 }
 
-// usualLag is a median, so that an incident does not change it.
+// usualLag is the upper quartile, which recurring pauses change, but single incidents do not. Of few minutes, it is
+// the median.
 func (r *rhythm) usualLag() time.Duration {
 	all := r.Lags
 	known := slices.DeleteFunc(all[:], func(seconds int64) bool { return seconds == 0 })
@@ -78,7 +81,10 @@ func (r *rhythm) usualLag() time.Duration {
 		return 0
 	}
 	slices.Sort(known)
-	return time.Duration(known[(len(known)-1)/2]) * time.Second
+	if len(known) < fewLags {
+		return time.Duration(known[(len(known)-1)/2]) * time.Second
+	}
+	return time.Duration(known[len(known)*3/4]) * time.Second
 }
 
 func (r *rhythm) isSteady() bool {
@@ -101,13 +107,15 @@ type Record struct {
 	Delays
 	// Resumed is the last time at which samples arrived while no sender was current.
 	Resumed model.Time `json:"resumed,omitzero"`
+	// Normal is the last time at which samples arrived well outside a gap.
+	Normal model.Time `json:"normal,omitzero"`
 }
 
 // writes sums up a node's write requests in one round.
 type writes struct {
 	// newest and slowest are the highest and the lowest of the requests' newest timestamps.
 	newest, slowest     model.Time
-	deferred, throttled bool
+	deferred, unwritten bool
 }
 
 // isLate reports whether a timestamp is older than the tenant's newest sample usually gets. The margin covers jitter
@@ -129,8 +137,8 @@ func (r *Record) add(w writes, now model.Time, margin time.Duration) {
 	if w.deferred {
 		r.Deferred = r.Deferred.join(present, MaxBackoff)
 	}
-	if w.throttled {
-		r.Throttled = r.Throttled.join(present, MaxBackoff)
+	if w.unwritten {
+		r.Unwritten = r.Unwritten.join(present, MaxBackoff)
 	}
 	if w.newest == 0 {
 		return
@@ -139,14 +147,16 @@ func (r *Record) add(w writes, now model.Time, margin time.Duration) {
 	case r.isLate(r.Newest, now, margin):
 		r.Gap = r.currentGap(now, margin)
 		r.Resumed = now
-	case now <= r.Gap.Until && w.slowest < r.Resumed && r.isLate(w.slowest, now, margin):
+	case now > r.Gap.Until.Add(MaxBackoff):
+		r.Normal = now
+	case w.slowest < r.Resumed && r.isLate(w.slowest, now, margin):
 		r.Gap.Until = present.Until
 	}
 	newest := min(w.newest, now)
 	if newest <= r.Newest {
 		return
 	}
-	isBacklog := r.isLate(newest, now, margin) && now.Sub(r.Gap.From) < maxBacklog
+	isBacklog := r.Resumed == now && r.isLate(w.slowest, now, margin) && now.Sub(r.Gap.From) < maxBacklog
 	if r.Writes == 0 {
 		r.First = now
 	} else if !isBacklog {
@@ -168,9 +178,13 @@ func (r *Record) merge(other Record) {
 	r.Newest = newest
 	r.Arrived = arrived
 	r.Resumed = max(r.Resumed, other.Resumed)
+	r.Normal = max(r.Normal, other.Normal)
 	r.Gap = r.Gap.join(other.Gap, 0)
+	if r.Gap.From < r.Normal.Add(-r.usualLag()-MaxBackoff) && r.Normal < r.Resumed { // a node has taken its own absence for a gap
+		r.Gap.From = r.Normal.Add(-r.usualLag())
+	}
 	r.Deferred = r.Deferred.join(other.Deferred, MaxBackoff)
-	r.Throttled = r.Throttled.join(other.Throttled, MaxBackoff)
+	r.Unwritten = r.Unwritten.join(other.Unwritten, MaxBackoff)
 }
 
 // lastWrite returns the time of the last write that was deferred, or had newer samples.

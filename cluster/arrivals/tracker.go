@@ -78,12 +78,20 @@ func (t *Tracker) Stored(tenant string, newest int64) {
 }
 
 // Deferred records a request that its sender must retry.
-func (t *Tracker) Deferred(tenant string, throttled bool) {
+func (t *Tracker) Deferred(tenant string) {
 	t.writesMu.Lock()
 	defer t.writesMu.Unlock()
 	w := t.writes[tenant]
 	w.deferred = true
-	w.throttled = w.throttled || throttled
+	t.writes[tenant] = w
+}
+
+// Unwritten records a failed write of rule results.
+func (t *Tracker) Unwritten(tenant string) {
+	t.writesMu.Lock()
+	defer t.writesMu.Unlock()
+	w := t.writes[tenant]
+	w.unwritten = true
 	t.writes[tenant] = w
 }
 
@@ -145,7 +153,7 @@ func (t *Tracker) addWrites() {
 
 // isExpired is also true for a record from the future, which a wrong clock has left.
 func (t *Tracker) isExpired(r Record, now model.Time) bool {
-	age := now.Sub(r.lastWrite(t.margin))
+	age := now.Sub(max(r.lastWrite(t.margin), r.Unwritten.Until.Add(-t.margin)))
 	return age > stoppedFor || age < -time.Minute
 }
 
@@ -191,7 +199,8 @@ func (t *Tracker) Stopped() map[string]time.Time {
 		tenant := st.Tenant(id)
 		active := tenant.GetIncarnation() == r.Incarnation && tenant.GetState() != clusterpb.TenantState_TENANT_SUSPENDED
 		last := r.lastWrite(t.margin)
-		if active && r.isSteady() && now.Sub(last) > max(stoppedAfter, 3*r.usualLag()+t.margin) {
+		silence := now.Sub(last)
+		if active && r.isSteady() && silence > max(stoppedAfter, 3*r.usualLag()+t.margin) && silence <= stoppedFor {
 			stopped[id] = last.Time()
 		}
 	}

@@ -115,13 +115,12 @@ func TestRetriesExtendOneDeferral(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		began := time.Now()
 		for range 3 {
-			b.writer.Deferred("a", false)
+			b.writer.Deferred("a")
 			time.Sleep(MaxBackoff)
 		}
 		require.WithinDuration(t, began, b.status().Deferred.From.Time(), roundLength)
 		require.True(t, b.status().Deferred.Lasts(began.Add(2*MaxBackoff)))
 		require.False(t, b.status().Deferred.Lasts(time.Now()))
-		require.Zero(t, b.status().Throttled)
 	})
 }
 

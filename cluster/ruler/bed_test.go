@@ -245,7 +245,7 @@ func (b *bed) startNext() {
 		Node: node, State: b.control.State, Now: time.Now, Reader: b, Write: b.write, MemoryBytes: b.memoryBytes,
 		Ready:   func() error { return nil },
 		Barrier: func(ctx context.Context) (uint64, error) { return 0, b.enter(call{ctx: ctx, kind: "barrier"}) },
-		Admit:   newSlots(), AdmitSlow: newSlots(), Arrivals: b.arrivals.Of,
+		Admit:   newSlots(), AdmitSlow: newSlots(), Arrivals: b.arrivals,
 		Notify: func(tenant, expr string, alerts []*rules.Alert) {
 			if ctx.Err() == nil {
 				b.stores[tenant].notify(ctx, expr, alerts...)

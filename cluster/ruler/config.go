@@ -52,7 +52,7 @@ type Config struct {
 	// Admit waits for a tenant's turn to evaluate a rule. AdmitSlow has separate slots for rules that may take long.
 	Admit, AdmitSlow func(ctx context.Context, tenant string) (done func(), err error)
 	// Arrivals describes the writes of a tenant's senders.
-	Arrivals func(tenant string, incarnation uint64) arrivals.Status
+	Arrivals *arrivals.Tracker
 	// MemoryBytes limits the results and alerts that all rules hold. Unwritten results may use a quarter more. 0 means
 	// no limit.
 	MemoryBytes int64

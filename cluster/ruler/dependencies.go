@@ -20,9 +20,11 @@ var expressions = parser.NewParser(parser.Options{EnableExperimentalFunctions: t
 type selector struct {
 	matchers []*labels.Matcher
 	// reach is the sum of the ranges and offsets that apply to it.
-	reach    time.Duration
-	inRange  bool
-	inAbsent bool
+	reach   time.Duration
+	inRange bool
+	inOr    bool
+	// negated is true if a lack of its samples can only add results.
+	negated bool
 }
 
 func selectorsOf(expr parser.Expr) (all []selector) {
@@ -39,8 +41,11 @@ func selectorsOf(expr parser.Expr) (all []selector) {
 				s.inRange = true
 			case *parser.SubqueryExpr:
 				s.reach += outer.Range + outer.OriginalOffset
+			case *parser.BinaryExpr:
+				s.inOr = s.inOr || outer.Op == parser.LOR
+				s.negated = s.negated || (outer.Op == parser.LUNLESS && vector.PosRange.Start >= outer.RHS.PositionRange().Start)
 			case *parser.Call:
-				s.inAbsent = s.inAbsent || strings.HasPrefix(outer.Func.Name, "absent")
+				s.negated = s.negated || strings.HasPrefix(outer.Func.Name, "absent")
 			}
 		}
 		all = append(all, s)
@@ -136,15 +141,18 @@ func (d *dependencies) walk(expr string, seen map[string]bool, visit func(select
 }
 
 // inputsOf returns the selectors through which an expression needs senders' samples, and the time that such a sample
-// may take to pass the recording rules in between.
+// may take to pass the recording rules in between and to fill the ranges of their results.
 func (d *dependencies) inputsOf(expr string, own Key) (inputs []selector, delay time.Duration) {
 	recorded := map[string]bool{}
 	d.walk(expr, recorded, func(s selector) bool {
 		name := s.name()
-		if !s.inAbsent && d.recordings[name] == nil && name != alertsMetric && name != forStateMetric {
+		if !s.negated && d.recordings[name] == nil && name != alertsMetric && name != forStateMetric {
 			inputs = append(inputs, s)
 		}
-		return !s.inAbsent
+		if !s.negated && d.recordings[name] != nil {
+			delay = max(delay, s.reach)
+		}
+		return !s.negated
 	})
 	groups := map[Key]bool{}
 	for name := range recorded {

@@ -2,7 +2,6 @@ package ruler
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -22,31 +21,40 @@ type result struct {
 	promql.Sample
 	// seenAt is the last evaluation whose query returned it, and lackedAt the last at which its series lacked samples.
 	seenAt, lackedAt time.Time
+	// firstAt is the first evaluation that returned it, or zero if that was on another node.
+	firstAt time.Time
 }
 
 func (r result) isHeld() bool { return !r.lackedAt.IsZero() }
 
 // outstandingSince returns the start of an incident because of which samples may be lacking at an evaluation, or zero.
-// The incident's effects last for the given delay.
+// The incident's effects last for the given delay. It includes the periods that have led up to it.
 func (w *worker) outstandingSince(at time.Time, delay time.Duration) (since time.Time) {
-	consider := func(from, until time.Time, limit time.Duration) {
-		applies := limit > 0 && at.Before(from.Add(limit)) && at.Before(until.Add(arrivals.MaxBackoff+delay))
-		if applies && (since.IsZero() || from.Before(since)) {
-			since = from
-		}
+	type period struct {
+		from, until time.Time
+		limit       time.Duration
 	}
-	status, limit := w.arrivals(), w.maxSampleWait()
-	consider(status.Gap.From.Time(), status.Gap.Until.Time(), limit)
-	consider(status.Deferred.From.Time(), status.Deferred.Until.Time(), limit)
-	// If results cannot be written either, the outage is the cluster's own, which never resolves alerts.
-	consider(status.Throttled.From.Time(), status.Throttled.Until.Time(), maxExtension)
-	if o := &w.outbox; !o.failedAt.IsZero() {
-		consider(o.failedFrom.Add(-w.group.Interval()), o.failedAt.Add(o.backlogWait()), maxExtension+w.group.Interval())
+	status, limit, o := w.arrivals(), w.maxSampleWait(), &w.outbox
+	periods := []period{
+		{status.Gap.From.Time(), status.Gap.Until.Time(), limit},
+		{status.Deferred.From.Time(), status.Deferred.Until.Time(), limit},
+		// If results cannot be written either, the outage is the cluster's own, which never resolves alerts.
+		{o.failedFrom.Add(-w.group.Interval()), o.failedAt.Add(o.backlogWait()), maxExtension + w.group.Interval()},
+	}
+	slices.SortFunc(periods, func(a, b period) int { return b.from.Compare(a.from) })
+	for _, p := range periods {
+		end := p.until.Add(arrivals.MaxBackoff + delay)
+		adjoins := !since.IsZero() && since.Before(end)
+		if p.limit > 0 && at.Before(p.from.Add(p.limit)) && (at.Before(end) || adjoins) {
+			since = p.from
+		}
 	}
 	return since
 }
 
-func (w *worker) arrivals() arrivals.Status { return w.cfg.Arrivals(w.key.Tenant, w.key.Incarnation) }
+func (w *worker) arrivals() arrivals.Status {
+	return w.cfg.Arrivals.Of(w.key.Tenant, w.key.Incarnation)
+}
 
 func (w *worker) maxSampleWait() time.Duration {
 	st := w.cfg.State()
@@ -118,20 +126,19 @@ func (e *evaluation) findHeld(ctx context.Context, x expectation, inputs []selec
 	if err != nil || len(vanished) == 0 {
 		return nil, err
 	}
-	lacking, unknown := e.findLacking(ctx, x, inputs, hold{results: vanished}.samples())
-	if errors.Is(unknown, ErrUnavailable) {
-		return nil, unknown
-	}
+	lacking, unknown := e.findLacking(ctx, x, inputs, hold{results: vanished}.samples()) // in doubt, results are held
 	gap := e.arrivals().Gap
 	gapIsRecorded := delay > 0 && gap.From.Time().Before(x.at) && gap.Lasts(e.step.at.Add(-delay))
 	lastResults := map[model.Time]map[uint64]bool{}
 	for _, r := range vanished {
 		last, lacks := lacking[r.Metric.Hash()]
 		switch {
-		case lacks && e.endedAt(ctx, r, last, lastResults):
+		case lacks && e.isDisproved(ctx, r, last, lastResults):
 			continue
-		case lacks || unknown != nil || (gapIsRecorded && !r.isHeld()):
+		case lacks || unknown != nil:
 			r.lackedAt = e.step.at
+		case gapIsRecorded && !r.isHeld():
+			r.lackedAt = min(gap.Until, model.Time(e.step.at.UnixMilli())).Time()
 		case e.step.at.Sub(r.lackedAt) > delay:
 			continue
 		}
@@ -144,10 +151,12 @@ func (e *evaluation) findHeld(ctx context.Context, x expectation, inputs []selec
 	return e.missingAt(ctx, x.at, held)
 }
 
-// endedAt reports whether the last samples before a gap have already ended a result. It caches the expression's
-// results by their time.
-func (e *evaluation) endedAt(ctx context.Context, r result, last model.Time, cache map[model.Time]map[uint64]bool) bool {
-	if r.isHeld() || !last.Time().After(e.group.stepAt(r.seenAt).sampleTime) {
+// isDisproved reports whether the last samples before a gap have already ended a result, or whether only the gap has
+// made it pending. It caches the expression's results by their time.
+func (e *evaluation) isDisproved(ctx context.Context, r result, last model.Time, cache map[model.Time]map[uint64]bool) bool {
+	unseen := last.Time().After(e.group.stepAt(r.seenAt).sampleTime)
+	pendingSinceGap := e.group.stepAt(r.firstAt).sampleTime.After(last.Time()) && r.seenAt.Sub(r.firstAt) < time.Duration(e.rule.spec.For)
+	if r.isHeld() || (!unseen && !pendingSinceGap) {
 		return false
 	}
 	if _, cached := cache[last]; !cached && len(cache) < maxLookBacks {
@@ -158,7 +167,7 @@ func (e *evaluation) endedAt(ctx context.Context, r result, last model.Time, cac
 
 // lookBack returns the hashes of the expression's results at an earlier time. A slow rule has no time for that.
 func (e *evaluation) lookBack(ctx context.Context, at time.Time) (hashes map[uint64]bool, ok bool) {
-	if time.Since(e.began) > maxSuccessSearch {
+	if time.Since(e.began) > maxSearch {
 		return nil, false
 	}
 	samples, _, err := e.cfg.Reader.Instant(ctx, e.key.Tenant, e.rule.spec.Expr, at, e.outbox.unwritten())
@@ -282,10 +291,18 @@ func (e *evaluation) evalHolding(ctx context.Context) (promql.Vector, error) {
 }
 
 // rememberResults keeps the results of a successful evaluation of an alerting rule.
-func (e *evaluation) rememberResults() {
+func (e *evaluation) rememberResults(replay bool) {
+	starts := make(map[uint64]time.Time, len(e.rule.previous))
+	for _, r := range e.rule.previous {
+		starts[r.Metric.Hash()] = r.firstAt
+	}
 	e.rule.previous = slices.Clone(e.hold.results)
 	for _, s := range e.results[instantQuery{e.rule.spec.Expr, e.step.sampleTime.UnixMilli()}] {
-		e.rule.previous = append(e.rule.previous, result{Sample: s, seenAt: e.step.at})
+		firstAt, found := starts[s.Metric.Hash()]
+		if !found && !replay {
+			firstAt = e.step.at
+		}
+		e.rule.previous = append(e.rule.previous, result{Sample: s, seenAt: e.step.at, firstAt: firstAt})
 	}
 }
 

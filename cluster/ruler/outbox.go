@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+
+	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // maxWriteDelay is the time that writes may take before the group goes on with its rules.
@@ -16,9 +18,9 @@ const maxWriteDelay = 5 * time.Second
 type outbox struct {
 	queue []*write
 	held  *holding
-	// spent is the time that the writes of the running step have taken.
-	spent   time.Duration
-	retryAt time.Time
+	// spent is the time that the writes of the running step have taken, and wasted the time of the failed ones.
+	spent, wasted time.Duration
+	retryAt       time.Time
 	// failure is the last error until the queue is empty. The latest run of failures lasted from failedFrom to failedAt.
 	failure              error
 	failedFrom, failedAt time.Time
@@ -91,7 +93,8 @@ func (w *worker) noteWriteFailure(err error, took time.Duration) {
 	o.failure = err
 	backoff := min(o.failedAt.Sub(o.failedFrom)+minBackoff, maxBackoff)
 	o.retryAt = time.Now().Add(max(w.cfg.Timing.Interval(backoff), 2*took))
-	w.interrupted = true
+	o.wasted += took
+	w.cfg.Arrivals.Unwritten(w.key.Tenant)
 }
 
 // flush retries the queued writes in order. Results behind a failing write get one attempt, because a throttled tenant
@@ -102,9 +105,10 @@ func (w *worker) flush(ctx context.Context) {
 		return
 	}
 	o.spent = 0
+	mayOvertake := w.cfg.State().Supports(state.SampleArrivals) // an older owner reuses the values of only one step
 	var left []*write
 	for _, one := range o.queue {
-		isNext := len(left) == 0 || (!one.tried && !one.isCheckpoint)
+		isNext := len(left) == 0 || (mayOvertake && !one.tried && !one.isCheckpoint)
 		if isNext && o.spent < w.cfg.Timing.Stretch(maxWriteDelay) {
 			if refused, done := w.attempt(ctx, one); done {
 				w.metrics.dropped.Add(float64(len(refused)))

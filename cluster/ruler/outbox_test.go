@@ -45,7 +45,6 @@ func TestTheNextOwnerRepeatsUnwrittenResults(t *testing.T) {
 		b.putRules("a", chainedRules)
 		b.intercept(func(c call) error {
 			if c.kind == "write" && c.samples[0].Metric.Has("alertname") {
-				b.arrivals.Deferred("a", true)
 				return errors.New("throttled")
 			}
 			return nil

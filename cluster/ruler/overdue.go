@@ -18,6 +18,10 @@ const (
 	lookback = 5 * time.Minute
 	// usualDelivery is the time in which a sender normally delivers a sample.
 	usualDelivery = 15 * time.Second
+	// maxDelivery allows for senders that are always later than the others.
+	maxDelivery = 2 * time.Minute
+	// maxSearch limits a search for late samples, which must not delay alerts.
+	maxSearch = 5 * time.Second
 )
 
 // An expectation tells which series lack samples because of an incident.
@@ -55,8 +59,8 @@ func (x expectation) lacksAfter(series storage.Series, inRange bool) (model.Time
 	if pause := pauses[len(pauses)-1]; inRange && pause > interval*3/2 {
 		return last.Add(-pause), nil
 	}
-	next := last.Add(interval + interval/10).Time()
-	endedBefore := next.Before(x.since.Add(-2 * usualDelivery))
+	next := last.Add(interval).Time()
+	endedBefore := next.Before(x.since.Add(-maxDelivery))
 	if endedBefore || next.After(x.at) || x.now.Sub(next) < usualDelivery {
 		return 0, nil
 	}
@@ -83,24 +87,49 @@ func (w *worker) findLacking(ctx context.Context, x expectation, inputs []select
 		result.Metric.Range(func(l labels.Label) { names[l.Name] = true })
 	}
 	delete(names, model.MetricNameLabel)
-	lacking := map[uint64]model.Time{}
-	for _, input := range inputs {
-		index := inputIndex{names: slices.Sorted(maps.Keys(names)), byNames: map[string]map[uint64]model.Time{}}
-		if err := w.eachExpected(ctx, x, input, index.add); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, w.cfg.Timing.Stretch(maxSearch))
+	defer cancel()
+	indexes := make([]inputIndex, len(inputs))
+	for i, input := range inputs {
+		indexes[i] = inputIndex{names: slices.Sorted(maps.Keys(names)), byNames: map[string]map[uint64]model.Time{}}
+		if err := w.eachExpected(ctx, x, input, indexes[i].add); err != nil {
 			return nil, err
 		}
-		for _, result := range results {
-			if last := index.lacksAfter(result.Metric); last != 0 {
-				hash := result.Metric.Hash()
-				lacking[hash] = earliest(lacking[hash], last)
-			}
+	}
+	lacking := map[uint64]model.Time{}
+	for _, result := range results {
+		if last := resultLacksAfter(result.Metric, inputs, indexes); last != 0 {
+			lacking[result.Metric.Hash()] = last
 		}
 	}
 	return lacking, nil
 }
 
+// resultLacksAfter combines a result's inputs. If no series of an input agrees with the result, as after label_replace
+// or a join, all of them count, unless the result stems from another operand of "or".
+func resultLacksAfter(result labels.Labels, inputs []selector, indexes []inputIndex) (first model.Time) {
+	var alternatives model.Time
+	explained := false
+	for i, index := range indexes {
+		last, agrees := index.lacksAfter(result)
+		switch {
+		case agrees:
+			first = earliest(first, last)
+			explained = explained || inputs[i].inOr
+		case inputs[i].inOr:
+			alternatives = earliest(alternatives, index.all)
+		default:
+			first = earliest(first, index.all)
+		}
+	}
+	if explained {
+		return first
+	}
+	return earliest(first, alternatives)
+}
+
 // An inputIndex finds the series of a selector from which a result may stem: the ones that agree with it in all common
-// labels. If there are none, as after label_replace or a join, all series count.
+// labels.
 type inputIndex struct {
 	names []string // of the results' labels
 	// byNames holds the results of lacksAfter by the names of the common labels, and then by their hash.
@@ -121,18 +150,14 @@ func (x *inputIndex) add(series labels.Labels, last model.Time) {
 	x.all = earliest(x.all, last)
 }
 
-func (x *inputIndex) lacksAfter(result labels.Labels) (first model.Time) {
-	agrees := false
+func (x *inputIndex) lacksAfter(result labels.Labels) (first model.Time, agrees bool) {
 	for key, byHash := range x.byNames {
 		hash, _ := result.HashForLabels(nil, strings.Split(key, nameSeparator)...)
 		last, found := byHash[hash]
 		agrees = agrees || found
 		first = earliest(first, last)
 	}
-	if !agrees {
-		return x.all
-	}
-	return first
+	return first, agrees
 }
 
 // earliest ignores zero.

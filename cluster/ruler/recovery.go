@@ -3,6 +3,9 @@ package ruler
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -40,8 +43,6 @@ func (w *worker) checkRecent(ctx context.Context) error {
 func (w *worker) awaitRecovery(ctx context.Context, failure error, try func(context.Context) error) error {
 	defer w.update(func(p *progress) { p.waitsFor = "" })
 	w.interrupted = true
-	w.recovering = true
-	w.waiting.lag = 0 // an outage is not the rules' own slowness
 	began := time.Now()
 	for errors.Is(failure, ErrUnavailable) {
 		if err := w.retry(ctx, failure, try); err != nil {
@@ -94,6 +95,7 @@ func (w *worker) remainingBacklogWait() time.Duration {
 
 // awaitBacklogs waits until the senders have caught up, but at most for as long as the outage.
 func (w *worker) awaitBacklogs(ctx context.Context, outage time.Duration) error {
+	defer func() { w.missed = w.cfg.Now().Sub(w.progress.due) }()
 	if outage <= 0 {
 		return nil
 	}
@@ -108,37 +110,72 @@ func (w *worker) awaitBacklogs(ctx context.Context, outage time.Duration) error 
 	return ctx.Err()
 }
 
-// A targetCheck is a recent result of sendersCaughtUp, which the groups of a tenant share.
-type targetCheck struct {
+// A seriesCheck is a recent result of hasOverdue.
+type seriesCheck struct {
 	expectation
-	current bool
+	overdue bool
 }
 
-// sendersCaughtUp reports whether the senders are known to have delivered their backlogs after an outage. A sender
-// that has not retried yet shows only in its targets' series.
+// sendersCaughtUp reports whether the senders are known to have delivered their backlogs after an incident. A sender
+// that has not retried yet shows only in its series.
 func (w *worker) sendersCaughtUp(ctx context.Context, since time.Time) bool {
 	now, status := w.cfg.Now(), w.arrivals()
 	if !status.Steady || status.Gap.Lasts(now) || status.Deferred.Lasts(now) {
 		return false
 	}
-	if last := w.tenant.targets.Load(); last != nil && now.Sub(last.now).Abs() < backlogPoll && since.Sub(last.since).Abs() < usualDelivery {
-		return last.current
+	x := expectation{since: since, at: now, now: now}
+	if !w.targetsAreCurrent(ctx, x) {
+		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, w.cfg.Timing.Stretch(maxBackoff))
-	defer cancel()
-	check := &targetCheck{expectation{since: since, at: now, now: now}, true}
-	targets := selector{matchers: []*labels.Matcher{oneOf(model.MetricNameLabel, "up", "target_info")}}
-	err := w.eachExpected(ctx, check.expectation, targets, func(_ labels.Labels, lacksAfter model.Time) {
-		check.current = check.current && lacksAfter == 0
-	})
-	check.current = check.current && err == nil
-	w.tenant.targets.Store(check)
-	return check.current
+	mayRetry := status.Gap.Lasts(now.Add(-arrivals.MaxBackoff)) || status.Deferred.Lasts(now.Add(-arrivals.MaxBackoff))
+	return !mayRetry || w.inputsAreCurrent(ctx, x)
 }
 
-// isThrottledSince reports whether throttling, and not an outage, has stopped the tenant's checkpoints at an
-// evaluation. Neither backlogs nor checkpoints arrive then, so alerts must not wait for them.
-func (w *worker) isThrottledSince(at time.Time) bool {
-	throttled := w.arrivals().Throttled
-	return throttled.Lasts(w.cfg.Now().Add(-arrivals.MaxBackoff)) && throttled.From.Time().Before(at.Add(usualDelivery))
+// targetsAreCurrent checks the series that most senders write for each target. The tenant's groups share the result.
+func (w *worker) targetsAreCurrent(ctx context.Context, x expectation) bool {
+	last := w.tenant.targets.Load()
+	if last == nil || x.now.Sub(last.now).Abs() >= backlogPoll || x.since.Sub(last.since).Abs() > time.Minute {
+		overdue, err := w.hasOverdue(ctx, x, selector{matchers: []*labels.Matcher{oneOf(model.MetricNameLabel, "up", "target_info")}})
+		last = &seriesCheck{x, overdue || err != nil}
+		w.tenant.targets.Store(last)
+	}
+	return !last.overdue
+}
+
+// inputsAreCurrent checks the senders' series that the group reads, as far as the time allows.
+func (w *worker) inputsAreCurrent(ctx context.Context, x expectation) bool {
+	last := &w.inputs
+	if last.since.Equal(x.since) && (!last.overdue || x.now.Sub(last.now) < maxBackoff) {
+		return !last.overdue
+	}
+	inputs := map[string]selector{}
+	for _, r := range w.group.rules {
+		own, _ := w.dependencies().inputsOf(r.spec.Expr, w.key)
+		for _, s := range own {
+			inputs[fmt.Sprint(s.matchers)] = selector{matchers: s.matchers}
+		}
+	}
+	overdue, _ := w.hasOverdue(ctx, x, slices.Collect(maps.Values(inputs))...)
+	*last = seriesCheck{x, overdue}
+	return !overdue
+}
+
+func (w *worker) hasOverdue(ctx context.Context, x expectation, selectors ...selector) (overdue bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, w.cfg.Timing.Stretch(maxSearch))
+	defer cancel()
+	for _, s := range selectors {
+		err = w.eachExpected(ctx, x, s, func(_ labels.Labels, lacksAfter model.Time) { overdue = overdue || lacksAfter != 0 })
+		if overdue || err != nil {
+			break
+		}
+	}
+	return overdue, err
+}
+
+// isUnwrittenSince reports whether the tenant's rules have been running since an evaluation, but could not write their
+// results. Checkpoints are old then without an outage, and alerts must not wait for them.
+func (w *worker) isUnwrittenSince(at time.Time) bool {
+	unwritten := w.arrivals().Unwritten
+	recent := unwritten.Lasts(w.cfg.Now().Add(-arrivals.MaxBackoff))
+	return recent && unwritten.From.Time().Before(at.Add(usualDelivery)) && unwritten.Until.Sub(unwritten.From) > maxOwnDelay
 }

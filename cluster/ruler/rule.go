@@ -109,7 +109,7 @@ func (w *worker) evaluate(ctx context.Context, r *rule, s step, replay bool) *ev
 	held := r.held.bytes
 	e.samples, e.err = e.run(ctx, replay)
 	if e.err == nil && r.alerting != nil {
-		e.rememberResults()
+		e.rememberResults(replay)
 	}
 	r.heldAlerts = len(e.hold.results)
 	e.results = nil

@@ -35,7 +35,7 @@ type Ruler struct {
 // A tenantCache holds what the workers of one tenant share.
 type tenantCache struct {
 	failedAt atomic.Pointer[time.Time] // time of the last failure that a worker has retried
-	targets  atomic.Pointer[targetCheck]
+	targets  atomic.Pointer[seriesCheck]
 
 	mu           sync.Mutex
 	dependencies *dependencies // built on demand, because only incidents need them

@@ -42,7 +42,7 @@ func (s *sender) scrape(b *bed) {
 		b.arrivals.Stored("a", now)
 		s.queue = nil
 	case s.deferred:
-		b.arrivals.Deferred("a", false)
+		b.arrivals.Deferred("a")
 	}
 }
 

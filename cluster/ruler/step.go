@@ -16,58 +16,92 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// runStep evaluates the rules of a scope at one time, and writes their results.
-func (w *worker) runStep(ctx context.Context, s step, which scope) error {
-	g := w.group
+// A pass evaluates the rules of one scope at one time.
+type pass struct {
+	step  step
+	scope scope
+	out   *output
+}
+
+// runPasses evaluates passes with different rules together, and writes their results.
+func (w *worker) runPasses(ctx context.Context, passes ...*pass) error {
 	w.trimOutbox()
 	w.outbox.spent = 0
-	out := &output{at: s.sampleTime.UnixMilli(), seen: map[uint64]promql.Sample{}}
-	out.mayBeStored = which == deferrableRules || !s.at.After(w.storedUntil) // a deferrable rule may have been urgent
-	for _, batch := range g.batches {
-		if err := w.runBatch(ctx, w.inScope(batch, which), s, out); err != nil {
+	for _, p := range passes {
+		p.out = &output{at: p.step.sampleTime.UnixMilli(), seen: map[uint64]promql.Sample{}}
+	}
+	for _, batch := range w.group.batches {
+		if err := w.runBatch(ctx, batch, passes); err != nil {
 			return err
 		}
 	}
-	if which != deferrableRules {
-		if w.isPresent(s) {
-			w.notify(s.at)
+	for _, p := range passes {
+		w.endPass(ctx, p)
+	}
+	return ctx.Err()
+}
+
+func (w *worker) endPass(ctx context.Context, p *pass) {
+	if p.scope == deferrableRules {
+		w.waiting.last = p.step.at
+	} else {
+		if w.isPresent(p.step) {
+			w.notify(p.step.at)
 		} else if w.behindSince.IsZero() {
 			w.behindSince = time.Now()
 		}
-		for _, ls := range g.ended {
-			out.add(nil, staleMarker(ls, out.at))
+		for _, ls := range w.group.ended {
+			p.out.add(nil, staleMarker(ls, p.out.at))
 		}
-		g.ended = nil
-		w.store(ctx, &write{step: s, samples: out.samples})
+		w.group.ended = nil
+		w.store(ctx, &write{step: p.step, samples: p.out.samples})
 	}
-	w.store(ctx, w.checkpoint(s, which))
-	return ctx.Err()
+	w.store(ctx, w.checkpoint(p.step, p.scope))
 }
 
 // isPresent reports whether the alerts of a step are sent. A group that catches up sends only its final alerts, unless
 // it is too slow to get there.
 func (w *worker) isPresent(s step) bool {
-	return w.group.after(s.at).After(w.cfg.Now()) || (w.overrun > 0 && w.cfg.Now().Sub(s.at) < maxOverrun && !w.recovering)
+	return w.group.after(s.at).After(w.cfg.Now()) || (w.overrun > 0 && w.cfg.Now().Sub(s.at) < maxOverrun && w.missed <= maxOwnDelay)
 }
 
-func (w *worker) runBatch(ctx context.Context, batch []*rule, s step, out *output) error {
-	results, err := w.evaluateAll(ctx, batch, func(r *rule) *evaluation {
-		e := w.evaluate(ctx, r, s, false)
-		if e.err == nil && w.isPresent(s) {
-			w.notifyOf(s.at, r)
+func (w *worker) runBatch(ctx context.Context, batch []*rule, passes []*pass) error {
+	var selected []*rule
+	passOf := map[*rule]*pass{}
+	for _, p := range passes {
+		for _, r := range w.inScope(batch, p.scope) {
+			selected = append(selected, r)
+			passOf[r] = p
+		}
+	}
+	results, err := w.evaluateAll(ctx, selected, func(r *rule) *evaluation {
+		e := w.evaluate(ctx, r, passOf[r].step, false)
+		if e.err == nil && w.isPresent(e.step) {
+			w.notifyOf(e.step.at, r)
 		}
 		return e
 	})
 	if err != nil {
 		return err
 	}
+	for _, p := range passes {
+		own := slices.DeleteFunc(slices.Clone(results), func(e *evaluation) bool { return passOf[e.rule] != p })
+		if err := w.storeResults(ctx, p, own); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *worker) storeResults(ctx context.Context, p *pass, results []*evaluation) error {
+	s, out := p.step, p.out
 	series := map[*evaluation]map[uint64]labels.Labels{}
 	for _, e := range results {
 		if e.err == nil {
 			series[e] = out.addResults(e)
 		}
 	}
-	if out.mayBeStored {
+	if p.scope == deferrableRules || !s.at.After(w.storedUntil) { // a deferrable rule may have been urgent
 		if err := w.reuseStored(ctx, out.samples, out.at); err != nil {
 			return err
 		}
@@ -109,9 +143,8 @@ func (w *worker) finish(e *evaluation, series map[uint64]labels.Labels) {
 
 // output collects the samples of a step. As in a TSDB, the first sample of a series wins.
 type output struct {
-	at          int64
-	mayBeStored bool
-	seen        map[uint64]promql.Sample
+	at   int64
+	seen map[uint64]promql.Sample
 	// samples are not written yet. sources has the evaluation of each, or nil for a stale marker.
 	samples promql.Vector
 	sources []*evaluation
@@ -186,7 +219,11 @@ func (w *worker) endSeries(ctx context.Context) {
 	}
 	write(promql.Vector{staleMarker(w.checkpointLabels(CheckpointMetric), s.at.UnixMilli()+1)}, true)
 	out := &output{at: s.sampleTime.UnixMilli(), seen: map[uint64]promql.Sample{}}
-	for _, r := range g.rules {
+	current := g.rules
+	if !w.waiting.last.IsZero() { // a renamed group continues the other series only later
+		current = w.inScope(g.rules, urgentRules)
+	}
+	for _, r := range current {
 		g.ended = slices.AppendSeq(g.ended, maps.Values(r.series))
 	}
 	for _, ls := range g.ended {

@@ -47,10 +47,10 @@ func (w *worker) takeOver(ctx context.Context) error {
 	steps := h.steps
 	if len(steps) == 0 {
 		w.last = began
+		w.joinWaiting()
 		return nil
 	}
 	w.last = steps[len(steps)-1].at
-	w.recovering = true
 	due := w.group.after(w.last)
 	outage := w.cfg.Now().Sub(due) - usualFailover*w.cfg.Timing.Fresh
 	if err := w.replayHistory(ctx, h); err != nil {
@@ -59,8 +59,8 @@ func (w *worker) takeOver(ctx context.Context) error {
 	}
 	w.update(func(p *progress) { p.due = due })
 	w.metrics.takeovers.Inc()
-	if w.isThrottledSince(due) {
-		return nil
+	if w.isUnwrittenSince(due) {
+		outage = 0
 	}
 	return w.awaitBacklogs(ctx, min(outage, w.remainingBacklogWait()))
 }
@@ -70,7 +70,7 @@ func (w *worker) replayHistory(ctx context.Context, h history) error {
 	if h.complete == len(h.steps) {
 		return w.replay(ctx, w.group.rules, h.steps)
 	}
-	w.waiting = waiting{last: h.steps[h.complete].at.Add(-time.Millisecond), released: w.cfg.Now()}
+	w.waitAfter(h.steps[h.complete].at.Add(-time.Millisecond))
 	if err := w.replay(ctx, w.inScope(w.group.rules, urgentRules), h.steps); err != nil || h.complete == 0 {
 		return err
 	}

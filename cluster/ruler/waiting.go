@@ -2,7 +2,10 @@ package ruler
 
 import (
 	"context"
+	"slices"
 	"time"
+
+	"github.com/muster-metrics/muster/cluster/arrivals"
 )
 
 // A scope selects the rules that a step evaluates. Recording rules are deferrable if they read samples and no alert
@@ -19,19 +22,19 @@ const (
 type waiting struct {
 	last   time.Time // time of their last finished evaluation; zero unless they are behind
 	reason string
-	// released is the last time at which samples were outstanding, and lag the rules' delay when they last had to wait.
+	// released is the last time at which samples were outstanding.
 	released time.Time
-	lag      time.Duration
+	// alerted is dependencies.alerted from the start of the wait, so that a new alert does not cost a rule its backlog.
+	alerted map[string]bool
 }
 
-// inScope returns the rules of a batch that a step evaluates.
+// inScope returns the rules of a batch that belong to a scope.
 func (w *worker) inScope(batch []*rule, which scope) (selected []*rule) {
 	if which == allRules {
 		return batch
 	}
-	alerted := w.dependencies().alerted
 	for _, r := range batch {
-		deferrable := r.alerting == nil && r.readsSamples && !alerted[r.Name()]
+		deferrable := r.alerting == nil && r.readsSamples && !w.waiting.alerted[r.Name()]
 		if deferrable == (which == deferrableRules) {
 			selected = append(selected, r)
 		}
@@ -39,30 +42,68 @@ func (w *worker) inScope(batch []*rule, which scope) (selected []*rule) {
 	return selected
 }
 
-// chooseScope returns the scope of the next evaluation, and lets the deferrable rules fall behind if they must wait.
-func (w *worker) chooseScope(ctx context.Context, s step) scope {
-	if !w.waiting.last.IsZero() {
-		return urgentRules
+// waitAfter lets the deferrable rules, if there are any, continue later from the given time.
+func (w *worker) waitAfter(last time.Time) {
+	w.waiting = waiting{last: last, released: w.cfg.Now(), alerted: w.dependencies().alerted}
+	if len(w.inScope(w.group.rules, deferrableRules)) == 0 {
+		w.waiting.last = time.Time{}
 	}
-	reason := w.reasonToWait(ctx, s)
-	if reason == "" || len(w.inScope(w.group.rules, deferrableRules)) == 0 {
-		return allRules
+}
+
+// joinWaiting starts a new group at the beginning of a current gap, because it may have waited under another name.
+func (w *worker) joinWaiting() {
+	gap := w.arrivals().Gap
+	from := gap.From.Time().Add(w.group.QueryOffset())
+	if gap.Lasts(w.last) && w.last.Sub(gap.From.Time()) < w.maxSampleWait() && from.Before(w.last) {
+		w.waitAfter(from)
 	}
-	w.waiting = waiting{last: w.last, reason: reason, released: w.cfg.Now()}
-	return urgentRules
+}
+
+// plan returns the passes for an evaluation that is due. Deferrable rules that catch up run beside the urgent ones, so
+// that they keep pace even if the group is rarely idle.
+func (w *worker) plan(ctx context.Context, s step) []*pass {
+	if w.mayCatchUp(ctx) {
+		if w.overrun < w.allowedOverrun() {
+			return []*pass{{step: s, scope: urgentRules}, w.nextMissed()}
+		}
+		w.skip(w.waiting.last, w.last)
+		w.waiting = waiting{}
+	}
+	if w.waiting.last.IsZero() && w.reasonToWait(ctx, s) != "" {
+		w.waitAfter(w.last)
+	}
+	if w.waiting.last.IsZero() {
+		return []*pass{{step: s, scope: allRules}}
+	}
+	if w.outbox.failure != nil { // the senders may be current, so a new alert needs the rules that it reads
+		w.waiting.alerted = w.dependencies().alerted
+	}
+	return []*pass{{step: s, scope: urgentRules}}
+}
+
+func (w *worker) nextMissed() *pass {
+	return &pass{step: w.group.stepAt(w.group.after(w.waiting.last)), scope: deferrableRules}
 }
 
 // reasonToWait returns why the deferrable rules cannot be evaluated at a step yet, or "".
 func (w *worker) reasonToWait(ctx context.Context, s step) string {
+	if !slices.ContainsFunc(w.group.rules, func(r *rule) bool { return r.alerting == nil }) {
+		return ""
+	}
 	now, status, o := w.cfg.Now(), w.arrivals(), &w.outbox
 	from := status.Gap.From.Time()
+	inGap := now.Sub(from) < w.maxSampleWait() && s.sampleTime.After(from.Add(-status.UsualLag))
 	switch {
 	case o.failure != nil:
 		return "recording rules wait until earlier results are stored"
-	case status.Gap.Lasts(now) && now.Sub(from) < w.maxSampleWait() && s.sampleTime.After(from.Add(-status.UsualLag)):
+	case inGap && status.Gap.Lasts(now):
 		return "recording rules wait for outstanding samples: no sender has been current since " + from.UTC().Format(time.RFC3339)
+	case inGap && status.Gap.Lasts(now.Add(-arrivals.MaxBackoff)) && !w.sendersCaughtUp(ctx, from):
+		return "recording rules wait for the backlogs of further senders"
 	case now.Before(o.failedAt.Add(o.backlogWait())) && !w.sendersCaughtUp(ctx, o.failedFrom):
 		return "recording rules wait for the senders' backlogs after an outage"
+	case status.Unwritten.Lasts(now):
+		return w.lateSource(ctx, s.at.Add(-maxWriteDelay), CheckpointMetric)
 	default:
 		return ""
 	}
@@ -74,14 +115,14 @@ func (o *outbox) backlogWait() time.Duration {
 }
 
 // mayCatchUp reports whether the deferrable rules can run their next missed evaluation. It skips the evaluations that
-// are too old, and all of them if the rules keep falling further behind.
+// are too old.
 func (w *worker) mayCatchUp(ctx context.Context) bool {
-	g, behind, now := w.group, &w.waiting, w.cfg.Now()
+	behind, now := &w.waiting, w.cfg.Now()
 	if behind.last.IsZero() {
 		return false
 	}
-	behind.last = w.skip(behind.last, now.Add(-max(MaxCatchUp, g.Interval())-maxOverrun))
-	next := g.stepAt(g.after(behind.last))
+	behind.last = w.skip(behind.last, now.Add(-max(MaxCatchUp, w.group.Interval())-maxOverrun))
+	next := w.nextMissed().step
 	if next.at.After(w.last) {
 		*behind = waiting{}
 		return false
@@ -92,28 +133,5 @@ func (w *worker) mayCatchUp(ctx context.Context) bool {
 	} else if now.Sub(behind.released) < maxSourceWait {
 		behind.reason = w.lateSource(ctx, next.at, CheckpointMetric)
 	}
-	lag := now.Sub(next.at)
-	if behind.reason != "" || behind.lag == 0 {
-		behind.lag = lag
-	}
-	if lag > behind.lag+maxOverrun {
-		w.skip(behind.last, w.last)
-		*behind = waiting{}
-		return false
-	}
 	return behind.reason == "" && len(w.outbox.queue) == 0
-}
-
-// catchUp runs one missed evaluation of the deferrable rules.
-func (w *worker) catchUp(ctx context.Context) error {
-	s := w.group.stepAt(w.group.after(w.waiting.last))
-	w.interrupted = false
-	if err := w.runStep(ctx, s, deferrableRules); err != nil {
-		return err
-	}
-	w.waiting.last = s.at
-	if w.group.after(s.at).After(w.last) {
-		w.waiting = waiting{}
-	}
-	return nil
 }

@@ -14,7 +14,7 @@ import (
 
 const (
 	// maxOwnDelay is the delay that a group's own slowness may cause. Beyond it, the group skips to the present. While it
-	// catches up after an outage or a takeover, the limit is maxOverrun.
+	// catches up after an outage or a takeover, the limit is the time that it had missed, up to maxOverrun.
 	maxOwnDelay = 30 * time.Second
 	maxOverrun  = 5 * time.Minute
 	// maxSleep lets a worker notice a step of the clock.
@@ -38,13 +38,14 @@ type worker struct {
 
 	last        time.Time     // time of the last finished evaluation; zero until the takeover is complete
 	storedUntil time.Time     // time of the last evaluation that may be partly stored already
-	recovering  bool          // whether the group has yet to catch up after an outage or a takeover
+	missed      time.Duration // the lag after an outage or a takeover, until the group has caught up
 	interrupted bool          // whether the current evaluation has waited for a retry
 	overrun     time.Duration // by how much the recent evaluations have exceeded their intervals
 	behindSince time.Time     // since when notifications are held back; zero unless the group is catching up
 	sourceWait  time.Duration // how long the current catch-up has waited for other groups
 	outbox      outbox
 	waiting     waiting
+	inputs      seriesCheck
 
 	// Only the worker's goroutine changes these fields.
 	mu       sync.Mutex
@@ -145,7 +146,7 @@ func (w *worker) advance(ctx context.Context) error {
 	w.update(func(p *progress) { p.due = due })
 	if due.After(now) {
 		w.sourceWait = 0
-		w.recovering = false
+		w.missed = 0
 		return w.idle(ctx, due)
 	}
 	w.reportIncident()
@@ -162,9 +163,9 @@ func (w *worker) advance(ctx context.Context) error {
 	}
 	began := time.Now()
 	w.interrupted = false
+	w.outbox.wasted = 0
 	w.flush(ctx)
-	s := w.group.stepAt(due)
-	if err := w.runStep(ctx, s, w.chooseScope(ctx, s)); err != nil {
+	if err := w.runPasses(ctx, w.plan(ctx, w.group.stepAt(due))...); err != nil {
 		w.storedUntil = w.group.after(w.cfg.Now())
 		return err
 	}
@@ -173,11 +174,7 @@ func (w *worker) advance(ctx context.Context) error {
 	w.update(func(p *progress) { p.began, p.took = began, took })
 	w.metrics.evaluations.Observe(took.Seconds())
 	if !w.interrupted { // one long pause of the process is not the group's fault either
-		w.overrun = max(w.overrun+min(took-w.group.Interval(), w.allowedOverrun()*2/3), 0)
-	}
-	if w.overrun > w.allowedOverrun() && w.mayCatchUp(ctx) { // such a slow group is never idle
-		w.skip(w.waiting.last, w.last)
-		w.waiting = waiting{}
+		w.overrun = max(w.overrun+min(took-w.outbox.wasted-w.group.Interval(), w.allowedOverrun()*2/3), 0)
 	}
 	return nil
 }
@@ -185,17 +182,16 @@ func (w *worker) advance(ctx context.Context) error {
 // idle retries writes, lets waiting rules catch up, or sleeps.
 func (w *worker) idle(ctx context.Context, due time.Time) error {
 	o := &w.outbox
-	checks, cancel := context.WithTimeout(ctx, due.Sub(w.cfg.Now())+maxBackoff)
-	defer cancel()
-	mayCatchUp := w.mayCatchUp(checks) && checks.Err() == nil
+	mayCatchUp := w.mayCatchUp(ctx)
 	mayRetry := len(o.queue) > 0 && !time.Now().Before(o.retryAt)
 	w.reportIncident()
 	pause := w.cfg.Timing.Stretch(maxSleep)
 	switch {
-	case (mayCatchUp || mayRetry) && w.confirm(checks) != nil: // the next evaluation handles the failure
+	case (mayCatchUp || mayRetry) && w.confirm(ctx) != nil: // the next evaluation handles the failure
 		pause = w.cfg.Timing.Interval(maxBackoff)
 	case mayCatchUp:
-		return w.catchUp(ctx)
+		w.interrupted = false
+		return w.runPasses(ctx, w.nextMissed())
 	case mayRetry:
 		w.flush(ctx)
 		return nil
@@ -208,10 +204,7 @@ func (w *worker) idle(ctx context.Context, due time.Time) error {
 }
 
 func (w *worker) allowedOverrun() time.Duration {
-	if w.recovering {
-		return maxOverrun
-	}
-	return min(w.cfg.Timing.Stretch(maxOwnDelay), maxOverrun)
+	return min(max(w.cfg.Timing.Stretch(maxOwnDelay), w.missed), maxOverrun)
 }
 
 // nextDue returns the time of the next evaluation. It skips the evaluations that the group cannot catch up on.
@@ -225,7 +218,7 @@ func (w *worker) nextDue(now time.Time) time.Time {
 	}
 	oldest := now.Add(-max(MaxCatchUp, g.Interval()))
 	if w.overrun > w.allowedOverrun() {
-		w.recovering = false
+		w.missed = 0
 		w.overrun = w.allowedOverrun()
 		oldest = now.Add(-g.Interval())
 	}

@@ -44,7 +44,7 @@ func (n *Node) newRuler() {
 		Notify:      n.notifier.Send,
 		Admit:       n.ruleGate.Start,
 		AdmitSlow:   n.slowRuleGate.Start,
-		Arrivals:    n.arrivals.Of,
+		Arrivals:    n.arrivals,
 		MemoryBytes: n.cfg.MemoryBudget / 8,
 		Timing:      n.cfg.Timing,
 		Log:         log,

@@ -151,7 +151,9 @@ func (r *run) createSeries(ctx context.Context) (err error) {
 // checkStored waits for the repairs, and checks the rules' results and every replica's samples.
 func (r *run) checkStored(ctx context.Context) {
 	began := time.Now()
-	err := fleet.AwaitWithin(ctx, repairTimeout, time.Second, r.repaired)
+	_, err := r.Fleet.Nodes[0].CLI(ctx, "tenant", "set", r.load.Templates[0].Tenant, "--max-sample-wait", "0s")
+	r.require(err, "the rules stop waiting for the stopped sender")
+	err = fleet.AwaitWithin(ctx, repairTimeout, time.Second, r.repaired)
 	r.require(err, "the cluster is healthy and repaired %s after the last write", seconds(time.Since(began)))
 	r.require(r.Fleet.Nodes[0].Verify(ctx), "cluster verify")
 	r.require(r.checkRuleHistory(ctx), "the rules' results have no gap")
