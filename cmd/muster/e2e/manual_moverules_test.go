@@ -19,7 +19,7 @@ func TestMovingRulesAsTheManualSays(t *testing.T) {
 	m := newMove(t)
 	section := sectionOf(t, movePage, "Move the rules")
 	moved := strings.Replace(fencedBlock.FindStringSubmatch(section)[2], "interval: 1m", "interval: 5s\n    query_offset: 3s", 1)
-	original := strings.NewReplacer(", site", "", `{site="ams"}`, "").Replace(moved)
+	original := strings.NewReplacer(", site", "", `{site="ams"}`, "", "query_offset: 3s", "").Replace(moved)
 	p := m.startPrometheus("global: {external_labels: {site: ams}}", fmt.Sprintf("rule_files: [%q]\n%s", m.save("original.yml", original), m.remoteWrite()))
 	await := func(expr string) {
 		require.Eventually(t, func() bool {
