@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -54,16 +53,12 @@ func (o *rulesObject) options(prefix string) (*clusterpb.RuleOptions, error) {
 	return out, nil
 }
 
-// keepSampleWait copies rules.max_sample_wait to settings that omit it, because its initial value depends on the
-// release that created the cluster.
+// keepSampleWait adds the current rules.max_sample_wait to the initial tenant defaults, because its initial value
+// depends on the release that created the cluster.
 func keepSampleWait(old, next *clusterpb.Settings) {
-	was := old.GetTenantDefaults().GetRules()
-	if was == nil || was.MaxSampleWaitMs == nil {
-		return
+	if was := old.GetTenantDefaults().GetRules(); was != nil && was.MaxSampleWaitMs != nil {
+		next.TenantDefaults.Rules = &clusterpb.RuleOptions{MaxSampleWaitMs: was.MaxSampleWaitMs}
 	}
-	rules := cmp.Or(next.GetTenantDefaults().GetRules(), &clusterpb.RuleOptions{})
-	rules.MaxSampleWaitMs = cmp.Or(rules.MaxSampleWaitMs, was.MaxSampleWaitMs)
-	next.TenantDefaults.Rules = rules
 }
 
 func externalLabels(values map[string]string) *clusterpb.ExternalLabels {

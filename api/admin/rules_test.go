@@ -134,14 +134,14 @@ func TestAFileWithoutContentDeletesNoRules(t *testing.T) {
 	})
 }
 
-func TestSettingsThatOmitMaxSampleWaitKeepIt(t *testing.T) {
+func TestSettingsWithoutTenantDefaultsKeepMaxSampleWait(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newCluster(t)
 		put := func(body string) time.Duration {
 			b.call("PUT", "/settings", body, 200)
 			return b.node.State().RuleOptions(nil).MaxSampleWait
 		}
-		require.Equal(t, 15*time.Minute, put(`{"tenant_defaults":{}}`))
+		require.Equal(t, 15*time.Minute, put(`{}`))
 		require.Zero(t, put(`{"tenant_defaults":{"rules":{"max_sample_wait":"0s"}}}`))
 		require.Zero(t, put(`{}`))
 	})

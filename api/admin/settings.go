@@ -81,7 +81,9 @@ func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 	if err != nil {
 		return change{}, err
 	}
-	keepSampleWait(a.node.State().Settings(), s)
+	if o.TenantDefaults == nil {
+		keepSampleWait(a.node.State().Settings(), s)
+	}
 	now, err := a.skipsRetentionDelay(r)
 	if err != nil {
 		return change{}, err
