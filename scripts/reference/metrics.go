@@ -21,7 +21,7 @@ Each node serves these metrics at ` + "`http://NODE:10902/metrics`" + `. A metri
 `
 
 // notMetrics lists the strings in the program that only look like the name of an exported metric.
-var notMetrics = []string{"muster_probe", "muster_selftest", "muster_as_stored", "muster_rule_group_evaluated"}
+var notMetrics = []string{"muster_probe", "muster_selftest", "muster_as_stored", "muster_rule_group_evaluated", "muster_rule_group_partly_evaluated"}
 
 type metric struct {
 	name, kind, help string
