@@ -56,7 +56,7 @@ type Bucket struct {
 // New wraps a bucket. The caller must call Stop.
 func New(inner objstore.Bucket, t timing.Timing) *Bucket {
 	b := &Bucket{Bucket: inner, timing: t, objects: map[string]time.Time{}}
-	b.background, b.stop = context.WithCancel(context.Background()) //nolint:gosec // Stop calls stop
+	b.background, b.stop = context.WithCancel(context.Background())
 	return b
 }
 

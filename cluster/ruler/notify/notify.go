@@ -84,7 +84,7 @@ func New(cfg Config) *Notifier {
 			Name: "muster_rule_notifications_failed_total", Help: "Alerts that did not reach an Alertmanager at the first attempt, directly or through another node, because a request failed, a queue was full or no Alertmanager is configured.",
 		}),
 	}
-	n.requests, n.abort = context.WithCancel(context.Background()) //nolint:gosec // Run calls abort
+	n.requests, n.abort = context.WithCancel(context.Background())
 	return n
 }
 
