@@ -3,6 +3,7 @@ package links
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -128,5 +129,28 @@ func TestAnImpairedNodeStaysUnreadyWhenItCatchesUp(t *testing.T) {
 		require.NotEmpty(t, n.Stale())
 		n.applied.Store(7)
 		require.NotNil(t, n.Withdrawal())
+	})
+}
+
+// A leader behind a slow link finds itself impaired while its peers have no leader, and so have stopped vouching.
+func TestANodeDoesNotLeaveTheLoadBalancerOnAnExpiringVouch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		n := startNode(t, func(n *testNode, node string) (*clusterpb.Condition, error) {
+			own := &clusterpb.Health{Report: &clusterpb.Report{Node: "n1"}}
+			if time.Since(began) >= 14*time.Second {
+				own.Impaired = &clusterpb.Impairment{Reason: "cannot be reached from n2"}
+			}
+			n.HearLeader([]*clusterpb.Health{own})
+			c := n.ConditionFor(node)
+			c.Vouches = time.Since(began) <= 10*time.Second || time.Since(began) >= 25*time.Second
+			return c, nil
+		})
+		var ready []bool
+		for range 35 {
+			time.Sleep(time.Second)
+			ready = append(ready, n.Withdrawal() == nil)
+		}
+		require.Equal(t, []bool{true, false}, slices.Compact(ready))
 	})
 }

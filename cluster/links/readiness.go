@@ -110,8 +110,10 @@ func (m *Monitor) judgeReadiness(st *state.State) {
 	} else if m.missingRevision() != 0 {
 		m.fit = never // the node is already unready, and must not return for the grace period when it catches up
 	}
+	// On a vouch that is about to expire, the node would return at once.
+	mayLeave := m.within(m.peerVouched, recentRounds) || m.withdrawal != nil || m.fit == never
 	switch {
-	case !m.within(m.fit, graceRounds):
+	case mayLeave && !m.within(m.fit, graceRounds):
 		m.withdrawal = fault
 	case !m.within(m.led, leaderlessRounds) && m.isIsolated(st):
 		m.withdrawal = &clusterpb.Impairment{Cause: health.CauseLink, Reason: "reaches no leader, and too few members to store samples: check the network"}
