@@ -24,8 +24,8 @@ const (
 // maxCheckpointAge is the longest outage after which a group continues, instead of starting anew.
 const maxCheckpointAge = 25 * time.Hour
 
-func (w *worker) checkpointLabels(metric string) labels.Labels {
-	return labels.FromStrings(model.MetricNameLabel, metric, "group", w.key.Group, "namespace", w.key.Namespace)
+func (k Key) checkpointLabels(metric string) labels.Labels {
+	return labels.FromStrings(model.MetricNameLabel, metric, "group", k.Group, "namespace", k.Namespace)
 }
 
 func (w *worker) checkpoint(s step, which scope) *write {
@@ -33,7 +33,7 @@ func (w *worker) checkpoint(s step, which scope) *write {
 	if which == urgentRules {
 		metric = PartialCheckpointMetric
 	}
-	sample := promql.Sample{Metric: w.checkpointLabels(metric), T: s.at.UnixMilli(), F: float64(s.sampleTime.UnixMilli()) / 1000}
+	sample := promql.Sample{Metric: w.key.checkpointLabels(metric), T: s.at.UnixMilli(), F: float64(s.sampleTime.UnixMilli()) / 1000}
 	return &write{step: s, samples: promql.Vector{sample}, isCheckpoint: true}
 }
 
@@ -64,7 +64,7 @@ func (w *worker) readCheckpoints(ctx context.Context, from time.Time) (h history
 	samples := map[string]promql.Vector{}
 	visit := func(series storage.Series) error {
 		metric := strings.Clone(series.Labels().Get(model.MetricNameLabel))
-		if !labels.Equal(series.Labels(), w.checkpointLabels(metric)) {
+		if !labels.Equal(series.Labels(), w.key.checkpointLabels(metric)) {
 			return nil
 		}
 		samples[metric] = nil

@@ -289,3 +289,18 @@ func TestRulesDoNotOvertakeAWaitingSource(t *testing.T) {
 		require.Equal(t, []string{"1"}, b.values("chained"))
 	})
 }
+
+func TestGroupsThatRecordTheSameMetricCatchUpQuickly(t *testing.T) {
+	file := "groups:\n"
+	for i := range 30 {
+		file += fmt.Sprintf(`- {name: g%d, interval: 5s, query_offset: 0s, labels: {g: "%[1]d"}, rules: [{record: total, expr: up}, {record: copy, expr: 'total{g="%[1]d"}'}]}`+"\n", i)
+	}
+	withSender(t, "groups: []", func(t *testing.T, b *bed, s *sender) {
+		b.putFile("a", file)
+		s.setBehind(true)
+		runUntil(6*time.Minute + 30*time.Second)
+		s.setBehind(false)
+		runUntil(7*time.Minute + 10*time.Second)
+		require.Len(t, b.samples("copy"), 30*26)
+	})
+}

@@ -217,7 +217,7 @@ func (w *worker) endSeries(ctx context.Context) {
 			w.log.Warn("failed to write the stale markers of a deleted rule group", "err", err)
 		}
 	}
-	write(promql.Vector{staleMarker(w.checkpointLabels(CheckpointMetric), s.at.UnixMilli()+1)}, true)
+	write(promql.Vector{staleMarker(w.key.checkpointLabels(CheckpointMetric), s.at.UnixMilli()+1)}, true)
 	out := &output{at: s.sampleTime.UnixMilli(), seen: map[uint64]promql.Sample{}}
 	current := g.rules
 	if !w.waiting.last.IsZero() { // a renamed group continues the other series only later

@@ -103,7 +103,7 @@ func (w *worker) reasonToWait(ctx context.Context, s step) string {
 	case now.Before(o.failedAt.Add(o.backlogWait())) && !w.sendersCaughtUp(ctx, o.failedFrom):
 		return "recording rules wait for the senders' backlogs after an outage"
 	case status.Unwritten.Lasts(now):
-		return w.lateSource(ctx, s.at.Add(-maxWriteDelay), CheckpointMetric)
+		return w.lateSource(ctx, s.at.Add(-maxWriteDelay), deferrableRules)
 	default:
 		return ""
 	}
@@ -131,7 +131,7 @@ func (w *worker) mayCatchUp(ctx context.Context) bool {
 	if behind.reason != "" {
 		behind.released = now
 	} else if now.Sub(behind.released) < maxSourceWait {
-		behind.reason = w.lateSource(ctx, next.at, CheckpointMetric)
+		behind.reason = w.lateSource(ctx, next.at, deferrableRules)
 	}
 	return behind.reason == "" && len(w.outbox.queue) == 0
 }
