@@ -12,11 +12,14 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A link is broken when breakRounds of the last windowRounds lack a response, until at most mendRounds do.
+// A link is broken when outageRounds of the last windowRounds lack a response, until at most mendRounds do.
 const (
 	windowRounds = 15
-	breakRounds  = 10
-	mendRounds   = 2
+	// outageRounds exceeds the ten seconds for which TCP BBR almost stops a connection whose round-trip time has jumped.
+	outageRounds = 13
+	// breakRounds is the time without any message after which a member counts as unreachable.
+	breakRounds = 10
+	mendRounds  = 2
 	// failingRounds is the time without a failure after which a broken link is about to be mended.
 	failingRounds = 5
 )
@@ -76,7 +79,7 @@ func (l *link) endRound() {
 		l.broken = l.missedIn(windowRounds) > mendRounds || intermittent
 		return
 	}
-	l.broken = l.missedIn(windowRounds) >= breakRounds || (intermittent && l.missedIn(lossWindowRounds) >= lossRounds)
+	l.broken = l.missedIn(windowRounds) >= outageRounds || (intermittent && l.missedIn(lossWindowRounds) >= lossRounds)
 }
 
 // missedIn returns how many of the last rounds lack a response.

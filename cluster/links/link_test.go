@@ -13,8 +13,8 @@ func TestALinkBreaksAndMends(t *testing.T) {
 		rounds string // x is a round without a response
 		broken bool
 	}{
-		"a short outage":           {times("x", 9), false},
-		"an outage":                {times("x", 10), true},
+		"a short outage":           {times("x", 12), false},
+		"an outage":                {times("x", 13), true},
 		"just after an outage":     {times("x", 60) + times(".", 12), true},
 		"after an outage":          {times("x", 60) + times(".", 13), false},
 		"repeated pauses":          {times("xxxxx..........", 10), false},

@@ -72,7 +72,7 @@ func TestALeaderAbandonsItsTermOnlyIfAnotherWouldDoBetter(t *testing.T) {
 					}
 					return c.own, c.err
 				})
-				time.Sleep(13 * time.Second)
+				time.Sleep(16 * time.Second)
 				require.Equal(t, c.want, n.abandonments.Load())
 				time.Sleep(100 * time.Second)
 				require.Equal(t, c.want, n.abandonments.Load())
