@@ -168,3 +168,20 @@ func (d *dependencies) inputsOf(expr string, own Key) (inputs []selector, delay 
 	}
 	return inputs, min(delay, lookback)
 }
+
+// withoutExceptions removes the outer conditions of an expression that a lack of samples cannot make false, such as
+// "unless maintenance" and "and hour() < 18".
+func (d *dependencies) withoutExceptions(expr parser.Expr) parser.Expr {
+	switch outer := expr.(type) {
+	case *parser.ParenExpr:
+		return d.withoutExceptions(outer.Expr)
+	case *parser.BinaryExpr:
+		condition := selectorsOf(outer.RHS)
+		mayDrain := func(s selector) bool { return s.reach > 0 || s.negated || d.recordings[s.name()] != nil }
+		isException := outer.Op == parser.LUNLESS && !slices.ContainsFunc(condition, mayDrain)
+		if isException || (outer.Op == parser.LAND && len(condition) == 0) {
+			return d.withoutExceptions(outer.LHS)
+		}
+	}
+	return expr
+}

@@ -126,6 +126,7 @@ func (e *evaluation) findHeld(ctx context.Context, x expectation, inputs []selec
 	if err != nil || len(vanished) == 0 {
 		return nil, err
 	}
+	excepted := e.findExcepted(ctx)
 	lacking, unknown := e.findLacking(ctx, x, inputs, hold{results: vanished}.samples()) // in doubt, results are held
 	gap := e.arrivals().Gap
 	gapIsRecorded := delay > 0 && gap.From.Time().Before(x.at) && gap.Lasts(e.step.at.Add(-delay))
@@ -133,7 +134,7 @@ func (e *evaluation) findHeld(ctx context.Context, x expectation, inputs []selec
 	for _, r := range vanished {
 		last, lacks := lacking[r.Metric.Hash()]
 		switch {
-		case lacks && e.isDisproved(ctx, r, last, lastResults):
+		case excepted[r.Metric.Hash()], lacks && e.isDisproved(ctx, r, last, lastResults):
 			continue
 		case lacks || unknown != nil:
 			r.lackedAt = e.step.at
@@ -149,6 +150,20 @@ func (e *evaluation) findHeld(ctx context.Context, x expectation, inputs []selec
 	}
 	clear(e.results) // the backlog may have arrived after the query
 	return e.missingAt(ctx, x.at, held)
+}
+
+// findExcepted returns the hashes of the results that the expression would have without its exceptions, if it has any.
+func (e *evaluation) findExcepted(ctx context.Context) map[uint64]bool {
+	whole, err := expressions.ParseExpr(e.rule.spec.Expr)
+	if err != nil {
+		return nil
+	}
+	core := e.dependencies().withoutExceptions(whole)
+	if core == whole {
+		return nil
+	}
+	samples, _, _ := e.cfg.Reader.Instant(ctx, e.key.Tenant, core.String(), e.step.sampleTime, e.outbox.unwritten()) // in doubt, results are held
+	return hashesOf(samples)
 }
 
 // isDisproved reports whether the last samples before a gap have already ended a result, or whether only the gap has

@@ -304,3 +304,20 @@ func TestGroupsThatRecordTheSameMetricCatchUpQuickly(t *testing.T) {
 		require.Len(t, b.samples("copy"), 30*26)
 	})
 }
+
+func TestAnExceptionEndsAnAlertWhoseSamplesAreLate(t *testing.T) {
+	file := groupEvery("20s", fmt.Sprintf(`{record: copy, expr: up},
+{alert: Muted, expr: copy == 0 unless on () maintenance},
+{alert: Scheduled, expr: (up == 0 and on () vector(time()) < %d)},
+{alert: Drained, expr: 'up == 0 unless count_over_time(up[4m]) < 20'},
+{alert: Kept, expr: up == 0 unless on () other}`, testkit.Epoch.Add(7*time.Minute).Unix()))
+	withSender(t, file, func(t *testing.T, b *bed, s *sender) {
+		s.setBehind(true)
+		b.fill("maintenance", 7*time.Minute, 12*time.Minute, 1)
+		runUntil(12 * time.Minute)
+		requireBetween(t, b.firstSent("Muted", true), 7*time.Minute, 8*time.Minute)
+		requireBetween(t, b.firstSent("Scheduled", true), 7*time.Minute, 8*time.Minute)
+		b.requireFiring("Drained")
+		b.requireFiring("Kept")
+	})
+}
