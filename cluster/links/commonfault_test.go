@@ -65,3 +65,22 @@ func TestALeaderWhoseLinksWorkAgainKeepsItsTerm(t *testing.T) {
 		require.Zero(t, n.abandonments.Load())
 	})
 }
+
+func TestAnIsolatedNodeStaysUnreadyUntilItsOwnConnectionsWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		n := startNode(t, func(n *testNode, node string) (*clusterpb.Condition, error) {
+			if time.Since(began) >= 30*time.Second {
+				c := n.ConditionFor(node)
+				c.Vouches = true
+				n.Called(node, c)
+			}
+			return nil, errNoResponse
+		})
+		time.Sleep(20 * time.Second)
+		for range 20 {
+			time.Sleep(time.Second)
+			require.NotNil(t, n.Withdrawal(), "after %s", time.Since(began))
+		}
+	})
+}

@@ -59,7 +59,7 @@ func New(cfg Config) *Monitor {
 	return &Monitor{
 		cfg:        cfg,
 		links:      map[string]*link{},
-		readiness:  readiness{peerVouched: never, peerLed: never},
+		readiness:  readiness{peerVouched: never, peerLed: never, isolated: never},
 		leadership: leadership{abandoned: never},
 	}
 }

@@ -33,6 +33,7 @@ func startNode(t *testing.T, respond peer) *testNode {
 	c := statetest.New(t, time.Now, nil)
 	c.Join("n2")
 	c.Join("n3")
+	c.Apply(&clusterpb.PutRing{Name: "replicated", Tenants: []string{"t"}, ReplicationFactor: 3})
 	n := &testNode{}
 	n.Monitor = New(Config{
 		Name:    "n1",

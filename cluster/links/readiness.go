@@ -38,6 +38,7 @@ type readiness struct {
 	history [staleRounds]uint64
 
 	fit        int // the last round without a reason to leave the load balancer
+	isolated   int // the last round without a leader and a write quorum
 	withdrawal *clusterpb.Impairment
 }
 
@@ -110,12 +111,15 @@ func (m *Monitor) judgeReadiness(st *state.State) {
 	} else if m.missingRevision() != 0 {
 		m.fit = never // the node is already unready, and must not return for the grace period when it catches up
 	}
+	if !m.within(m.led, leaderlessRounds) && m.isIsolated(st) {
+		m.isolated = m.round
+	}
 	// On a vouch that is about to expire, the node would return at once.
 	mayLeave := m.within(m.peerVouched, recentRounds) || m.withdrawal != nil || m.fit == never
 	switch {
 	case mayLeave && !m.within(m.fit, graceRounds):
 		m.withdrawal = fault
-	case !m.within(m.led, leaderlessRounds) && m.isIsolated(st):
+	case m.within(m.isolated, graceRounds+1): // the peers' connections may work before this node's own
 		m.withdrawal = &clusterpb.Impairment{Cause: health.CauseLink, Reason: "reaches no leader, and too few members to store samples: check the network"}
 	default:
 		m.withdrawal = nil
