@@ -19,6 +19,7 @@ const (
 	queryOffset = 30 * time.Second // the default
 
 	checkpointMetric = "muster_rule_group_evaluated"
+	partialMetric    = "muster_rule_group_partly_evaluated"
 	allClearMetric   = "all_clear"
 
 	earlyAlert   = "Early"   // fires before the first fault
@@ -99,9 +100,10 @@ func (r *run) expected(g int, first, end int64) map[point]float64 {
 	return want
 }
 
-// stored returns the samples of a group's evaluations up to end.
+// stored returns the samples of a group's evaluations up to end. It omits the partial checkpoints, which only show
+// that rules have waited for the sender.
 func stored(ctx context.Context, n *fleet.Node, g int, end time.Time) (map[point]float64, error) {
-	query := fmt.Sprintf("{group=%q}[6h]", groupName(g))
+	query := fmt.Sprintf("{group=%q, __name__!=%q}[6h]", groupName(g), partialMetric)
 	response, err := fleet.Ask(ctx, http.DefaultClient, http.MethodGet, n.QueryURL(query, end), map[string]string{"THANOS-TENANT": tenant}, nil)
 	if err != nil {
 		return nil, err
