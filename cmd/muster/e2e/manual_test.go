@@ -203,6 +203,7 @@ func (m manual) use(page, language, text string) {
 	case page == rulesPage: // this page is tested by TestRulesAsTheManualSetsThemUp
 	case language == "nginx", language == "haproxy": // load balancer configurations are tested in story_loadbalancer_test.go
 	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
+	case begins("# shop.yml"): // this example is tested by TestMovingRulesAsTheManualSays
 	case begins("curl "):
 		if !testkit.Integration { // only integration tests may run external programs such as curl
 			return
