@@ -253,6 +253,7 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 		}
 		return ref
 	}
+	p.engine.commits.pending.include(t)
 	if got != ref {
 		held = p.scratch.seen.find(got)
 	}
@@ -345,6 +346,7 @@ func (e *engine) commit(app storage.AppenderV2) error {
 	e.unsynced.Store(true)
 	e.unmapped.Store(true)
 	err := app.Commit()
+	e.commits.publish()
 	if e.ooo.open.Load() {
 		e.growth.addLate(e.late.update())
 	}

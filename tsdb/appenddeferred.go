@@ -95,7 +95,9 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 		if err != nil {
 			out[first.i] = first.classify(err)
 			first.refused = out[first.i] == Failed && first.refusedBy(err)
+			continue
 		}
+		e.commits.pending.include(first.t)
 	}
 	if len(wait) == 0 {
 		return groups[now:], e.commit(app)

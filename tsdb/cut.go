@@ -125,7 +125,9 @@ func endOf(window int64, d time.Duration) int64 { return (window+1)*d.Millisecon
 // cutDue compacts the head up to the end of the block time range with the given number, and then
 // compacts the out-of-order head. The caller holds the cutting mutex.
 func (e *engine) cutDue(ctx context.Context, due int64) (windows int, err error) {
-	windows, err = e.cutWindows(ctx, endOf(due, e.cfg.BlockDuration), false)
+	end := endOf(due, e.cfg.BlockDuration)
+	commits := e.commits.published()
+	windows, err = e.cutWindows(ctx, end, false)
 	if err == nil {
 		err = e.cutOutOfOrderUnlessEmpty(ctx)
 	}
@@ -136,6 +138,7 @@ func (e *engine) cutDue(ctx context.Context, due int64) (windows int, err error)
 	if windows > 0 {
 		e.counter.removedBytes.Store(0) // scheduled compactions truncate the WAL often enough for ordinary churn
 	}
+	e.commits.forget(commits, end)
 	e.boundary = due
 	return windows, nil
 }

@@ -43,6 +43,7 @@ type engine struct {
 	counter  *seriesCounter // counts the head series
 	// creations tracks the creation times of the head series.
 	creations creations
+	commits   *commitLog
 
 	// writing is the lock that serializes appends. Appenders see only committed
 	// samples, so concurrent appends to one series can silently lose samples. The lock is a channel
@@ -121,7 +122,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 	e := &engine{
 		key: s.Key, dir: dir, cfg: cfg, events: &logEvents{}, archive: old,
 		opening: rand.Uint64(), offset: offsetOf(cfg.Store, s.Key), writing: make(chan struct{}, 1), loss: loss{done: make(chan struct{})}, reads: newOpenReads(),
-		boundary: math.MinInt64, synced: map[string]int{}, refs: newRefTable(),
+		boundary: math.MinInt64, synced: map[string]int{}, refs: newRefTable(), commits: newCommitLog(),
 	}
 	e.events.beforeRepair = func(cause error) {
 		e.events.damage = torn.Classify(cause)

@@ -85,6 +85,7 @@ func (p *pass) appendZero(ref storage.SeriesRef, start int64, zero sampleValue) 
 		}
 		return ref
 	}
+	p.engine.commits.pending.include(start)
 	p.engine.zeroSamples++
 	if got != ref {
 		held = p.scratch.seen.find(got)
@@ -109,6 +110,7 @@ func (s *deferredSample) appendZero(e *engine, app storage.AppenderV2, before *d
 		return
 	}
 	if _, err := app.Append(0, ls, 0, s.start, zero.v, zero.h, zero.fh, storage.AOptions{RejectOutOfOrder: !s.startIsNew}); err == nil {
+		e.commits.pending.include(s.start)
 		e.zeroSamples++
 	}
 }

@@ -147,12 +147,17 @@ type querySettings struct {
 	QueryTimeout     *duration `json:"query_timeout"`
 	QuerySamples     *int64    `json:"query_samples"`
 	QueryConcurrency *int64    `json:"query_concurrency"`
+	QueryCache       *bool     `json:"query_cache,omitempty"`
 }
 
 func querySettingsOf(st *state.State) querySettings {
 	q := st.QuerySettings()
 	timeout := durationOf(q.Timeout.Milliseconds())
-	return querySettings{&timeout, &q.Samples, &q.Concurrency}
+	out := querySettings{QueryTimeout: &timeout, QuerySamples: &q.Samples, QueryConcurrency: &q.Concurrency}
+	if st.Supports(state.ResultCache) {
+		out.QueryCache = new(state.CachesResults(st))
+	}
+	return out
 }
 
 // apply writes the limits into the settings. Defaults are stored as nil, so that settings that
@@ -166,12 +171,13 @@ func (q querySettings) apply(s *clusterpb.Settings) error {
 	s.QueryTimeoutMs = nilIfDefault(timeout, int64(usual.Timeout/time.Millisecond))
 	s.QuerySamples = nilIfDefault(q.QuerySamples, usual.Samples)
 	s.QueryConcurrency = nilIfDefault(q.QueryConcurrency, usual.Concurrency)
+	s.QueryCache = nilIfDefault(q.QueryCache, true)
 	return nil
 }
 
 // nilIfDefault returns n, or nil if n is the default, so that reading the settings and writing them
 // back does not change the state.
-func nilIfDefault(n *int64, usual int64) *int64 {
+func nilIfDefault[T comparable](n *T, usual T) *T {
 	if n == nil || *n == usual {
 		return nil
 	}

@@ -19,6 +19,8 @@ type response struct {
 	warnings, infos []string
 	release         func() // frees the memory behind the data field; may be nil
 	account         *budget.Account
+	work            rangeWork
+	checked         func(completeness) // called if no further attempt follows; may be nil
 }
 
 func (a *response) close() {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/prom/estimate"
+	"github.com/muster-metrics/muster/api/prom/resultcache"
 	"github.com/muster-metrics/muster/api/querylimit"
 	"github.com/muster-metrics/muster/api/rules"
 	"github.com/muster-metrics/muster/cluster/read"
@@ -92,6 +93,7 @@ type API struct {
 	readPoint          readPoint
 	running            runningQueries
 	record             queryRecord
+	results            *resultcache.Cache
 }
 
 // New returns a query API with the given configuration.
@@ -111,6 +113,7 @@ func New(cfg Config) *API {
 			NoStepSubqueryIntervalFn: func(int64) int64 { return estimate.DefaultSubqueryStep.Milliseconds() },
 		}),
 		readPoint: readPoint{fetch: cfg.ReadPoint, now: cfg.Now, timing: cfg.Timing},
+		results:   resultcache.New(cfg.Memory.ResultCacheSize()),
 	}
 	a.gate = querylimit.NewGate(func() int { return int(a.limits().Concurrency) })
 	a.metrics = newMetrics(a, cfg.Reg)

@@ -159,6 +159,11 @@ func TestExpensiveQueriesAreRefusedBeforeTheyAllocate(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			path, form := lastMinutes(c.expr, c.steps)
+			if c.steps > 0 { // in pieces the query may fit, and post checks that it does
+				code, text := post(t, h, path, form)
+				require.Contains(t, []int{http.StatusOK, http.StatusUnprocessableEntity}, code, text)
+				form.Set("stats", "true")
+			}
 			code, text := post(t, h, path, form)
 			require.Equal(t, http.StatusUnprocessableEntity, code, text)
 			require.NotContains(t, text, "unexpected error")

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/reader"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/budget"
@@ -42,9 +43,29 @@ type bucketReads struct {
 
 // bucketRead is the outcome of the part of a tenantRead that concerns the bucket.
 type bucketRead struct {
-	border, until int64         // see history.Plan
-	onMembers     []ring.Period // see history.Plan
+	border, until int64             // see history.Plan
+	onMembers     []ring.Period     // see history.Plan
+	infos         map[string]string // see history.Plan
+	catalogue     *catalogue.Catalogue
+	hasBlocks     bool
+	exact         bool // see history.Plan.IsExact
 	err           error
+}
+
+func newBucketRead(p *history.Plan, err error) *bucketRead {
+	return &bucketRead{
+		border: p.Border, until: p.Until, onMembers: p.OnMembers, infos: p.Infos,
+		catalogue: p.Catalogue(), hasBlocks: !p.IsEmpty(), exact: p.IsExact(), err: err,
+	}
+}
+
+// noteRead records that the result has the bucket's samples up to the given time.
+func (b *bucketReads) noteRead(until int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.used || until > b.until {
+		b.used, b.until = true, until
+	}
 }
 
 // note adds warnings and info messages to the response, which has one of each kind.
@@ -102,7 +123,7 @@ func (q *query) recordBucket(tracked *tenantRead, plan *history.Plan, err error)
 	q.bucket.note(plan.Warnings, plan.Infos)
 	tracked.mu.Lock()
 	defer tracked.mu.Unlock()
-	tracked.bucket = &bucketRead{plan.Border, plan.Until, plan.OnMembers, err}
+	tracked.bucket = newBucketRead(plan, err)
 }
 
 // readBucket runs a read of the bucket, and records its outcome.
@@ -117,12 +138,13 @@ func (q *query) readBucket(ctx context.Context, tracked *tenantRead, s history.S
 		return
 	}
 	b := &q.bucket
+	if err == nil {
+		b.noteRead(s.Until)
+		return
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch {
-	case err == nil && (!b.used || s.Until > b.until):
-		b.used, b.until = true, s.Until
-	case err != nil && !b.logged && ctx.Err() == nil:
+	if !b.logged && ctx.Err() == nil {
 		b.logged = true
 		q.api.log.Warn("read from the bucket failed, continuing query without it", "tenant", s.Tenant.ID, "err", err)
 	}

@@ -108,8 +108,6 @@ func caseOf(text string) string {
 	return atModifier.ReplaceAllString(expr.String(), "")
 }
 
-type prepareQuery = func(promql.QueryEngine, storage.Queryable, promql.QueryOpts, string) (promql.Query, error)
-
 func (c *corpus) NewInstantQuery(ctx context.Context, s storage.Queryable, _ promql.QueryOpts, text string, at time.Time) (promql.Query, error) {
 	return c.query(ctx, s.(*corpusStorage), text, func(e promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {
 		return e.NewInstantQuery(ctx, from, opts, text, at)
@@ -124,7 +122,7 @@ func (c *corpus) NewRangeQuery(ctx context.Context, s storage.Queryable, _ promq
 
 // query runs a query on a random member. promqltest cannot skip a case, so for a skipped case it
 // gets the result of its own engine and storage.
-func (c *corpus) query(ctx context.Context, s *corpusStorage, text string, prepare prepareQuery) *corpusQuery {
+func (c *corpus) query(ctx context.Context, s *corpusStorage, text string, prepare prepareFunc) *corpusQuery {
 	api := c.chooseMember(s).api
 	got, name := c.onMember(ctx, api, s.key.Tenant, text, prepare), wholeFile
 	if _, all := c.needed[name]; !all && len(c.needed) > 0 {
@@ -152,7 +150,7 @@ func (c *corpus) query(ctx context.Context, s *corpusStorage, text string, prepa
 
 // onMember runs a query as the HTTP handlers do, but keeps the engine's result, because JSON lacks
 // details that the corpus checks.
-func (c *corpus) onMember(ctx context.Context, api *API, tenant, text string, prepare prepareQuery) *corpusQuery {
+func (c *corpus) onMember(ctx context.Context, api *API, tenant, text string, prepare prepareFunc) *corpusQuery {
 	var last *corpusQuery
 	e := endpoint{handler: func(a *API, ctx context.Context, q *query, r *http.Request) (*response, error) {
 		return a.evaluate(ctx, q, r, func(e promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {

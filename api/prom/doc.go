@@ -40,7 +40,10 @@
 // reads, and package estimate for their evaluation. The bytes of chunks stay out of the heap.
 // While other queries hold the memory, a query waits and runs again (run.go). A query with too many
 // series fails before it reads chunks (precheck.go). If it is an instant aggregation, it runs again and
-// keeps only the labels and samples that it needs (reducer.go).
+// keeps only the labels and samples that it needs (reducer.go). A range query continues in shorter
+// pieces (rangequery.go).
+//
+// A long range query takes the steps whose samples have not changed from the result cache (cachedquery.go).
 //
 // Samples older than the tenant's retention exist only in the bucket. If the node reads the
 // bucket, it is one more source of the merge (bucket.go); otherwise a response to a query that

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -15,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/stats"
 
-	"github.com/muster-metrics/muster/api/prom/estimate"
+	"github.com/muster-metrics/muster/api/prom/pieces"
 )
 
 // result is the data field of a response to an instant or range query.
@@ -59,61 +58,14 @@ func (a *API) rangeQuery(ctx context.Context, q *query, r *http.Request) (*respo
 	if end.Sub(start)/step > maxPoints {
 		return nil, badParam("step", fmt.Errorf("exceeded maximum resolution of %d points per timeseries: try a longer step", maxPoints))
 	}
-	return a.evaluate(ctx, q, r, func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {
-		return engine.NewRangeQuery(ctx, from, opts, text, start, end, step)
-	})
-}
-
-// evaluate runs a PromQL query. The points in the result are owned by the engine, and stay valid
-// until the response is closed.
-func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
-	prepare func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error),
-) (*response, error) {
-	limit, err := limitParam(r)
+	e, err := a.newEvaluation(q, r)
 	if err != nil {
 		return nil, err
 	}
-	lookback := time.Duration(0)
-	if v := r.FormValue("lookback_delta"); v != "" {
-		if lookback, err = parseDuration(v); err != nil {
-			return nil, badParam("lookback_delta", err)
-		}
+	if steps, ok := pieces.StepsOf(start, end, step); ok && e.stats == "" && pieces.CanSplit(e.expr) {
+		return (&rangeEvaluation{evaluation: e, steps: steps, end: end}).respond(ctx, r.Header)
 	}
-	if _, err := a.parse(q, r); err != nil {
-		return nil, err
-	}
-	text, statsParam := r.FormValue("query"), r.FormValue("stats")
-	m := estimate.NewMeter(ctx, q, &q.patterns, q.state.QuerySettings().Samples)
-	m.Reduce = q.reduce
-	pq, err := prepare(a.engines.withMaxSamples(int(a.limits().Samples)), m, promql.NewPrometheusQueryOpts(statsParam == "all", lookback, nil), text)
-	if err != nil {
-		return nil, badParam("query", err)
-	}
-	if err := m.Start(pq.Statement().(*parser.EvalStmt)); err != nil {
-		pq.Close()
-		return nil, err
-	}
-	q.canReduce = !q.reduce && m.CanReduce()
-	if q.canReduce {
-		q.account.SetFallback()
-	}
-	res := pq.Exec(ctx)
-	if res.Err != nil {
-		pq.Close()
-		return nil, res.Err
-	}
-	out := &response{release: pq.Close}
-	out.warnings, out.infos = res.Warnings.AsStrings(text, maxAnnotations, maxAnnotations)
-	value, truncated := truncateValue(res.Value, limit)
-	if truncated {
-		out.warnings = append(out.warnings, truncatedText)
-	}
-	data := result{ResultType: value.Type(), Result: value}
-	if statsParam != "" {
-		data.Stats = stats.NewQueryStats(pq.Stats())
-	}
-	out.data = data
-	return out, nil
+	return e.respond(ctx, prepareRange(ctx, start, end, step))
 }
 
 const truncatedText = "results truncated due to limit"

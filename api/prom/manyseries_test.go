@@ -156,7 +156,8 @@ func TestAQueryOfTooManySeriesIsRefusedBeforeItReadsChunks(t *testing.T) {
 			{"query", instant(`{job!=""}`), crowdBudget},
 			{"query", instant(`topk(3, {job!=""})`), crowdBudget},
 			{"query", instant(`count by (__name__) ({job!=""})`), crowdBudget / 3},
-			{"query_range", overRange(`sum(m0)`, 1000), crowdBudget},
+			{"query_range", overRange(`sum(m0)`, 1000) + "&stats=true", crowdBudget}, // not in pieces
+			{"query_range", overRange(`{job!=""}`, 1000), crowdBudget},
 		} {
 			b.setBudget(c.budget)
 			got := ask(t, self.api.Tenant("a"), c.path, c.form)

@@ -9,6 +9,9 @@ type metrics struct {
 	seconds    *prometheus.HistogramVec
 	incomplete prometheus.Counter
 	errors     *prometheus.CounterVec
+	pieces     prometheus.Counter
+
+	cacheHits, cacheMisses prometheus.Counter
 }
 
 func newMetrics(a *API, reg prometheus.Registerer) *metrics {
@@ -22,7 +25,22 @@ func newMetrics(a *API, reg prometheus.Registerer) *metrics {
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_query_waiting", Help: "Queries that are waiting for memory or because the concurrency limit is reached.",
 	}, func() float64 { return float64(a.waiting()) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "muster_query_cache_bytes", Help: "Memory of cached query results, in bytes.",
+	}, func() float64 { return float64(a.results.Stats().Bytes) })
+	auto.NewCounterFunc(prometheus.CounterOpts{
+		Name: "muster_query_cache_evictions_total", Help: "Cached query results that were evicted because the cache was full.",
+	}, func() float64 { return float64(a.results.Stats().Evictions) })
+	steps := auto.NewCounterVec(prometheus.CounterOpts{
+		Name: "muster_query_cache_steps_total", Help: "Steps of range queries that were looked up in the result cache, by result: hit or miss.",
+	}, []string{"result"})
 	return &metrics{
+		cacheHits:   steps.WithLabelValues("hit"),
+		cacheMisses: steps.WithLabelValues("miss"),
+		pieces: auto.NewCounter(prometheus.CounterOpts{
+			Name: "muster_query_pieces_total",
+			Help: "Pieces in which range queries ran because they did not fit into memory.",
+		}),
 		seconds: auto.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "muster_query_duration_seconds",
 			Help:    "Duration of query API requests.",

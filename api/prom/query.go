@@ -54,6 +54,10 @@ type query struct {
 	votes     dedup.Votes
 	bucket    bucketReads
 
+	pieceLength *pieceLength
+	// stamped has the periods whose stamps the query fetches. Every read asks all members of these periods.
+	stamped []ring.Period
+
 	mu            sync.Mutex
 	err           error
 	failedMembers map[string]error // members that failed a read; this query's later reads skip them
@@ -135,7 +139,11 @@ func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, [
 		asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{}, droppedBefore: t.GetDrops().GetBeforeMs(),
 		deletions: t.GetDeletions().GetRevision(),
 	}
-	nodes := nodesOf(q.state, coverage.Stores(q.state, t, read.period))
+	stores := coverage.Stores(q.state, t, read.period)
+	for _, p := range q.stamped {
+		maps.Copy(stores, coverage.Stores(q.state, t, p))
+	}
+	nodes := nodesOf(q.state, stores)
 	for _, n := range nodes {
 		read.asked[n] = true
 	}
@@ -154,6 +162,13 @@ func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, [
 		}
 	}
 	return read, targets
+}
+
+// discardReads forgets all but the first n reads, and any limit that they have exceeded. No read may be running.
+func (q *query) discardReads(n int) {
+	q.reads = slices.Delete(q.reads, n, len(q.reads))
+	q.err = nil
+	clear(q.bucket.written) // a lookup may have ended early
 }
 
 // tenants returns the tenants in the query's scope that match the matchers.

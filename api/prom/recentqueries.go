@@ -36,6 +36,8 @@ type FinishedQuery struct {
 	Seconds      float64   `json:"seconds"`
 	Series       int64     `json:"series"`       // selected series, summed over the query's selectors
 	MemoryBytes  int64     `json:"memory_bytes"` // peak over all attempts
+	CachedSteps  int       `json:"cached_steps,omitzero"`
+	Pieces       int       `json:"pieces,omitzero"` // 0 if the query fitted into memory
 	Error        string    `json:"error,omitempty"`
 }
 
@@ -125,6 +127,7 @@ func (a *API) finish(e endpoint, q *runningQuery, failure error) {
 		Endpoint: q.info.Endpoint, Query: strings.Clone(q.info.Query), RangeSeconds: q.info.RangeSeconds, StepSeconds: q.info.StepSeconds,
 		From: strings.Clone(q.info.From), Client: strings.Clone(q.info.Client),
 		Finished: now.UTC().Truncate(time.Millisecond), Seconds: took.Seconds(), Series: q.series, MemoryBytes: memory,
+		CachedSteps: q.work.cachedSteps, Pieces: q.work.pieces,
 	}
 	if failure != nil {
 		one.Error = strings.Clone(truncateText(apiErrorOf(failure).Error(), maxErrorText))
@@ -144,6 +147,9 @@ func (a *API) logSlow(q FinishedQuery, took time.Duration) {
 	fields := []any{
 		"tenant", q.Tenant, "endpoint", q.Endpoint, "query", q.Query, "range_seconds", q.RangeSeconds, "step_seconds", q.StepSeconds,
 		"duration", took.Round(time.Millisecond), "series", q.Series, "memory_bytes", q.MemoryBytes, "from", q.From, "client", q.Client,
+	}
+	if q.CachedSteps+q.Pieces > 0 {
+		fields = append(fields, "cached_steps", q.CachedSteps, "pieces", q.Pieces)
 	}
 	if q.Error != "" {
 		fields = append(fields, "err", q.Error)

@@ -26,6 +26,7 @@ type execution struct {
 	stepMatters bool
 	// reduce is query.reduce for the next attempt, and canReduce is query.canReduce of the last failed attempt.
 	reduce, canReduce bool
+	pieceLength       pieceLength
 }
 
 // Range of the backoff before a query asks a member again that had no memory for it.
@@ -59,6 +60,9 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 		case v.disputed && mode == dedup.DetectDisputes:
 			mode = dedup.CountVotes
 		default:
+			if out.checked != nil {
+				out.checked(v)
+			}
 			out.account.Trim()
 			return out, v, nil
 		}
@@ -88,6 +92,8 @@ func (x *execution) runWithMemory(ctx context.Context, mode dedup.VoteMode) (*re
 		switch {
 		case exceedsMemory(err) && x.canReduce:
 			x.reduce = true
+			account = memory.OpenQuery(x.scope.tenant)
+		case x.pieceLength.halve(err): // the wait for memory has shown that the piece cannot fit
 			account = memory.OpenQuery(x.scope.tenant)
 		case err != nil:
 			return nil, v, x.withAdvice(err)
@@ -149,6 +155,7 @@ func (x *execution) runOnce(ctx context.Context, account *budget.Account, mode d
 	q := a.newQuery(x.scope, account)
 	q.votes.Mode = mode
 	q.reduce = x.reduce
+	q.pieceLength = &x.pieceLength
 	x.listed.setAccount(account)
 	out, err := e.handler(a, ctx, q, x.request)
 	x.listed.noteSeries(q.selected.Load())

@@ -75,6 +75,7 @@ type runningQuery struct {
 	series      int64 // most series that an attempt selected
 	earlierPeak int64 // peak memory of the earlier attempts, in bytes
 	incomplete  error // why the result is partial, if the client accepts partial results
+	work        rangeWork
 }
 
 // setAdmitted records whether the query runs or waits. q may be nil for a query that is not listed.

@@ -111,6 +111,8 @@ func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Req
 	if err := cmp.Or(cancellation(ctx), err); err != nil {
 		return err
 	}
+	listed.work = out.work
+	a.metrics.pieces.Add(float64(out.work.pieces))
 	if !s.operator {
 		w.Header().Del(tenancy.WarningHeader) // the response has its own warnings, which also cover a form in the body
 		out.warnings = append(out.warnings, tenancy.ParameterWarnings(r.Form, s.tenant)...)

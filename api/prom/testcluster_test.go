@@ -69,6 +69,13 @@ func (m *member) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuer
 	return m.DB.ChunkQuerier(key, mint, maxt)
 }
 
+func (m *member) Stamps(key tsdb.Key, mint, maxt int64) ([]tsdb.Stamp, error) {
+	if m.broken != nil {
+		return nil, m.broken
+	}
+	return m.DB.Stamps(key, mint, maxt)
+}
+
 func (m *member) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	return m.ChunkQuerier(key, mint, maxt)
 }

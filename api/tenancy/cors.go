@@ -61,7 +61,7 @@ func (t *Authenticator) CORS(allowed Origins, next http.Handler) http.Handler {
 	if !allowed.Enabled() {
 		return next
 	}
-	names := []string{"Accept", "Authorization", "Content-Type", "Origin", thanosHeader, cortexHeader}
+	names := []string{"Accept", "Authorization", "Cache-Control", "Content-Type", "Origin", thanosHeader, cortexHeader}
 	if own := http.CanonicalHeaderKey(t.header); own != "" && !slices.Contains(names, own) {
 		names = append(names, own)
 	}

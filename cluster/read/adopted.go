@@ -19,6 +19,7 @@ type AdoptedStores interface {
 	// ChunkQuerier reads one tenant of a store. The caller closes it.
 	ChunkQuerier(store adopted.StoreID, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 	Status(store adopted.StoreID, key tsdb.Key) tsdb.Status
+	Stamps(store adopted.StoreID, key tsdb.Key, mint, maxt int64) []tsdb.Stamp
 }
 
 // withAdopted returns a querier that merges q with the stores of departed nodes. On failure it

@@ -39,6 +39,8 @@ func (s *slowStore) Exemplars(context.Context, tsdb.Key, int64, int64, ...[]*lab
 	return nil, nil
 }
 
+func (s *slowStore) Stamps(tsdb.Key, int64, int64) ([]tsdb.Stamp, error) { return nil, nil }
+
 func (s *slowStore) Metadata(context.Context, tsdb.Key) ([]tsdb.Metadata, error) { return nil, nil }
 
 // memberBehind returns a client that reaches member n2 through conn.

@@ -57,11 +57,9 @@ func Deletions(all *clusterpb.SeriesDeletions) (set deleted.Set) {
 // AwaitDeletions fails unless this node applies the revision of a tenant's last deletion or undo shortly.
 func AwaitDeletions(ctx context.Context, current func() *state.State, revision uint64) error {
 	applied := func() bool { return current().Revision() >= revision }
+	PollState(ctx, applied)
 	if !applied() {
-		PollState(ctx, applied)
-		if !applied() {
-			return status.Errorf(codes.Unavailable, "this node has not applied the deletion of series at revision %d yet", revision)
-		}
+		return status.Errorf(codes.Unavailable, "this node has not applied the deletion of series at revision %d yet", revision)
 	}
 	return nil
 }

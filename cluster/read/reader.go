@@ -33,6 +33,8 @@ type Data interface {
 	// restored.
 	RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 	Status(key tsdb.Key) tsdb.Status
+	// Stamps identifies the samples that ChunkQuerier would read.
+	Stamps(key tsdb.Key, mint, maxt int64) ([]tsdb.Stamp, error)
 	// Exemplars returns the exemplars in [mint, maxt] of the series that match any selector.
 	Exemplars(ctx context.Context, key tsdb.Key, mint, maxt int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error)
 	// Metadata returns the metadata of the tenant's metric families.
@@ -190,7 +192,24 @@ func (r *Reader) Release(q storage.ChunkQuerier, key tsdb.Key) {
 
 // Open returns a querier for a tenant, and the status of each store that it covers, including the
 // time ranges in which the store may have lost samples.
-func (r *Reader) Open(ctx context.Context, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, []*peerpb.StoreAnswer, error) {
+func (r *Reader) Open(ctx context.Context, key tsdb.Key, mint, maxt int64) (q storage.ChunkQuerier, stores []*peerpb.StoreAnswer, err error) {
+	open := r.data.ChunkQuerier
+	if ctx.Value(forRepair{}) != nil {
+		open = r.data.RepairQuerier
+	}
+	stores, err = r.withStatus(ctx, key, func(keptStores []adopted.SealedStore) error {
+		own, err := open(key, mint, maxt)
+		if err == nil {
+			q, err = r.withAdopted(ctx, own, keptStores, key, mint, maxt)
+		}
+		return err
+	})
+	return q, stores, err
+}
+
+// withStatus calls a function that opens a tenant in this node's store and in the given adopted stores. It returns a
+// status of each store that holds for what the function has seen.
+func (r *Reader) withStatus(ctx context.Context, key tsdb.Key, open func([]adopted.SealedStore) error) ([]*peerpb.StoreAnswer, error) {
 	// List the departed nodes' stores before opening any of them, because their blocks may be
 	// removed in the meantime if this node is no longer assigned to keep them.
 	var keptStores []adopted.SealedStore
@@ -205,21 +224,16 @@ func (r *Reader) Open(ctx context.Context, key tsdb.Key, mint, maxt int64) (stor
 	if r.watermarks != nil {
 		watermarks = r.watermarks(key) // read the watermarks before opening the querier: a later watermark could cover blocks that it does not see
 	}
-	q, err := r.openTenant(ctx, key, mint, maxt)
-	if err != nil {
-		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
+	if err := r.awaitTenant(ctx, key, func() error { return open(keptStores) }); err != nil {
+		return nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
 	}
 	st := r.data.Status(key).WithGapsOf(before) // combine the time ranges of lost samples from before and after opening the tenant: opening may reveal one loss while another is being repaired
-	q, err = r.withAdopted(ctx, q, keptStores, key, mint, maxt)
-	if err != nil {
-		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
-	}
 	stores := []*peerpb.StoreAnswer{answerOf(r.store, st, 0)}
 	stores[0].Watermarks = watermarks
 	for i, store := range keptStores {
 		stores = append(stores, answerOf(slices.Clone(store.Store[:]), r.kept.Status(store.Store, key).WithGapsOf(keptBefore[i]), store.Custody))
 	}
-	return q, stores, nil
+	return stores, nil
 }
 
 func answerOf(store []byte, st tsdb.Status, custody uint64) *peerpb.StoreAnswer {
@@ -242,23 +256,18 @@ func StoreAnswer(store []byte, st tsdb.Status) *peerpb.StoreAnswer {
 	return out
 }
 
-// openTenant opens a tenant's TSDB. The requesting member may learn of a new tenant before this
-// node does, so openTenant briefly waits for an unknown tenant to appear.
-func (r *Reader) openTenant(ctx context.Context, key tsdb.Key, mint, maxt int64) (q storage.ChunkQuerier, err error) {
-	open := r.data.ChunkQuerier
-	if ctx.Value(forRepair{}) != nil {
-		open = r.data.RepairQuerier
-	}
+// awaitTenant calls a function that opens a tenant. The requesting member may learn of a new tenant before this
+// node does, so awaitTenant briefly waits for an unknown tenant to appear.
+func (r *Reader) awaitTenant(ctx context.Context, key tsdb.Key, open func() error) (err error) {
 	PollState(ctx, func() bool {
-		q, err = open(key, mint, maxt)
-		if !errors.Is(err, tsdb.ErrUnknownTenant) {
+		if err = open(); !errors.Is(err, tsdb.ErrUnknownTenant) {
 			return true
 		}
 		st := r.state()
 		t := st.Tenant(key.Tenant)
-		return t.GetIncarnation() > key.Incarnation || t == nil && st.Revision() >= key.Incarnation
+		return t.GetIncarnation() > key.Incarnation || (t == nil && st.Revision() >= key.Incarnation)
 	})
-	return q, err
+	return err
 }
 
 // LabelNames returns the label names of the series that match.
@@ -316,6 +325,9 @@ func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest, account 
 // PollState calls the done function every 5ms until it returns true, for at most one second.
 // Control state changes reach live nodes in a fraction of that time.
 func PollState(ctx context.Context, done func() bool) {
+	if done() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	tick := time.NewTicker(5 * time.Millisecond)

@@ -118,6 +118,7 @@ func settingsEventFields(s *clusterpb.Settings) []eventField {
 		{field: "query_timeout", value: textIfSet(s.QueryTimeoutMs, durationText)},
 		{field: "query_samples", value: textIfSet(s.QuerySamples, numberText)},
 		{field: "query_concurrency", value: textIfSet(s.QueryConcurrency, numberText)},
+		{field: "query_cache", value: textIfSet(s.QueryCache, strconv.FormatBool)},
 		{field: "history", value: HistoryOf(s)},
 		{field: "ignored_external_labels", list: s.GetIgnoredExternalLabels().GetNames()},
 	})

@@ -123,6 +123,8 @@ const (
 	PrunedTenants Feature = 8
 	// SampleArrivals lets members tell each other when tenants' samples arrive, so that rules can wait for late ones.
 	SampleArrivals Feature = 8
+	// ResultCache lets members send the stamps that validate cached query results, and enables the setting query_cache.
+	ResultCache Feature = 8
 	// MimirRuleFields lets rule files have the fields namespace and evaluation_delay. An older node cannot read them.
 	MimirRuleFields Feature = 8
 )
@@ -182,6 +184,7 @@ func (r *requirements) settings(s *clusterpb.Settings) {
 	r.needs(QueryLimits, "query_timeout", s.QueryTimeoutMs != nil)
 	r.needs(QueryLimits, "query_samples", s.QuerySamples != nil)
 	r.needs(QueryLimits, "query_concurrency", s.QueryConcurrency != nil)
+	r.needs(ResultCache, "query_cache", s.QueryCache != nil)
 	r.needs(DelayedDeletion, "deletion_delay", s.DeletionDelayMs != nil)
 	r.needs(IgnoredLabels, "ignored_external_labels", s.GetIgnoredExternalLabels() != nil)
 	r.needs(History, "history", s.GetHistory() != "")

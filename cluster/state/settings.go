@@ -56,6 +56,11 @@ const (
 // HistoryOf returns the setting history.
 func HistoryOf(s *clusterpb.Settings) string { return cmp.Or(s.GetHistory(), HistoryOff) }
 
+// CachesResults reports whether the setting query_cache is supported and on.
+func CachesResults(st *State) bool {
+	return st.Supports(ResultCache) && (st.Settings().QueryCache == nil || st.Settings().GetQueryCache())
+}
+
 // QuerySettings limit the queries of each node.
 type QuerySettings struct {
 	// Timeout is the maximum duration of a query, including sending the response.

@@ -36,6 +36,8 @@ type Config struct {
 	MemoryInUse func(collect bool) int64
 	// Heads is compacted while memory use is high. It may be nil.
 	Heads Compactor
+	// ClearCaches is called while memory use is close to refusing writes. It may be nil.
+	ClearCaches func()
 	// Tenants throttles the tenants that fill the memory. It may be nil.
 	Tenants Throttler
 	// MinMemoryInterval is a lower bound for the interval of memory checks. Simulations set it to save

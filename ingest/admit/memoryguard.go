@@ -36,6 +36,7 @@ type memoryGuard struct {
 	inUse       func(collect bool) int64
 	heads       Compactor // may be nil
 	tenants     Throttler // may be nil
+	clearCaches func()    // may be nil
 	minInterval time.Duration
 	log         *slog.Logger
 
@@ -90,6 +91,7 @@ var (
 func newMemoryGuard(cfg Config, log *slog.Logger) *memoryGuard {
 	m := &memoryGuard{budget: cfg.MemoryBudget, inUse: cfg.MemoryInUse, heads: cfg.Heads, tenants: cfg.Tenants, minInterval: cfg.MinMemoryInterval, log: log}
 	m.writeLimit = m.budget / 8 * 6
+	m.clearCaches = cfg.ClearCaches
 	if m.inUse == nil {
 		m.inUse = runtimeMemory
 	}
@@ -187,6 +189,9 @@ func (m *memoryGuard) Check(now time.Time) {
 		m.collected, m.collectionTook = now, time.Since(now)
 	}
 	m.used.Store(used)
+	if m.clearCaches != nil && used >= m.budget/16*11 {
+		m.clearCaches()
+	}
 	if m.tenants != nil {
 		m.writeLimit, m.wantsCollection = m.tenants.Update(used)
 	}

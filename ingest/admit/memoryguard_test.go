@@ -88,3 +88,14 @@ func TestInOrderHeadsAreCompactedAfterAMinuteOfRefusals(t *testing.T) {
 		require.EqualValues(t, 790, h.series.Load(), "the compactions stop when writes are accepted")
 	})
 }
+
+func TestCachesAreClearedBeforeWritesAreRefused(t *testing.T) {
+	h, cleared := &fakeHeads{}, false
+	m := newMemoryGuard(Config{MemoryBudget: 1600, MemoryInUse: h.inUse, ClearCaches: func() { cleared = true }}, slog.New(slog.DiscardHandler))
+	for _, used := range []int64{1099, 1100} {
+		h.other.Store(used)
+		m.Check(time.Now())
+		require.Equal(t, used == 1100, cleared)
+		require.NoError(t, m.RefusesWrites())
+	}
+}

@@ -9,11 +9,12 @@
 package clusterpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -4109,8 +4110,10 @@ type Settings struct {
 	// External labels of blocks that reads of the bucket omit. Absent means none, and unchanged in a command.
 	// Requires cluster version 7.
 	IgnoredExternalLabels *LabelNames `protobuf:"bytes,54,opt,name=ignored_external_labels,json=ignoredExternalLabels,proto3" json:"ignored_external_labels,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// Whether nodes cache the results of range queries. Absent means true. Requires cluster version 8.
+	QueryCache    *bool `protobuf:"varint,55,opt,name=query_cache,json=queryCache,proto3,oneof" json:"query_cache,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -4302,6 +4305,13 @@ func (x *Settings) GetIgnoredExternalLabels() *LabelNames {
 		return x.IgnoredExternalLabels
 	}
 	return nil
+}
+
+func (x *Settings) GetQueryCache() bool {
+	if x != nil && x.QueryCache != nil {
+		return *x.QueryCache
+	}
+	return false
 }
 
 // LabelNames is a list that can be present although it is empty.
@@ -6585,7 +6595,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\"?\n" +
 	"\vOtherBlocks\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xb8\t\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xee\t\n" +
 	"\bSettings\x12%\n" +
 	"\x0edefault_tenant\x18\x01 \x01(\tR\rdefaultTenant\x12!\n" +
 	"\ftenant_label\x18\x02 \x01(\tR\vtenantLabel\x12#\n" +
@@ -6614,11 +6624,14 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x10former_retention\x183 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\x12Z\n" +
 	"\x17former_bucket_retention\x184 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x15formerBucketRetention\x12\x18\n" +
 	"\ahistory\x185 \x01(\tR\ahistory\x12U\n" +
-	"\x17ignored_external_labels\x186 \x01(\v2\x1d.muster.cluster.v1.LabelNamesR\x15ignoredExternalLabelsB\x14\n" +
+	"\x17ignored_external_labels\x186 \x01(\v2\x1d.muster.cluster.v1.LabelNamesR\x15ignoredExternalLabels\x12$\n" +
+	"\vquery_cache\x187 \x01(\bH\x04R\n" +
+	"queryCache\x88\x01\x01B\x14\n" +
 	"\x12_deletion_delay_msB\x13\n" +
 	"\x11_query_timeout_msB\x10\n" +
 	"\x0e_query_samplesB\x14\n" +
-	"\x12_query_concurrency\"\"\n" +
+	"\x12_query_concurrencyB\x0e\n" +
+	"\f_query_cache\"\"\n" +
 	"\n" +
 	"LabelNames\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\xde\x02\n" +

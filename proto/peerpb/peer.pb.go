@@ -9,11 +9,12 @@
 package peerpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -231,7 +232,7 @@ func (x Matcher_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Matcher_Type.Descriptor instead.
 func (Matcher_Type) EnumDescriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{3, 0}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{5, 0}
 }
 
 // Share is the part of a write that is destined for one store.
@@ -640,6 +641,153 @@ func (x *SampleOutcome) GetOutcome() Outcome {
 	return Outcome_STORED
 }
 
+type StampsRequest struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Tenant      string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Unix milliseconds, both inclusive.
+	MinTime int64 `protobuf:"varint,3,opt,name=min_time,json=minTime,proto3" json:"min_time,omitempty"`
+	MaxTime int64 `protobuf:"varint,4,opt,name=max_time,json=maxTime,proto3" json:"max_time,omitempty"`
+	// The tenant's SeriesDeletions.revision. A member that has not applied it fails the read.
+	DeletionsRevision uint64 `protobuf:"varint,5,opt,name=deletions_revision,json=deletionsRevision,proto3" json:"deletions_revision,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *StampsRequest) Reset() {
+	*x = StampsRequest{}
+	mi := &file_peerpb_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StampsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StampsRequest) ProtoMessage() {}
+
+func (x *StampsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StampsRequest.ProtoReflect.Descriptor instead.
+func (*StampsRequest) Descriptor() ([]byte, []int) {
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StampsRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *StampsRequest) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *StampsRequest) GetMinTime() int64 {
+	if x != nil {
+		return x.MinTime
+	}
+	return 0
+}
+
+func (x *StampsRequest) GetMaxTime() int64 {
+	if x != nil {
+		return x.MaxTime
+	}
+	return 0
+}
+
+func (x *StampsRequest) GetDeletionsRevision() uint64 {
+	if x != nil {
+		return x.DeletionsRevision
+	}
+	return 0
+}
+
+// StampsResponse has one element per stamp in each list; see tsdb.Stamp.
+type StampsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ids           []uint64               `protobuf:"fixed64,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	MinTimes      []int64                `protobuf:"fixed64,2,rep,packed,name=min_times,json=minTimes,proto3" json:"min_times,omitempty"`
+	MaxTimes      []int64                `protobuf:"fixed64,3,rep,packed,name=max_times,json=maxTimes,proto3" json:"max_times,omitempty"`
+	Provenance    *Provenance            `protobuf:"bytes,4,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StampsResponse) Reset() {
+	*x = StampsResponse{}
+	mi := &file_peerpb_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StampsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StampsResponse) ProtoMessage() {}
+
+func (x *StampsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StampsResponse.ProtoReflect.Descriptor instead.
+func (*StampsResponse) Descriptor() ([]byte, []int) {
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *StampsResponse) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *StampsResponse) GetMinTimes() []int64 {
+	if x != nil {
+		return x.MinTimes
+	}
+	return nil
+}
+
+func (x *StampsResponse) GetMaxTimes() []int64 {
+	if x != nil {
+		return x.MaxTimes
+	}
+	return nil
+}
+
+func (x *StampsResponse) GetProvenance() *Provenance {
+	if x != nil {
+		return x.Provenance
+	}
+	return nil
+}
+
 type Matcher struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Type          Matcher_Type           `protobuf:"varint,1,opt,name=type,proto3,enum=muster.peer.v1.Matcher_Type" json:"type,omitempty"`
@@ -651,7 +799,7 @@ type Matcher struct {
 
 func (x *Matcher) Reset() {
 	*x = Matcher{}
-	mi := &file_peerpb_peer_proto_msgTypes[3]
+	mi := &file_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +811,7 @@ func (x *Matcher) String() string {
 func (*Matcher) ProtoMessage() {}
 
 func (x *Matcher) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[3]
+	mi := &file_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +824,7 @@ func (x *Matcher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Matcher.ProtoReflect.Descriptor instead.
 func (*Matcher) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{3}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Matcher) GetType() Matcher_Type {
@@ -736,7 +884,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_peerpb_peer_proto_msgTypes[4]
+	mi := &file_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +896,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[4]
+	mi := &file_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +909,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SelectRequest) GetTenant() string {
@@ -868,7 +1016,7 @@ type Slots struct {
 
 func (x *Slots) Reset() {
 	*x = Slots{}
-	mi := &file_peerpb_peer_proto_msgTypes[5]
+	mi := &file_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +1028,7 @@ func (x *Slots) String() string {
 func (*Slots) ProtoMessage() {}
 
 func (x *Slots) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[5]
+	mi := &file_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +1041,7 @@ func (x *Slots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slots.ProtoReflect.Descriptor instead.
 func (*Slots) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Slots) GetTotal() uint32 {
@@ -925,7 +1073,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_peerpb_peer_proto_msgTypes[6]
+	mi := &file_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1085,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[6]
+	mi := &file_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1098,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SelectResponse) GetSeries() []*Series {
@@ -985,7 +1133,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_peerpb_peer_proto_msgTypes[7]
+	mi := &file_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1145,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[7]
+	mi := &file_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1158,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Series) GetLabels() []byte {
@@ -1040,7 +1188,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_peerpb_peer_proto_msgTypes[8]
+	mi := &file_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1052,7 +1200,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[8]
+	mi := &file_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1065,7 +1213,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Chunk) GetMinTime() int64 {
@@ -1108,7 +1256,7 @@ type Provenance struct {
 
 func (x *Provenance) Reset() {
 	*x = Provenance{}
-	mi := &file_peerpb_peer_proto_msgTypes[9]
+	mi := &file_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1268,7 @@ func (x *Provenance) String() string {
 func (*Provenance) ProtoMessage() {}
 
 func (x *Provenance) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[9]
+	mi := &file_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1281,7 @@ func (x *Provenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provenance.ProtoReflect.Descriptor instead.
 func (*Provenance) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Provenance) GetStores() []*StoreAnswer {
@@ -1167,7 +1315,7 @@ type StoreAnswer struct {
 
 func (x *StoreAnswer) Reset() {
 	*x = StoreAnswer{}
-	mi := &file_peerpb_peer_proto_msgTypes[10]
+	mi := &file_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1179,7 +1327,7 @@ func (x *StoreAnswer) String() string {
 func (*StoreAnswer) ProtoMessage() {}
 
 func (x *StoreAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[10]
+	mi := &file_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1192,7 +1340,7 @@ func (x *StoreAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreAnswer.ProtoReflect.Descriptor instead.
 func (*StoreAnswer) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StoreAnswer) GetStore() []byte {
@@ -1243,7 +1391,7 @@ type TenantWatermark struct {
 
 func (x *TenantWatermark) Reset() {
 	*x = TenantWatermark{}
-	mi := &file_peerpb_peer_proto_msgTypes[11]
+	mi := &file_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1403,7 @@ func (x *TenantWatermark) String() string {
 func (*TenantWatermark) ProtoMessage() {}
 
 func (x *TenantWatermark) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[11]
+	mi := &file_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1416,7 @@ func (x *TenantWatermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantWatermark.ProtoReflect.Descriptor instead.
 func (*TenantWatermark) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TenantWatermark) GetRevision() uint64 {
@@ -1309,7 +1457,7 @@ type Interval struct {
 
 func (x *Interval) Reset() {
 	*x = Interval{}
-	mi := &file_peerpb_peer_proto_msgTypes[12]
+	mi := &file_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1469,7 @@ func (x *Interval) String() string {
 func (*Interval) ProtoMessage() {}
 
 func (x *Interval) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[12]
+	mi := &file_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1482,7 @@ func (x *Interval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interval.ProtoReflect.Descriptor instead.
 func (*Interval) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Interval) GetMinTime() int64 {
@@ -1404,7 +1552,7 @@ type LabelsRequest struct {
 
 func (x *LabelsRequest) Reset() {
 	*x = LabelsRequest{}
-	mi := &file_peerpb_peer_proto_msgTypes[13]
+	mi := &file_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1564,7 @@ func (x *LabelsRequest) String() string {
 func (*LabelsRequest) ProtoMessage() {}
 
 func (x *LabelsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[13]
+	mi := &file_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1577,7 @@ func (x *LabelsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelsRequest.ProtoReflect.Descriptor instead.
 func (*LabelsRequest) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LabelsRequest) GetTenant() string {
@@ -1501,7 +1649,7 @@ type LabelsResponse struct {
 
 func (x *LabelsResponse) Reset() {
 	*x = LabelsResponse{}
-	mi := &file_peerpb_peer_proto_msgTypes[14]
+	mi := &file_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1661,7 @@ func (x *LabelsResponse) String() string {
 func (*LabelsResponse) ProtoMessage() {}
 
 func (x *LabelsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[14]
+	mi := &file_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1674,7 @@ func (x *LabelsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelsResponse.ProtoReflect.Descriptor instead.
 func (*LabelsResponse) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LabelsResponse) GetValues() []string {
@@ -1567,7 +1715,7 @@ type ExemplarsRequest struct {
 
 func (x *ExemplarsRequest) Reset() {
 	*x = ExemplarsRequest{}
-	mi := &file_peerpb_peer_proto_msgTypes[15]
+	mi := &file_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1727,7 @@ func (x *ExemplarsRequest) String() string {
 func (*ExemplarsRequest) ProtoMessage() {}
 
 func (x *ExemplarsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[15]
+	mi := &file_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1740,7 @@ func (x *ExemplarsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExemplarsRequest.ProtoReflect.Descriptor instead.
 func (*ExemplarsRequest) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ExemplarsRequest) GetTenant() string {
@@ -1646,7 +1794,7 @@ type Selector struct {
 
 func (x *Selector) Reset() {
 	*x = Selector{}
-	mi := &file_peerpb_peer_proto_msgTypes[16]
+	mi := &file_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1806,7 @@ func (x *Selector) String() string {
 func (*Selector) ProtoMessage() {}
 
 func (x *Selector) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[16]
+	mi := &file_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1819,7 @@ func (x *Selector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Selector.ProtoReflect.Descriptor instead.
 func (*Selector) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Selector) GetMatchers() []*Matcher {
@@ -1693,7 +1841,7 @@ type ExemplarsResponse struct {
 
 func (x *ExemplarsResponse) Reset() {
 	*x = ExemplarsResponse{}
-	mi := &file_peerpb_peer_proto_msgTypes[17]
+	mi := &file_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +1853,7 @@ func (x *ExemplarsResponse) String() string {
 func (*ExemplarsResponse) ProtoMessage() {}
 
 func (x *ExemplarsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[17]
+	mi := &file_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,7 +1866,7 @@ func (x *ExemplarsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExemplarsResponse.ProtoReflect.Descriptor instead.
 func (*ExemplarsResponse) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExemplarsResponse) GetSeries() []*SeriesExemplars {
@@ -1747,7 +1895,7 @@ type SeriesExemplars struct {
 
 func (x *SeriesExemplars) Reset() {
 	*x = SeriesExemplars{}
-	mi := &file_peerpb_peer_proto_msgTypes[18]
+	mi := &file_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1907,7 @@ func (x *SeriesExemplars) String() string {
 func (*SeriesExemplars) ProtoMessage() {}
 
 func (x *SeriesExemplars) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[18]
+	mi := &file_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1920,7 @@ func (x *SeriesExemplars) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesExemplars.ProtoReflect.Descriptor instead.
 func (*SeriesExemplars) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SeriesExemplars) GetLabels() []byte {
@@ -1802,7 +1950,7 @@ type Exemplar struct {
 
 func (x *Exemplar) Reset() {
 	*x = Exemplar{}
-	mi := &file_peerpb_peer_proto_msgTypes[19]
+	mi := &file_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +1962,7 @@ func (x *Exemplar) String() string {
 func (*Exemplar) ProtoMessage() {}
 
 func (x *Exemplar) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[19]
+	mi := &file_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +1975,7 @@ func (x *Exemplar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemplar.ProtoReflect.Descriptor instead.
 func (*Exemplar) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Exemplar) GetLabels() []byte {
@@ -1863,7 +2011,7 @@ type MetadataRequest struct {
 
 func (x *MetadataRequest) Reset() {
 	*x = MetadataRequest{}
-	mi := &file_peerpb_peer_proto_msgTypes[20]
+	mi := &file_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +2023,7 @@ func (x *MetadataRequest) String() string {
 func (*MetadataRequest) ProtoMessage() {}
 
 func (x *MetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[20]
+	mi := &file_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +2036,7 @@ func (x *MetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataRequest.ProtoReflect.Descriptor instead.
 func (*MetadataRequest) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MetadataRequest) GetTenant() string {
@@ -1922,7 +2070,7 @@ type MetadataResponse struct {
 
 func (x *MetadataResponse) Reset() {
 	*x = MetadataResponse{}
-	mi := &file_peerpb_peer_proto_msgTypes[21]
+	mi := &file_peerpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1934,7 +2082,7 @@ func (x *MetadataResponse) String() string {
 func (*MetadataResponse) ProtoMessage() {}
 
 func (x *MetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[21]
+	mi := &file_peerpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1947,7 +2095,7 @@ func (x *MetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataResponse.ProtoReflect.Descriptor instead.
 func (*MetadataResponse) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MetadataResponse) GetFamilies() []*FamilyMetadata {
@@ -1978,7 +2126,7 @@ type FamilyMetadata struct {
 
 func (x *FamilyMetadata) Reset() {
 	*x = FamilyMetadata{}
-	mi := &file_peerpb_peer_proto_msgTypes[22]
+	mi := &file_peerpb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2138,7 @@ func (x *FamilyMetadata) String() string {
 func (*FamilyMetadata) ProtoMessage() {}
 
 func (x *FamilyMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[22]
+	mi := &file_peerpb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2151,7 @@ func (x *FamilyMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FamilyMetadata.ProtoReflect.Descriptor instead.
 func (*FamilyMetadata) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FamilyMetadata) GetFamily() string {
@@ -2079,7 +2227,20 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\tthrottled\x18[ \x01(\bR\tthrottled\"X\n" +
 	"\rSampleOutcome\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x121\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x17.muster.peer.v1.OutcomeR\aoutcome\"\x8f\x01\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x17.muster.peer.v1.OutcomeR\aoutcome\"\xae\x01\n" +
+	"\rStampsRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
+	"\bmin_time\x18\x03 \x01(\x03R\aminTime\x12\x19\n" +
+	"\bmax_time\x18\x04 \x01(\x03R\amaxTime\x12-\n" +
+	"\x12deletions_revision\x18\x05 \x01(\x04R\x11deletionsRevision\"\x98\x01\n" +
+	"\x0eStampsResponse\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\x06R\x03ids\x12\x1b\n" +
+	"\tmin_times\x18\x02 \x03(\x10R\bminTimes\x12\x1b\n" +
+	"\tmax_times\x18\x03 \x03(\x10R\bmaxTimes\x12:\n" +
+	"\n" +
+	"provenance\x18\x04 \x01(\v2\x1a.muster.peer.v1.ProvenanceR\n" +
+	"provenance\"\x8f\x01\n" +
 	"\aMatcher\x120\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1c.muster.peer.v1.Matcher.TypeR\x04type\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2229,14 +2390,15 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x0fASK_WITH_LABELS\x10\r\x12\x0f\n" +
 	"\vENDED_LATER\x10\x0e2O\n" +
 	"\vReplication\x12@\n" +
-	"\x06Shares\x12\x15.muster.peer.v1.Share\x1a\x1b.muster.peer.v1.ShareResult(\x010\x012\x8f\x03\n" +
+	"\x06Shares\x12\x15.muster.peer.v1.Share\x1a\x1b.muster.peer.v1.ShareResult(\x010\x012\xd8\x03\n" +
 	"\x04Read\x12I\n" +
 	"\x06Select\x12\x1d.muster.peer.v1.SelectRequest\x1a\x1e.muster.peer.v1.SelectResponse0\x01\x12K\n" +
 	"\n" +
 	"LabelNames\x12\x1d.muster.peer.v1.LabelsRequest\x1a\x1e.muster.peer.v1.LabelsResponse\x12L\n" +
 	"\vLabelValues\x12\x1d.muster.peer.v1.LabelsRequest\x1a\x1e.muster.peer.v1.LabelsResponse\x12R\n" +
 	"\tExemplars\x12 .muster.peer.v1.ExemplarsRequest\x1a!.muster.peer.v1.ExemplarsResponse0\x01\x12M\n" +
-	"\bMetadata\x12\x1f.muster.peer.v1.MetadataRequest\x1a .muster.peer.v1.MetadataResponseB/Z-github.com/muster-metrics/muster/proto/peerpbb\x06proto3"
+	"\bMetadata\x12\x1f.muster.peer.v1.MetadataRequest\x1a .muster.peer.v1.MetadataResponse\x12G\n" +
+	"\x06Stamps\x12\x1d.muster.peer.v1.StampsRequest\x1a\x1e.muster.peer.v1.StampsResponseB/Z-github.com/muster-metrics/muster/proto/peerpbb\x06proto3"
 
 var (
 	file_peerpb_peer_proto_rawDescOnce sync.Once
@@ -2251,7 +2413,7 @@ func file_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_peerpb_peer_proto_goTypes = []any{
 	(Status)(0),               // 0: muster.peer.v1.Status
 	(Outcome)(0),              // 1: muster.peer.v1.Outcome
@@ -2259,67 +2421,72 @@ var file_peerpb_peer_proto_goTypes = []any{
 	(*Share)(nil),             // 3: muster.peer.v1.Share
 	(*ShareResult)(nil),       // 4: muster.peer.v1.ShareResult
 	(*SampleOutcome)(nil),     // 5: muster.peer.v1.SampleOutcome
-	(*Matcher)(nil),           // 6: muster.peer.v1.Matcher
-	(*SelectRequest)(nil),     // 7: muster.peer.v1.SelectRequest
-	(*Slots)(nil),             // 8: muster.peer.v1.Slots
-	(*SelectResponse)(nil),    // 9: muster.peer.v1.SelectResponse
-	(*Series)(nil),            // 10: muster.peer.v1.Series
-	(*Chunk)(nil),             // 11: muster.peer.v1.Chunk
-	(*Provenance)(nil),        // 12: muster.peer.v1.Provenance
-	(*StoreAnswer)(nil),       // 13: muster.peer.v1.StoreAnswer
-	(*TenantWatermark)(nil),   // 14: muster.peer.v1.TenantWatermark
-	(*Interval)(nil),          // 15: muster.peer.v1.Interval
-	(*LabelsRequest)(nil),     // 16: muster.peer.v1.LabelsRequest
-	(*LabelsResponse)(nil),    // 17: muster.peer.v1.LabelsResponse
-	(*ExemplarsRequest)(nil),  // 18: muster.peer.v1.ExemplarsRequest
-	(*Selector)(nil),          // 19: muster.peer.v1.Selector
-	(*ExemplarsResponse)(nil), // 20: muster.peer.v1.ExemplarsResponse
-	(*SeriesExemplars)(nil),   // 21: muster.peer.v1.SeriesExemplars
-	(*Exemplar)(nil),          // 22: muster.peer.v1.Exemplar
-	(*MetadataRequest)(nil),   // 23: muster.peer.v1.MetadataRequest
-	(*MetadataResponse)(nil),  // 24: muster.peer.v1.MetadataResponse
-	(*FamilyMetadata)(nil),    // 25: muster.peer.v1.FamilyMetadata
+	(*StampsRequest)(nil),     // 6: muster.peer.v1.StampsRequest
+	(*StampsResponse)(nil),    // 7: muster.peer.v1.StampsResponse
+	(*Matcher)(nil),           // 8: muster.peer.v1.Matcher
+	(*SelectRequest)(nil),     // 9: muster.peer.v1.SelectRequest
+	(*Slots)(nil),             // 10: muster.peer.v1.Slots
+	(*SelectResponse)(nil),    // 11: muster.peer.v1.SelectResponse
+	(*Series)(nil),            // 12: muster.peer.v1.Series
+	(*Chunk)(nil),             // 13: muster.peer.v1.Chunk
+	(*Provenance)(nil),        // 14: muster.peer.v1.Provenance
+	(*StoreAnswer)(nil),       // 15: muster.peer.v1.StoreAnswer
+	(*TenantWatermark)(nil),   // 16: muster.peer.v1.TenantWatermark
+	(*Interval)(nil),          // 17: muster.peer.v1.Interval
+	(*LabelsRequest)(nil),     // 18: muster.peer.v1.LabelsRequest
+	(*LabelsResponse)(nil),    // 19: muster.peer.v1.LabelsResponse
+	(*ExemplarsRequest)(nil),  // 20: muster.peer.v1.ExemplarsRequest
+	(*Selector)(nil),          // 21: muster.peer.v1.Selector
+	(*ExemplarsResponse)(nil), // 22: muster.peer.v1.ExemplarsResponse
+	(*SeriesExemplars)(nil),   // 23: muster.peer.v1.SeriesExemplars
+	(*Exemplar)(nil),          // 24: muster.peer.v1.Exemplar
+	(*MetadataRequest)(nil),   // 25: muster.peer.v1.MetadataRequest
+	(*MetadataResponse)(nil),  // 26: muster.peer.v1.MetadataResponse
+	(*FamilyMetadata)(nil),    // 27: muster.peer.v1.FamilyMetadata
 }
 var file_peerpb_peer_proto_depIdxs = []int32{
 	0,  // 0: muster.peer.v1.ShareResult.status:type_name -> muster.peer.v1.Status
 	5,  // 1: muster.peer.v1.ShareResult.outcomes:type_name -> muster.peer.v1.SampleOutcome
 	1,  // 2: muster.peer.v1.SampleOutcome.outcome:type_name -> muster.peer.v1.Outcome
-	2,  // 3: muster.peer.v1.Matcher.type:type_name -> muster.peer.v1.Matcher.Type
-	6,  // 4: muster.peer.v1.SelectRequest.matchers:type_name -> muster.peer.v1.Matcher
-	8,  // 5: muster.peer.v1.SelectRequest.slots:type_name -> muster.peer.v1.Slots
-	10, // 6: muster.peer.v1.SelectResponse.series:type_name -> muster.peer.v1.Series
-	12, // 7: muster.peer.v1.SelectResponse.provenance:type_name -> muster.peer.v1.Provenance
-	11, // 8: muster.peer.v1.Series.chunks:type_name -> muster.peer.v1.Chunk
-	13, // 9: muster.peer.v1.Provenance.stores:type_name -> muster.peer.v1.StoreAnswer
-	15, // 10: muster.peer.v1.StoreAnswer.gaps:type_name -> muster.peer.v1.Interval
-	14, // 11: muster.peer.v1.StoreAnswer.watermarks:type_name -> muster.peer.v1.TenantWatermark
-	15, // 12: muster.peer.v1.TenantWatermark.gaps:type_name -> muster.peer.v1.Interval
-	6,  // 13: muster.peer.v1.LabelsRequest.matchers:type_name -> muster.peer.v1.Matcher
-	12, // 14: muster.peer.v1.LabelsResponse.provenance:type_name -> muster.peer.v1.Provenance
-	19, // 15: muster.peer.v1.ExemplarsRequest.selectors:type_name -> muster.peer.v1.Selector
-	6,  // 16: muster.peer.v1.Selector.matchers:type_name -> muster.peer.v1.Matcher
-	21, // 17: muster.peer.v1.ExemplarsResponse.series:type_name -> muster.peer.v1.SeriesExemplars
-	12, // 18: muster.peer.v1.ExemplarsResponse.provenance:type_name -> muster.peer.v1.Provenance
-	22, // 19: muster.peer.v1.SeriesExemplars.exemplars:type_name -> muster.peer.v1.Exemplar
-	25, // 20: muster.peer.v1.MetadataResponse.families:type_name -> muster.peer.v1.FamilyMetadata
-	12, // 21: muster.peer.v1.MetadataResponse.provenance:type_name -> muster.peer.v1.Provenance
-	3,  // 22: muster.peer.v1.Replication.Shares:input_type -> muster.peer.v1.Share
-	7,  // 23: muster.peer.v1.Read.Select:input_type -> muster.peer.v1.SelectRequest
-	16, // 24: muster.peer.v1.Read.LabelNames:input_type -> muster.peer.v1.LabelsRequest
-	16, // 25: muster.peer.v1.Read.LabelValues:input_type -> muster.peer.v1.LabelsRequest
-	18, // 26: muster.peer.v1.Read.Exemplars:input_type -> muster.peer.v1.ExemplarsRequest
-	23, // 27: muster.peer.v1.Read.Metadata:input_type -> muster.peer.v1.MetadataRequest
-	4,  // 28: muster.peer.v1.Replication.Shares:output_type -> muster.peer.v1.ShareResult
-	9,  // 29: muster.peer.v1.Read.Select:output_type -> muster.peer.v1.SelectResponse
-	17, // 30: muster.peer.v1.Read.LabelNames:output_type -> muster.peer.v1.LabelsResponse
-	17, // 31: muster.peer.v1.Read.LabelValues:output_type -> muster.peer.v1.LabelsResponse
-	20, // 32: muster.peer.v1.Read.Exemplars:output_type -> muster.peer.v1.ExemplarsResponse
-	24, // 33: muster.peer.v1.Read.Metadata:output_type -> muster.peer.v1.MetadataResponse
-	28, // [28:34] is the sub-list for method output_type
-	22, // [22:28] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	14, // 3: muster.peer.v1.StampsResponse.provenance:type_name -> muster.peer.v1.Provenance
+	2,  // 4: muster.peer.v1.Matcher.type:type_name -> muster.peer.v1.Matcher.Type
+	8,  // 5: muster.peer.v1.SelectRequest.matchers:type_name -> muster.peer.v1.Matcher
+	10, // 6: muster.peer.v1.SelectRequest.slots:type_name -> muster.peer.v1.Slots
+	12, // 7: muster.peer.v1.SelectResponse.series:type_name -> muster.peer.v1.Series
+	14, // 8: muster.peer.v1.SelectResponse.provenance:type_name -> muster.peer.v1.Provenance
+	13, // 9: muster.peer.v1.Series.chunks:type_name -> muster.peer.v1.Chunk
+	15, // 10: muster.peer.v1.Provenance.stores:type_name -> muster.peer.v1.StoreAnswer
+	17, // 11: muster.peer.v1.StoreAnswer.gaps:type_name -> muster.peer.v1.Interval
+	16, // 12: muster.peer.v1.StoreAnswer.watermarks:type_name -> muster.peer.v1.TenantWatermark
+	17, // 13: muster.peer.v1.TenantWatermark.gaps:type_name -> muster.peer.v1.Interval
+	8,  // 14: muster.peer.v1.LabelsRequest.matchers:type_name -> muster.peer.v1.Matcher
+	14, // 15: muster.peer.v1.LabelsResponse.provenance:type_name -> muster.peer.v1.Provenance
+	21, // 16: muster.peer.v1.ExemplarsRequest.selectors:type_name -> muster.peer.v1.Selector
+	8,  // 17: muster.peer.v1.Selector.matchers:type_name -> muster.peer.v1.Matcher
+	23, // 18: muster.peer.v1.ExemplarsResponse.series:type_name -> muster.peer.v1.SeriesExemplars
+	14, // 19: muster.peer.v1.ExemplarsResponse.provenance:type_name -> muster.peer.v1.Provenance
+	24, // 20: muster.peer.v1.SeriesExemplars.exemplars:type_name -> muster.peer.v1.Exemplar
+	27, // 21: muster.peer.v1.MetadataResponse.families:type_name -> muster.peer.v1.FamilyMetadata
+	14, // 22: muster.peer.v1.MetadataResponse.provenance:type_name -> muster.peer.v1.Provenance
+	3,  // 23: muster.peer.v1.Replication.Shares:input_type -> muster.peer.v1.Share
+	9,  // 24: muster.peer.v1.Read.Select:input_type -> muster.peer.v1.SelectRequest
+	18, // 25: muster.peer.v1.Read.LabelNames:input_type -> muster.peer.v1.LabelsRequest
+	18, // 26: muster.peer.v1.Read.LabelValues:input_type -> muster.peer.v1.LabelsRequest
+	20, // 27: muster.peer.v1.Read.Exemplars:input_type -> muster.peer.v1.ExemplarsRequest
+	25, // 28: muster.peer.v1.Read.Metadata:input_type -> muster.peer.v1.MetadataRequest
+	6,  // 29: muster.peer.v1.Read.Stamps:input_type -> muster.peer.v1.StampsRequest
+	4,  // 30: muster.peer.v1.Replication.Shares:output_type -> muster.peer.v1.ShareResult
+	11, // 31: muster.peer.v1.Read.Select:output_type -> muster.peer.v1.SelectResponse
+	19, // 32: muster.peer.v1.Read.LabelNames:output_type -> muster.peer.v1.LabelsResponse
+	19, // 33: muster.peer.v1.Read.LabelValues:output_type -> muster.peer.v1.LabelsResponse
+	22, // 34: muster.peer.v1.Read.Exemplars:output_type -> muster.peer.v1.ExemplarsResponse
+	26, // 35: muster.peer.v1.Read.Metadata:output_type -> muster.peer.v1.MetadataResponse
+	7,  // 36: muster.peer.v1.Read.Stamps:output_type -> muster.peer.v1.StampsResponse
+	30, // [30:37] is the sub-list for method output_type
+	23, // [23:30] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_peer_proto_init() }
@@ -2327,14 +2494,14 @@ func file_peerpb_peer_proto_init() {
 	if File_peerpb_peer_proto != nil {
 		return
 	}
-	file_peerpb_peer_proto_msgTypes[14].OneofWrappers = []any{}
+	file_peerpb_peer_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_peer_proto_rawDesc), len(file_peerpb_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -10,6 +10,7 @@ package peerpb
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -130,6 +131,7 @@ const (
 	Read_LabelValues_FullMethodName = "/muster.peer.v1.Read/LabelValues"
 	Read_Exemplars_FullMethodName   = "/muster.peer.v1.Read/Exemplars"
 	Read_Metadata_FullMethodName    = "/muster.peer.v1.Read/Metadata"
+	Read_Stamps_FullMethodName      = "/muster.peer.v1.Read/Stamps"
 )
 
 // ReadClient is the client API for Read service.
@@ -145,6 +147,8 @@ type ReadClient interface {
 	// Exemplars and Metadata require cluster version 2.
 	Exemplars(ctx context.Context, in *ExemplarsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExemplarsResponse], error)
 	Metadata(ctx context.Context, in *MetadataRequest, opts ...grpc.CallOption) (*MetadataResponse, error)
+	// Stamps describes what a Select would read, to validate cached results. It requires cluster version 8.
+	Stamps(ctx context.Context, in *StampsRequest, opts ...grpc.CallOption) (*StampsResponse, error)
 }
 
 type readClient struct {
@@ -223,6 +227,16 @@ func (c *readClient) Metadata(ctx context.Context, in *MetadataRequest, opts ...
 	return out, nil
 }
 
+func (c *readClient) Stamps(ctx context.Context, in *StampsRequest, opts ...grpc.CallOption) (*StampsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StampsResponse)
+	err := c.cc.Invoke(ctx, Read_Stamps_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ReadServer is the server API for Read service.
 // All implementations must embed UnimplementedReadServer
 // for forward compatibility.
@@ -236,6 +250,8 @@ type ReadServer interface {
 	// Exemplars and Metadata require cluster version 2.
 	Exemplars(*ExemplarsRequest, grpc.ServerStreamingServer[ExemplarsResponse]) error
 	Metadata(context.Context, *MetadataRequest) (*MetadataResponse, error)
+	// Stamps describes what a Select would read, to validate cached results. It requires cluster version 8.
+	Stamps(context.Context, *StampsRequest) (*StampsResponse, error)
 	mustEmbedUnimplementedReadServer()
 }
 
@@ -260,6 +276,9 @@ func (UnimplementedReadServer) Exemplars(*ExemplarsRequest, grpc.ServerStreaming
 }
 func (UnimplementedReadServer) Metadata(context.Context, *MetadataRequest) (*MetadataResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Metadata not implemented")
+}
+func (UnimplementedReadServer) Stamps(context.Context, *StampsRequest) (*StampsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Stamps not implemented")
 }
 func (UnimplementedReadServer) mustEmbedUnimplementedReadServer() {}
 func (UnimplementedReadServer) testEmbeddedByValue()              {}
@@ -358,6 +377,24 @@ func _Read_Metadata_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Read_Stamps_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StampsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ReadServer).Stamps(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Read_Stamps_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ReadServer).Stamps(ctx, req.(*StampsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Read_ServiceDesc is the grpc.ServiceDesc for Read service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -376,6 +413,10 @@ var Read_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Metadata",
 			Handler:    _Read_Metadata_Handler,
+		},
+		{
+			MethodName: "Stamps",
+			Handler:    _Read_Stamps_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

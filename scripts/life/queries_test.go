@@ -33,6 +33,7 @@ type queryCounts struct{ all, checked int }
 func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	history := rand.New(rand.NewPCG(*seedFlag, 3))
+	graphs := rand.New(rand.NewPCG(*seedFlag, 4))
 	var counts queryCounts
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -51,6 +52,7 @@ func (c *cluster) queryContinuously(random *rand.Rand) (stop func() queryCounts)
 			if tenants[random.IntN(len(tenants))].read(up[random.IntN(len(up))], span) == nil {
 				counts.checked++
 			}
+			tenants[graphs.IntN(len(tenants))].refreshGraph(up[0]) // one node, so that its cache is warm
 			up = slices.DeleteFunc(up, func(n *node) bool { return !c.readsBucket(n) })
 			if len(up) > 0 {
 				end := time.Now().Add(-time.Duration(history.Int64N(int64(time.Since(testkit.Epoch)))))

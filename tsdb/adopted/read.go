@@ -32,6 +32,14 @@ func (s *Stores) ChunkQuerier(id StoreID, key tsdb.Key, mint, maxt int64) (stora
 	return q, nil
 }
 
+// Stamps returns the stamps of the blocks that ChunkQuerier would read.
+func (s *Stores) Stamps(id StoreID, key tsdb.Key, mint, maxt int64) (stamps []tsdb.Stamp) {
+	for _, b := range s.within(id, key, mint, maxt) {
+		stamps = append(stamps, tsdb.BlockStamp(b.ULID, b.MinTime, b.MaxTime))
+	}
+	return stamps
+}
+
 // within returns the tenant's blocks that overlap [mint, maxt] in a completely
 // transferred store.
 func (s *Stores) within(id StoreID, key tsdb.Key, mint, maxt int64) (found []blockdir.Block) {

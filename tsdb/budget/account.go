@@ -101,9 +101,9 @@ func (a *Account) CheckTotal(n int64) error {
 	return err
 }
 
-// SetFallback declares that the caller repeats the read with less memory if it does not fit. Such a
+// SetFallback declares whether the caller repeats the read with less memory if it does not fit. Such a
 // failure does not count as a refused read.
-func (a *Account) SetFallback() { a.hasFallback.Store(true) }
+func (a *Account) SetFallback(has bool) { a.hasFallback.Store(has) }
 
 // Borrow charges n bytes for an optional optimization, such as a read-ahead buffer, and reports
 // whether it succeeded. It succeeds only if no query is waiting and all reads together then use at
@@ -143,6 +143,21 @@ func (a *Account) Refund(n int64) {
 	if size := max(a.charged, a.granted); a.reserved-size >= 2*accountStep {
 		a.memory.release(a, size)
 	}
+}
+
+// Hold keeps the current reservation until Trim, so that other reads cannot take refunded memory.
+func (a *Account) Hold() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.granted = a.reserved
+}
+
+// Rewind refunds all charges except for the given number of bytes, and invalidates the bytes that Spill has returned.
+// No other goroutine may be charging the account or spilling.
+func (a *Account) Rewind(kept int64) {
+	a.spill.close(a.memory)
+	a.spill.reset()
+	a.Refund(a.Charged() - kept)
 }
 
 // Trim releases the part of a query's reservation that it has not charged. Call it once the query

@@ -28,6 +28,7 @@ const (
 	perTenantParts  = 16 // the large reads of one tenant, and therefore also a single read
 	parametersParts = 8  // the parameters of all requests
 	smallParts      = 1  // always available to small reads, whatever the large reads hold
+	resultParts     = 2  // cached query results
 )
 
 // pool holds the limits of a class of reads, in 64ths of the node's budget.
@@ -78,6 +79,14 @@ func (m *Memory) MaxPerRead() int64 {
 		return 0
 	}
 	return m.parts(perTenantParts)
+}
+
+// ResultCacheSize returns the number of bytes that cached query results may use, which is limited even without a budget.
+func (m *Memory) ResultCacheSize() int64 {
+	if m.unlimited() {
+		return 256 << 20
+	}
+	return m.parts(resultParts)
 }
 
 // Used returns the bytes currently charged by all reads, and the number of reads refused so far.

@@ -156,3 +156,12 @@ func (s *spillFile) close(m *Memory) {
 	}
 	s.failed, s.file, s.segments, s.free = true, nil, nil, nil
 }
+
+// reset lets a closed file be created again.
+func (s *spillFile) reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failed = false
+	s.inHeap, s.size, s.written = 0, 0, 0
+	s.contended.Store(false)
+}

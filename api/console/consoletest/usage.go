@@ -162,7 +162,7 @@ func (c Cluster) blocks() any {
 func queries(since time.Duration) any {
 	finished := []object{{
 		"node": "n1", "tenant": "team-0", "all_tenants": false, "endpoint": "query", "query": Hostile, "from": "10.0.0.9", "client": Hostile,
-		"finished": ago(time.Minute), "seconds": 12.5, "series": 48_000, "memory_bytes": 310 << 20, "error": Hostile,
+		"finished": ago(time.Minute), "seconds": 12.5, "series": 48_000, "cached_steps": 700, "pieces": 4, "memory_bytes": 310 << 20, "error": Hostile,
 	}}
 	recent := object{"slowest": finished, "largest": finished, "failed": finished}
 	return object{"missing": []string{}, "recent": recent, "queries": []object{

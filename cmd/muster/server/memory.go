@@ -40,6 +40,7 @@ func (n *Node) admitConfig() admit.Config {
 		MemoryBudget:      n.cfg.MemoryBudget,
 		MemoryInUse:       n.cfg.MemoryInUse,
 		Heads:             n.TSDB.Relief(),
+		ClearCaches:       func() { n.prom.ClearResultCache() },
 		MinMemoryInterval: n.cfg.Timing.MinInterval,
 	}
 	if n.throttle != nil {

@@ -38,6 +38,8 @@ const Finished = ({ q, most }) => html`
       <div class="row tight small soft">
         <${Tag} kind=${q.error ? 'bad' : ''}>${q.error ? 'failed after' : 'took'} ${duration(q.seconds)}<//>
         <${Tag}>${exact(q.series)} series<//>
+        ${q.cached_steps > 0 && html`<${Tag}>${exact(q.cached_steps)} cached steps<//>`}
+        ${q.pieces > 0 && html`<${Tag}>${exact(q.pieces)} pieces<//>`}
         <${Tag}>${q.endpoint}<//>
         <${Origin} q=${q} />
         <span>· ${ago(q.finished)}</span></div>

@@ -1,0 +1,173 @@
+package prom
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+
+	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/api/prom/resultcache"
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/budget"
+	"github.com/muster-metrics/muster/tsdb/dedup"
+)
+
+const (
+	// uncachedRange is the range up to which the validation costs about as much as the cache saves.
+	uncachedRange = 2 * time.Hour
+	// maxReaches limits the requests for stamps of a query with many offsets.
+	maxReaches = 8
+)
+
+// cacheLookup is what a range query has found in the result cache, and what it needs to store its own result.
+type cacheLookup struct {
+	key    resultcache.Key
+	inputs []resultcache.Input
+	reads  []*tenantRead // of the stamps
+	silent int           // number of members that sent no stamps
+
+	result promql.Matrix
+	valid  []bool // whether result has the value of each step; nil if it has none
+}
+
+func (c *cacheLookup) reusesSteps() bool { return c != nil && c.valid != nil }
+
+// ClearResultCache frees the memory of all cached results.
+func (a *API) ClearResultCache() { a.results.Clear() }
+
+func (e *rangeEvaluation) mayUseCache(header http.Header) bool {
+	if !state.CachesResults(e.state) {
+		e.api.results.Clear()
+		return false
+	}
+	noStore := strings.Contains(strings.ToLower(strings.Join(header.Values("Cache-Control"), ",")), "no-store")
+	long := e.steps.End()-e.steps.Start > uncachedRange.Milliseconds()
+	return long && !noStore && !e.scope.all && e.votes.Mode == dedup.DetectDisputes
+}
+
+// lookUp fetches the current stamps, and validates the query's cached result with them. It returns nil if the query
+// bypasses the cache. It must run before any samples are read.
+func (e *rangeEvaluation) lookUp(ctx context.Context, header http.Header) *cacheLookup {
+	if !e.mayUseCache(header) {
+		return nil
+	}
+	reaches := pieces.Reaches(e.expr, e.lookback, uncachedRange)
+	if len(reaches) == 0 || len(reaches) > maxReaches {
+		return nil
+	}
+	tenants := e.tenants(nil)
+	if len(tenants) == 0 {
+		return nil
+	}
+	t := tenants[0]
+	c := &cacheLookup{key: resultcache.Key{
+		Tenant:    tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()},
+		Deletions: t.GetDeletions().GetRevision(), Settings: e.state.Settings().GetVersion(),
+		Expression: e.text, Lookback: e.lookback, Interval: e.steps.Interval, Phase: e.steps.Start % e.steps.Interval,
+	}}
+	for _, reach := range reaches {
+		e.stamped = append(e.stamped, coverage.PeriodOf(e.steps.Start+reach.From, e.end.UnixMilli()+reach.To))
+	}
+	for i, reach := range reaches {
+		stamps := e.fetchStamps(ctx, t, e.stamped[i].Begin, e.stamped[i].End)
+		c.inputs = append(c.inputs, resultcache.NewInput(reach, stamps))
+		if i == 0 {
+			c.silent = len(e.failedMembers)
+		}
+	}
+	c.reads, e.reads = e.reads, nil
+	if !e.matchesStamps(c) {
+		return nil
+	}
+	if entry := e.api.results.Get(c.key); entry != nil {
+		if valid := entry.Reusable(e.steps, c.inputs); slices.Contains(valid, true) {
+			c.result, c.valid = entry.Result, valid
+			e.countAsReads(c.reads)
+		}
+	}
+	return c
+}
+
+// fetchStamps returns the stamps of the members and of the bucket's blocks that a select would read.
+func (q *query) fetchStamps(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64) []tsdb.Stamp {
+	req := &peerpb.StampsRequest{
+		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: mint, MaxTime: maxt, DeletionsRevision: t.GetDeletions().GetRevision(),
+	}
+	var mu sync.Mutex
+	var lists [][]tsdb.Stamp
+	add := func(stamps []tsdb.Stamp) {
+		_ = q.charge(resultcache.StampBytes * int64(len(stamps))) // an error fails the query
+		mu.Lock()
+		defer mu.Unlock()
+		lists = append(lists, stamps)
+	}
+	tracked := q.fanOut(ctx, t, mint, maxt, func(node string) (*peerpb.Provenance, error) {
+		stamps, from, err := q.api.members.FetchStamps(ctx, node, req)
+		add(stamps)
+		return from, err
+	})
+	if s, ok := q.bucketSelection(ctx, t, tracked); ok {
+		add(s.Stamps())
+		tracked.bucket = newBucketRead(s.Plan, nil)
+	}
+	return slices.Concat(lists...)
+}
+
+// countAsReads makes the requests for stamps stand for the selects that the cache saves. Completeness is never cached.
+func (q *query) countAsReads(reads []*tenantRead) {
+	q.reads = append(q.reads, reads...)
+	for _, read := range reads {
+		if b := read.bucket; b != nil && b.hasBlocks {
+			q.bucket.note(nil, b.infos)
+			q.bucket.noteRead(b.until)
+		}
+	}
+}
+
+// matchesStamps reports whether all reads so far have used the members and the blocks that the stamps describe. No
+// read may be running.
+func (e *rangeEvaluation) matchesStamps(c *cacheLookup) bool {
+	// Reads skip a member after its first failure, unless it is this node.
+	if len(e.failedMembers) != c.silent || e.failedMembers[e.api.cfg.Self] != nil {
+		return false
+	}
+	if e.bucket.written != nil { // label names were inferred from samples of other times
+		return false
+	}
+	return !slices.ContainsFunc(slices.Concat(c.reads, e.reads), func(read *tenantRead) bool {
+		b := read.bucket
+		return b != nil && (b.err != nil || !b.exact || b.catalogue != c.reads[0].bucket.catalogue)
+	})
+}
+
+// store caches the query's result, if the stamps alone determine it.
+func (e *rangeEvaluation) store(c *cacheLookup, matrix promql.Matrix, v completeness) {
+	results := e.api.results
+	e.api.metrics.cacheHits.Add(float64(e.work.cachedSteps))
+	e.api.metrics.cacheMisses.Add(float64(e.steps.Count - e.work.cachedSteps))
+	if len(v.missing) > 0 || v.outdated || v.disputed || v.undecided || len(e.notes) > 0 || !e.matchesStamps(c) {
+		return
+	}
+	if e.release != nil {
+		err := e.joined.Add(matrix, e.steps, func(size pieces.Size) error {
+			if size.Bytes > results.MaxEntryBytes() {
+				return budget.ErrMemory
+			}
+			return nil
+		})
+		if err != nil {
+			return
+		}
+		matrix = e.joined.Finish()
+	}
+	results.Put(c.key, &resultcache.Entry{Steps: e.steps, Inputs: c.inputs, Result: matrix, ResultBytes: e.joined.Size().Bytes})
+}

@@ -1,0 +1,110 @@
+package pieces
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/promql/promqltest"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/annotations"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
+)
+
+var testParser = parser.NewParser(parser.Options{EnableExperimentalFunctions: true})
+
+func unlimited(Size) error { return nil }
+
+// splitChecker compares the whole and the split result of each range query that promqltest runs.
+type splitChecker struct {
+	promql.QueryEngine
+	t        *testing.T
+	engine   *promql.Engine // with muster's options
+	compared int
+}
+
+func (c *splitChecker) NewRangeQuery(ctx context.Context, s storage.Queryable, opts promql.QueryOpts, text string, start, end time.Time, step time.Duration) (promql.Query, error) {
+	if expr, err := testParser.ParseExpr(text); err == nil && CanSplit(expr) {
+		steps := Steps{Start: start.UnixMilli() - 200_000, Interval: 70_000, Count: 10}
+		assert.Equal(c.t, c.outcome(ctx, s, text, steps, steps.Count), c.outcome(ctx, s, text, steps, MinSteps), text)
+		c.compared++
+	}
+	return c.QueryEngine.NewRangeQuery(ctx, s, opts, text, start, end, step)
+}
+
+func (c *splitChecker) outcome(ctx context.Context, s storage.Queryable, text string, steps Steps, length int) string {
+	joined := NewResult(steps)
+	var notes annotations.Annotations
+	for i := 0; i < steps.Count; i += length {
+		piece := steps.Slice(i, i+length)
+		q, err := c.engine.NewRangeQuery(ctx, s, nil, text, time.UnixMilli(piece.Start), time.UnixMilli(piece.End()), time.Duration(piece.Interval)*time.Millisecond)
+		if err != nil {
+			return "invalid"
+		}
+		res := q.Exec(ctx)
+		if res.Err != nil {
+			return "failed"
+		}
+		assert.NoError(c.t, joined.Add(res.Value.(promql.Matrix), piece, unlimited))
+		notes.Merge(res.Warnings)
+		q.Close()
+	}
+	return fmt.Sprint(joined.Finish(), slices.Sorted(maps.Keys(notes)))
+}
+
+func TestPiecesChangeNoResultOfThePromQLCorpus(t *testing.T) {
+	testkit.Long(t)
+	c := &splitChecker{QueryEngine: promqltest.NewTestEngine(t, false, 0, promqltest.DefaultMaxSamplesPerQuery), t: t}
+	c.engine = promql.NewEngine(promql.EngineOpts{
+		MaxSamples: 1e7, Timeout: time.Hour, EnableNegativeOffset: true, EnableAtModifier: true, Parser: testParser,
+		NoStepSubqueryIntervalFn: func(int64) int64 { return 60_000 },
+	})
+	promqltest.RunBuiltinTests(t, c)
+	require.Greater(t, c.compared, 1000)
+}
+
+func TestReaches(t *testing.T) {
+	for text, want := range map[string][]Reach{
+		"1":                         nil,
+		"a":                         {{-4999, 0}},
+		"rate(a[1s]) + b":           {{-4999, 0}},
+		"a offset -1s":              {{-3999, 1000}},
+		"a - a offset 10s":          {{-14999, 0}},
+		"a - rate(a[1s] offset 1m)": {{-60999, -60000}, {-4999, 0}},
+		"max_over_time(rate(a[1s] offset 2s)[10s:1s] offset 20s)": {{-32999, -22000}},
+	} {
+		expr, err := testParser.ParseExpr(text)
+		require.NoError(t, err)
+		require.True(t, CanSplit(expr), text)
+		require.Equal(t, want, Reaches(expr, 5*time.Second, 10*time.Second), text)
+	}
+}
+
+func TestExpressionsThatDependOnTheRangeAreNotSplit(t *testing.T) {
+	for _, text := range []string{"a @ end()", "rate(a[1m] @ 5)", "rate(a[1m:] @ start())", "a * range()", "limitk(1, a)", "info(a)"} {
+		expr, err := testParser.ParseExpr(text)
+		require.NoError(t, err)
+		require.False(t, CanSplit(expr), text)
+	}
+}
+
+func TestARefusedPieceChangesNothing(t *testing.T) {
+	steps := Steps{Interval: 1, Count: 4}
+	m := promql.Matrix{{Metric: labels.FromStrings("a", "b"), Floats: []promql.FPoint{{T: 0}, {T: 1}, {T: 3}}}}
+	r := NewResult(steps)
+	require.NoError(t, r.Add(m, steps.Slice(0, 2), unlimited))
+	require.Error(t, r.Add(m, steps.Slice(2, 4), func(Size) error { return errors.ErrUnsupported }))
+	require.NoError(t, r.Add(m, steps.Slice(2, 4), unlimited))
+	require.Equal(t, m, r.Finish())
+	require.EqualValues(t, 3, r.Size().Samples)
+}

@@ -1,0 +1,105 @@
+// Package pieces divides a range query into consecutive pieces, and joins their results.
+package pieces
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+)
+
+// MinSteps is the length of the shortest piece. The engine treats a single step like an instant query.
+const MinSteps = 2
+
+// Steps are evenly spaced evaluation times, in Unix milliseconds.
+type Steps struct {
+	Start, Interval int64
+	Count           int
+}
+
+// StepsOf returns the steps of a range query, truncated to milliseconds as in the engine. It returns false if there are
+// fewer than MinSteps, or if the engine would overflow.
+func StepsOf(start, end time.Time, interval time.Duration) (Steps, bool) {
+	if interval < time.Millisecond || start.Year() < 1900 || end.Year() > 2150 {
+		return Steps{}, false
+	}
+	s := Steps{Start: start.UnixMilli(), Interval: interval.Milliseconds()}
+	s.Count = int((end.UnixMilli()-s.Start)/s.Interval) + 1
+	return s, s.Count >= MinSteps
+}
+
+// At returns the time of step i.
+func (s Steps) At(i int) int64 { return s.Start + int64(i)*s.Interval }
+
+// End returns the time of the last step.
+func (s Steps) End() int64 { return s.At(s.Count - 1) }
+
+// Slice returns the steps with the indexes [from, to).
+func (s Steps) Slice(from, to int) Steps { return Steps{s.At(from), s.Interval, to - from} }
+
+// CanSplit reports whether the value of an expression at each step is independent of the query's start and end.
+func CanSplit(expr parser.Expr) bool {
+	ok := true
+	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
+		ok = ok && ignoresRange(node)
+		return nil
+	})
+	return ok
+}
+
+func ignoresRange(node parser.Node) bool {
+	switch n := node.(type) {
+	case *parser.VectorSelector:
+		return n.Timestamp == nil && n.StartOrEnd == 0 && n.OriginalOffsetExpr == nil
+	case *parser.MatrixSelector:
+		return n.RangeExpr == nil
+	case *parser.SubqueryExpr:
+		return n.Timestamp == nil && n.StartOrEnd == 0 && cmp.Or(n.OriginalOffsetExpr, n.RangeExpr, n.StepExpr) == nil
+	case *parser.Call:
+		return !n.Func.Experimental
+	case *parser.AggregateExpr:
+		return !n.Op.IsExperimentalAggregator()
+	}
+	return true
+}
+
+// Reach is an inclusive range of the timestamps that a step reads, in milliseconds after the step's time.
+type Reach struct{ From, To int64 }
+
+// Reaches returns what the selectors of an expression read, in order. It joins reaches that are at most gap apart.
+// The expression must satisfy CanSplit.
+func Reaches(expr parser.Expr, lookback, gap time.Duration) (joined []Reach) {
+	var all []Reach
+	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {
+		if selector, ok := node.(*parser.VectorSelector); ok {
+			all = append(all, reachOf(selector, path, lookback))
+		}
+		return nil
+	})
+	slices.SortFunc(all, func(a, b Reach) int { return cmp.Compare(a.From, b.From) })
+	for _, r := range all {
+		if last := len(joined) - 1; last >= 0 && r.From <= joined[last].To+gap.Milliseconds() {
+			joined[last].To = max(joined[last].To, r.To)
+		} else {
+			joined = append(joined, r)
+		}
+	}
+	return joined
+}
+
+func reachOf(selector *parser.VectorSelector, path []parser.Node, lookback time.Duration) Reach {
+	var alone parser.Expr = selector
+	for _, parent := range slices.Backward(path) {
+		switch p := parent.(type) {
+		case *parser.MatrixSelector:
+			alone = p
+		case *parser.SubqueryExpr:
+			alone = &parser.SubqueryExpr{Expr: alone, Range: p.Range, OriginalOffset: p.OriginalOffset}
+		}
+	}
+	zero := time.UnixMilli(0)
+	from, to := promql.FindMinMaxTime(&parser.EvalStmt{Expr: alone, Start: zero, End: zero, LookbackDelta: lookback})
+	return Reach{from, to}
+}

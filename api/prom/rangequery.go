@@ -1,0 +1,195 @@
+package prom
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/tsdb/budget"
+)
+
+// readCost is the memory in bytes that the completeness check keeps for one member's response.
+const readCost = 512
+
+// pieceLength adapts the number of steps that are evaluated at once. All attempts of a request share it.
+type pieceLength struct {
+	limit   int // 0 until a piece has not fitted
+	running int // length of the piece that is running or has failed, or 0
+}
+
+// start returns the length of the next piece, given the number of steps that remain.
+func (p *pieceLength) start(remaining int) int {
+	p.running = remaining
+	if p.limit > 0 && remaining > p.limit && p.canHalve() {
+		p.running = min(p.limit, remaining-pieces.MinSteps)
+	}
+	return p.running
+}
+
+func (p *pieceLength) canHalve() bool { return p.running >= 2*pieces.MinSteps }
+
+// halve shortens the next pieces, and reports whether that may avoid the error.
+func (p *pieceLength) halve(err error) bool {
+	if !p.canHalve() || (!exceedsMemory(err) && !errors.As(err, new(promql.ErrTooManySamples))) {
+		return false
+	}
+	p.limit = (p.running + 1) / 2
+	p.running = 0
+	return true
+}
+
+// rangeWork describes how a range query was answered.
+type rangeWork struct {
+	cachedSteps int
+	pieces      int // 0 if the query fitted into memory
+}
+
+// rangeEvaluation evaluates a range query whose steps are independent. It takes steps from the result cache, and
+// evaluates the others in pieces that fit into memory.
+type rangeEvaluation struct {
+	*evaluation
+	steps pieces.Steps
+	end   time.Time // as requested, which may be after the last step
+
+	joined     *pieces.Result
+	notes      annotations.Annotations
+	work       rangeWork
+	mostSeries int64 // of any piece
+	// If one piece had all steps, its result is not copied to joined. The engine owns it until release is called.
+	whole   promql.Matrix
+	release func()
+}
+
+func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*response, error) {
+	defer func() { e.selected.Store(e.mostSeries) }()
+	cached := e.lookUp(ctx, header)
+	if err := errors.Join(ctx.Err(), e.Failure()); err != nil {
+		return nil, err
+	}
+	charged := e.account.Charged()
+	err := e.assemble(ctx, cached)
+	// An annotation can depend on all steps. A joined result can need more memory than the engine's.
+	if cached.reusesSteps() && ((err == nil && len(e.notes) > 0) || exceedsMemory(err)) {
+		e.api.results.Delete(cached.key)
+		cached = nil
+		e.discardReads(0)
+		e.account.Rewind(charged)
+		*e.pieceLength = pieceLength{}
+		err = e.assemble(ctx, nil)
+	}
+	if err != nil {
+		e.stepBytes += e.joined.Size().Bytes
+		return nil, err
+	}
+	matrix := e.whole
+	if e.release == nil {
+		matrix = e.joined.Finish()
+	}
+	out := e.newResponse(matrix, e.notes, nil)
+	out.release = e.release
+	out.work = e.work
+	if cached != nil {
+		out.checked = func(v completeness) { e.store(cached, matrix, v) }
+	}
+	return out, nil
+}
+
+// assemble computes all steps. cached may be nil.
+func (e *rangeEvaluation) assemble(ctx context.Context, cached *cacheLookup) (err error) {
+	e.joined = pieces.NewResult(e.steps)
+	e.notes = nil
+	e.work = rangeWork{}
+	if !cached.reusesSteps() {
+		return e.evaluateSteps(ctx, e.steps)
+	}
+	for from, to := 0, 0; err == nil && from < e.steps.Count; from = to {
+		for to < e.steps.Count && cached.valid[to] == cached.valid[from] {
+			to++
+		}
+		if cached.valid[from] {
+			e.work.cachedSteps += to - from
+			err = e.joined.Add(cached.result, e.steps.Slice(from, to), e.reserve)
+		} else {
+			err = e.evaluateSteps(ctx, e.steps.Slice(from, to))
+		}
+	}
+	return err
+}
+
+// evaluateSteps evaluates consecutive steps in as few pieces as fit. Between pieces, only the results stay in memory.
+func (e *rangeEvaluation) evaluateSteps(ctx context.Context, steps pieces.Steps) error {
+	for steps.Count > 0 {
+		n := e.pieceLength.start(steps.Count)
+		e.account.SetFallback(e.pieceLength.canHalve())
+		charged := e.account.Charged()
+		reads := len(e.reads)
+		switch err := e.evaluatePiece(ctx, steps.Slice(0, n)); {
+		case err == nil:
+			e.pieceLength.running = 0
+			steps = steps.Slice(n, steps.Count)
+		case e.pieceLength.halve(err):
+			e.discardReads(reads)
+			e.account.Rewind(charged)
+		default:
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *rangeEvaluation) evaluatePiece(ctx context.Context, piece pieces.Steps) error {
+	kept := e.account.Charged()
+	reads := len(e.reads)
+	end := time.UnixMilli(piece.End() + piece.Interval - 1) // the completeness check covers the times between steps
+	if end.After(e.end) {
+		end = e.end
+	}
+	pq, res, err := e.exec(ctx, prepareRange(ctx, time.UnixMilli(piece.Start), end, time.Duration(piece.Interval)*time.Millisecond))
+	e.mostSeries = max(e.mostSeries, e.selected.Swap(0))
+	if err != nil {
+		return err
+	}
+	matrix := res.Value.(promql.Matrix)
+	if piece == e.steps {
+		e.whole, e.notes, e.release = matrix, res.Warnings, pq.Close
+		return nil
+	}
+	defer pq.Close()
+	err = e.joined.Add(matrix, piece, func(more pieces.Size) error {
+		more.Bytes += int64((len(e.reads)-reads)*len(e.state.Members())) * readCost
+		for text := range res.Warnings {
+			if e.notes[text] == nil {
+				more.Bytes += 2 * budget.StringsCost([]string{text})
+			}
+		}
+		kept += more.Bytes
+		return e.reserve(more)
+	})
+	if err != nil {
+		return err
+	}
+	e.notes.Merge(res.Warnings)
+	if e.pieceLength.limit > 0 {
+		e.work.pieces++
+		e.account.Hold() // a query that has to wait for memory starts again
+	}
+	e.account.Rewind(kept)
+	return nil
+}
+
+// reserve applies the query's limits to the growth of the joined result.
+func (e *rangeEvaluation) reserve(more pieces.Size) error {
+	if e.joined.Size().Samples+more.Samples > e.api.limits().Samples {
+		e.pieceLength.running = 0 // shorter pieces have the same result
+		return promql.ErrTooManySamples("query execution")
+	}
+	if e.charge(more.Bytes) != nil {
+		return e.Failure()
+	}
+	return nil
+}

@@ -1,0 +1,101 @@
+// Package resultcache keeps the results of range queries, together with the stamps of the samples that they read.
+//
+// Nothing invalidates an entry. Instead, every query fetches the current stamps before it reads samples, and reuses
+// only the steps for whose reach they are unchanged; see docs/decisions/result-cache.md.
+package resultcache
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+
+	"github.com/prometheus/prometheus/promql"
+
+	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// StampBytes is the memory of one stamp.
+const StampBytes = 24
+
+// Input holds the stamps of the times that a query's steps read with one reach.
+type Input struct {
+	reach  pieces.Reach
+	stamps []tsdb.Stamp // sorted by ID
+}
+
+// NewInput returns an Input, which owns the stamps.
+func NewInput(reach pieces.Reach, stamps []tsdb.Stamp) Input {
+	slices.SortFunc(stamps, func(a, b tsdb.Stamp) int { return cmp.Compare(a.ID, b.ID) })
+	return Input{reach, slices.Compact(stamps)}
+}
+
+// Entry is a cached result. It must not be modified once it is in a cache.
+type Entry struct {
+	Steps       pieces.Steps
+	Inputs      []Input // the same reaches for every entry of a key
+	Result      promql.Matrix
+	ResultBytes int64
+}
+
+// Reusable reports for each step of a query with the same key whether the entry has its current value. The other steps
+// come in runs of at least pieces.MinSteps.
+func (e *Entry) Reusable(steps pieces.Steps, inputs []Input) []bool {
+	valid := make([]bool, steps.Count)
+	for i := range valid {
+		valid[i] = e.Steps.Start <= steps.At(i) && steps.At(i) <= e.Steps.End()
+	}
+	for i, input := range inputs {
+		reach := input.reach
+		first := max(steps.Start, e.Steps.Start) + reach.From
+		last := min(steps.End(), e.Steps.End()) + reach.To
+		// A conflict between the reaches of two steps changes no value, but causes a warning if both are evaluated.
+		unread := max(steps.Interval-(reach.To-reach.From+1), 0)
+		eachChange(e.Inputs[i].stamps, input.stamps, func(mint, maxt int64) {
+			if maxt < first || last < mint {
+				return // only one of the queries has asked for these stamps
+			}
+			from := sort.Search(steps.Count, func(i int) bool { return steps.At(i)+reach.To+unread >= mint })
+			to := sort.Search(steps.Count, func(i int) bool { return steps.At(i)+reach.From-unread > maxt })
+			clear(valid[from:max(from, to)])
+		})
+	}
+	widenSingleSteps(valid)
+	return valid
+}
+
+// eachChange reports the inclusive time ranges that an ID covers in only one of two sorted lists.
+func eachChange(a, b []tsdb.Stamp, changed func(mint, maxt int64)) {
+	for len(a)+len(b) > 0 {
+		if len(a) == 0 || (len(b) > 0 && b[0].ID < a[0].ID) {
+			a, b = b, a
+		}
+		x := a[0]
+		a = a[1:]
+		if len(b) == 0 || b[0].ID != x.ID {
+			changed(x.Mint, x.Maxt)
+			continue
+		}
+		y := b[0]
+		b = b[1:]
+		if x.Mint != y.Mint {
+			changed(min(x.Mint, y.Mint), max(x.Mint, y.Mint)-1)
+		}
+		if x.Maxt != y.Maxt {
+			changed(min(x.Maxt, y.Maxt)+1, max(x.Maxt, y.Maxt))
+		}
+	}
+}
+
+// widenSingleSteps invalidates a neighbour of each invalid step that has no invalid neighbour.
+func widenSingleSteps(valid []bool) {
+	for i := range valid {
+		switch {
+		case valid[i] || (i > 0 && !valid[i-1]):
+		case i+1 < len(valid):
+			valid[i+1] = false
+		case i > 0:
+			valid[i-1] = false
+		}
+	}
+}
