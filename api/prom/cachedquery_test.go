@@ -55,6 +55,7 @@ func (m *member) requireCachedSteps(want int, form string) {
 var seriesM = labels.FromStrings("__name__", "m")
 
 func TestCachedGraphsFollowRandomChanges(t *testing.T) {
+	testkit.Long(t)
 	for _, nodes := range []int{3, 5} {
 		testkit.Bubble(t, func(t *testing.T) {
 			b := newCachingCluster(t, nodes)

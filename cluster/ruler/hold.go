@@ -127,6 +127,10 @@ func (e *evaluation) findHeld(ctx context.Context, x expectation, inputs []selec
 		return nil, err
 	}
 	excepted := e.findExcepted(ctx)
+	if !slices.ContainsFunc(vanished, func(r result) bool { return !excepted[r.Metric.Hash()] }) {
+		clear(e.results) // the backlog may have arrived after the query
+		return nil, nil
+	}
 	lacking, unknown := e.findLacking(ctx, x, inputs, hold{results: vanished}.samples()) // in doubt, results are held
 	gap := e.arrivals().Gap
 	gapIsRecorded := delay > 0 && gap.From.Time().Before(x.at) && gap.Lasts(e.step.at.Add(-delay))

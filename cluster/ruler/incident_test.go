@@ -321,3 +321,19 @@ func TestAnExceptionEndsAnAlertWhoseSamplesAreLate(t *testing.T) {
 		b.requireFiring("Kept")
 	})
 }
+
+func TestAnExceptionNeedsNoSearchForLateSeries(t *testing.T) {
+	withSender(t, groupEvery("20s", `{alert: Muted, expr: up == 0 unless on () maintenance}`), func(t *testing.T, b *bed, s *sender) {
+		s.setBehind(true)
+		b.fill("maintenance", 7*time.Minute, 12*time.Minute, 1)
+		runUntil(7 * time.Minute)
+		b.intercept(func(c call) error {
+			if c.kind == "select" {
+				t.Error("the rule has read its input series")
+			}
+			return nil
+		})
+		runUntil(8 * time.Minute)
+		requireBetween(t, b.firstSent("Muted", true), 7*time.Minute, 8*time.Minute)
+	})
+}
