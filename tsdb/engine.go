@@ -158,6 +158,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 		return nil, errors.Join(err, e.close())
 	}
 	e.growth.lateBytes.Store(size * heapPerWBLByte)
+	e.commits.publishReplay(e.db.Head())
 	e.markCreations()
 	e.recallFetched()
 	return e, nil

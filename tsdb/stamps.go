@@ -3,12 +3,12 @@ package tsdb
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
 )
 
 // A Stamp identifies a version of some samples in the inclusive range [Mint, Maxt]. While the same stamps cover a
@@ -96,7 +96,7 @@ func newCommitLog() *commitLog {
 // publish changes the stamp of the pending range. Call it after the samples are readable, and before they are
 // acknowledged.
 func (l *commitLog) publish() {
-	if l.pending == noCommitRange {
+	if l.pending.mint > l.pending.maxt {
 		return
 	}
 	changed := commitRange{l.pending.mint &^ commitMask, l.pending.maxt | commitMask}
@@ -114,6 +114,12 @@ func (l *commitLog) publish() {
 	l.last[changed] = l.count
 }
 
+// publishReplay treats the samples of a head that has just been opened as one commit.
+func (l *commitLog) publishReplay(head *promtsdb.Head) {
+	l.pending = commitRange{min(head.MinTime(), head.MinOOOTime()), max(head.MaxTime(), head.MaxOOOTime())}
+	l.publish()
+}
+
 // published returns the number of the last commit.
 func (l *commitLog) published() uint64 {
 	l.mu.Lock()
@@ -125,10 +131,18 @@ func (l *commitLog) published() uint64 {
 func (l *commitLog) forget(commits uint64, maxt int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.last, func(r commitRange, commit uint64) bool { return commit <= commits && r.maxt <= maxt })
+	for r, commit := range l.last {
+		if commit > commits || r.mint > maxt {
+			continue
+		}
+		delete(l.last, r)
+		if rest := (commitRange{maxt + 1, r.maxt}); rest.mint <= rest.maxt {
+			l.last[rest] = max(l.last[rest], commit)
+		}
+	}
 }
 
-// stamps returns the stamps of the head. The first stands for the samples that were replayed when it was opened.
+// stamps returns the stamps of the head. The first changes with each opening, which can lose samples of any time.
 func (l *commitLog) stamps(opening uint64, mint, maxt int64) []Stamp {
 	l.mu.Lock()
 	defer l.mu.Unlock()

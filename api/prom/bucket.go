@@ -3,7 +3,6 @@ package prom
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -248,9 +247,8 @@ func (i *tenantRead) checkBucket(v *completeness, view coverage.View, t *cluster
 	if i.bucket == nil {
 		return
 	}
-	if err := i.bucket.err; err != nil && !v.bucketFailed {
-		v.bucketFailed = true
-		v.missing = append(v.missing, missingPart{note: fmt.Sprintf("samples up to %s must be read from the bucket, but %v", timeText(i.bucket.until), err)})
+	if i.bucket.err != nil && (v.failedBucket == nil || i.bucket.until > v.failedBucket.until) {
+		v.failedBucket = i.bucket
 	}
 	i.checkOnMembers(v, view, t)
 	i.checkBucketLosses(v, view, t)

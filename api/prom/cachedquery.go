@@ -145,7 +145,7 @@ func (e *rangeEvaluation) matchesStamps(c *cacheLookup) bool {
 	}
 	return !slices.ContainsFunc(slices.Concat(c.reads, e.reads), func(read *tenantRead) bool {
 		b := read.bucket
-		return b != nil && (b.err != nil || !b.exact || b.catalogue != c.reads[0].bucket.catalogue)
+		return !read.used || (b != nil && (b.err != nil || !b.exact || b.catalogue != c.reads[0].bucket.catalogue))
 	})
 }
 

@@ -69,12 +69,16 @@ next:
 	for _, l := range all {
 		for i := range out {
 			o := &out[i]
+			if l.note != "" && l.note == o.note {
+				continue next
+			}
 			if l.note == "" && o.note == "" && o.ring == l.ring && o.Need == l.Need && o.Have == l.Have && slices.Equal(o.Silent, l.Silent) {
-				o.Slots = append(slices.Clone(o.Slots), l.Slots...)
+				o.Slots = append(o.Slots, l.Slots...)
 				o.Period = ring.Period{Begin: min(o.Period.Begin, l.Period.Begin), End: max(o.Period.End, l.Period.End)}
 				continue next
 			}
 		}
+		l.Slots = slices.Clone(l.Slots)
 		out = append(out, l)
 	}
 	return out

@@ -164,11 +164,19 @@ func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, [
 	return read, targets
 }
 
-// discardReads forgets all but the first n reads, and any limit that they have exceeded. No read may be running.
-func (q *query) discardReads(n int) {
-	q.reads = slices.Delete(q.reads, n, len(q.reads))
-	q.err = nil
-	clear(q.bucket.written) // a lookup may have ended early
+// savepoint returns a function that forgets all later reads, with their memory, their warnings and any limit that they
+// have exceeded. No read may be running during either call.
+func (q *query) savepoint() (rollBack func()) {
+	reads := len(q.reads)
+	charged := q.account.Charged()
+	warned, informed := maps.Clone(q.bucket.warned), maps.Clone(q.bucket.informed)
+	return func() {
+		q.reads = slices.Delete(q.reads, reads, len(q.reads))
+		q.err = nil
+		q.bucket.warned, q.bucket.informed = warned, informed
+		clear(q.bucket.written) // a lookup may have ended early
+		q.account.Rewind(charged)
+	}
 }
 
 // tenants returns the tenants in the query's scope that match the matchers.
@@ -206,15 +214,15 @@ type completeness struct {
 	memberBusy   bool     // whether other reads kept a member from responding, so that a later retry may help
 	// memberSkipped is true if the query did not wait for a slow member.
 	memberSkipped bool
-	outdated      bool     // whether the cluster changed during the query, so that a retry may help
-	disputed      bool     // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
-	undecided     bool     // whether the result may contain a value whose write was refused
-	tiedSeries    []string // some of the series that have such a value
-	lostVotes     int      // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
-	lostTenant    bool     // whether the tenant does not exist, and a cluster recovery may have lost it
-	bucketFailed  bool     // whether a read from the bucket failed
-	uploadsUnread bool     // whether neither the members nor the gateways are known to have some recent uploads
-	bucketNotes   []string // warnings about samples that may be missing from the bucket's part of the result
+	outdated      bool        // whether the cluster changed during the query, so that a retry may help
+	disputed      bool        // whether members have conflicting values for a timestamp, so that a rerun must pick the majority's value
+	undecided     bool        // whether the result may contain a value whose write was refused
+	tiedSeries    []string    // some of the series that have such a value
+	lostVotes     int         // number of replicas that cannot vote on a conflicting value because they lost their data; set only if values conflict
+	lostTenant    bool        // whether the tenant does not exist, and a cluster recovery may have lost it
+	failedBucket  *bucketRead // the failed read from the bucket that ends last, or nil
+	uploadsUnread bool        // whether neither the members nor the gateways are known to have some recent uploads
+	bucketNotes   []string    // warnings about samples that may be missing from the bucket's part of the result
 	state         *state.State
 	stateChanged  bool // whether the control state changed after the query sent its requests to the members
 }
@@ -241,6 +249,9 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	v.lostTenant = len(all) == 0 && v.state.Tenant(q.scope.tenant) == nil && coverage.MayLackTenants(v.state, q.oldest)
 	for _, i := range all {
 		i.check(&v, now)
+	}
+	if b := v.failedBucket; b != nil {
+		v.missing = slices.Insert(v.missing, 0, missingPart{note: fmt.Sprintf("samples up to %s must be read from the bucket, but %v", timeText(b.until), b.err)})
 	}
 	v.tiedSeries = q.votes.Undecided(failedCount + v.lostVotes)
 	v.undecided = len(v.tiedSeries) > 0

@@ -19,7 +19,7 @@ const readCost = 512
 // pieceLength adapts the number of steps that are evaluated at once. All attempts of a request share it.
 type pieceLength struct {
 	limit   int // 0 until a piece has not fitted
-	running int // length of the piece that is running or has failed, or 0
+	running int // length of the piece that is running or has failed, or 0 if it must not be halved
 }
 
 // start returns the length of the next piece, given the number of steps that remain.
@@ -67,18 +67,17 @@ type rangeEvaluation struct {
 
 func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*response, error) {
 	defer func() { e.selected.Store(e.mostSeries) }()
+	rollBack := e.savepoint()
 	cached := e.lookUp(ctx, header)
 	if err := errors.Join(ctx.Err(), e.Failure()); err != nil {
 		return nil, err
 	}
-	charged := e.account.Charged()
 	err := e.assemble(ctx, cached)
 	// An annotation can depend on all steps. A joined result can need more memory than the engine's.
 	if cached.reusesSteps() && ((err == nil && len(e.notes) > 0) || exceedsMemory(err)) {
 		e.api.results.Delete(cached.key)
 		cached = nil
-		e.discardReads(0)
-		e.account.Rewind(charged)
+		rollBack()
 		*e.pieceLength = pieceLength{}
 		err = e.assemble(ctx, nil)
 	}
@@ -86,6 +85,7 @@ func (e *rangeEvaluation) respond(ctx context.Context, header http.Header) (*res
 		e.stepBytes += e.joined.Size().Bytes
 		return nil, err
 	}
+	*e.pieceLength = pieceLength{} // the last piece may be much too short for the start of another attempt
 	matrix := e.whole
 	if e.release == nil {
 		matrix = e.joined.Finish()
@@ -125,16 +125,17 @@ func (e *rangeEvaluation) assemble(ctx context.Context, cached *cacheLookup) (er
 func (e *rangeEvaluation) evaluateSteps(ctx context.Context, steps pieces.Steps) error {
 	for steps.Count > 0 {
 		n := e.pieceLength.start(steps.Count)
+		if limit := e.api.cfg.Memory.MaxPerRead(); limit > 0 && e.joined.Size().Bytes > limit/2 {
+			e.pieceLength.running = 0 // the result itself is filling the memory, so shorter pieces would only fail later
+		}
 		e.account.SetFallback(e.pieceLength.canHalve())
-		charged := e.account.Charged()
-		reads := len(e.reads)
+		rollBack := e.savepoint()
 		switch err := e.evaluatePiece(ctx, steps.Slice(0, n)); {
 		case err == nil:
 			e.pieceLength.running = 0
 			steps = steps.Slice(n, steps.Count)
 		case e.pieceLength.halve(err):
-			e.discardReads(reads)
-			e.account.Rewind(charged)
+			rollBack()
 		default:
 			return err
 		}
@@ -149,6 +150,7 @@ func (e *rangeEvaluation) evaluatePiece(ctx context.Context, piece pieces.Steps)
 	if end.After(e.end) {
 		end = e.end
 	}
+	e.bucket.lookups.Store(0) // each piece looks up the same series
 	pq, res, err := e.exec(ctx, prepareRange(ctx, time.UnixMilli(piece.Start), end, time.Duration(piece.Interval)*time.Millisecond))
 	e.mostSeries = max(e.mostSeries, e.selected.Swap(0))
 	if err != nil {

@@ -53,7 +53,7 @@ func (r RuleReads) Instant(ctx context.Context, tenant, text string, at time.Tim
 		if err := r.CheckRecent(ctx, tenant, at); err != nil {
 			return nil, "", err
 		}
-		if retried || v.lost || v.bucketFailed {
+		if retried || v.lost || v.failedBucket != nil {
 			return nil, "", errors.New(incompleteText(v.state, v.silent, v.missing))
 		}
 	}

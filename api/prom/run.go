@@ -62,6 +62,7 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 		default:
 			if out.checked != nil {
 				out.checked(v)
+				out.checked = nil // it refers to memory that is not charged
 			}
 			out.account.Trim()
 			return out, v, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/cespare/xxhash/v2"
+	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -12,6 +13,7 @@ import (
 
 // Stamps returns the stamps and the provenance of the samples that a select would read.
 func (r *Reader) Stamps(ctx context.Context, req *peerpb.StampsRequest) (*peerpb.StampsResponse, error) {
+	_ = grpc.SendHeader(ctx, nil) // see withTenant
 	if err := AwaitDeletions(ctx, r.state, req.DeletionsRevision); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ package resultcache
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"sort"
 
@@ -51,13 +52,16 @@ func (e *Entry) Reusable(steps pieces.Steps, inputs []Input) []bool {
 		last := min(steps.End(), e.Steps.End()) + reach.To
 		// A conflict between the reaches of two steps changes no value, but causes a warning if both are evaluated.
 		unread := max(steps.Interval-(reach.To-reach.From+1), 0)
-		eachChange(e.Inputs[i].stamps, input.stamps, func(mint, maxt int64) {
-			if maxt < first || last < mint {
-				return // only one of the queries has asked for these stamps
-			}
+		invalidate := func(mint, maxt int64) {
 			from := sort.Search(steps.Count, func(i int) bool { return steps.At(i)+reach.To+unread >= mint })
 			to := sort.Search(steps.Count, func(i int) bool { return steps.At(i)+reach.From-unread > maxt })
 			clear(valid[from:max(from, to)])
+		}
+		invalidate(last+1, math.MaxInt64) // the stamps of these times cannot be compared
+		eachChange(e.Inputs[i].stamps, input.stamps, func(mint, maxt int64) {
+			if first <= maxt && mint <= last { // both queries have asked for the stamps of these times
+				invalidate(mint, maxt)
+			}
 		})
 	}
 	widenSingleSteps(valid)
