@@ -208,6 +208,10 @@ func (a *archive) find(id ulid.ULID) (b blockSpan, ok bool) {
 	return b, false
 }
 
+func (a *archive) hasAll(blocks []blockSpan) bool {
+	return len(a.filter(func(b blockSpan) bool { return slices.Contains(blocks, b) })) == len(blocks)
+}
+
 // forget removes a block from the in-memory list without deleting its files.
 func (a *archive) forget(id ulid.ULID) {
 	a.mu.Lock()
@@ -232,6 +236,12 @@ func (a *archive) open(mint, maxt int64) ([]storage.ChunkQuerier, error) {
 	blocks = slices.DeleteFunc(blocks, func(b blockSpan) bool { newest, ok := a.newest[b.id]; return ok && newest < mint })
 	a.mu.RUnlock()
 	return openEach(a.cache, blocks, a.path, mint, maxt, a.owner)
+}
+
+// awaitOpening waits for the queries that may have listed a replaced block without its replacement.
+func (a *archive) awaitOpening() {
+	a.opening.Lock()
+	a.opening.Unlock() //nolint:staticcheck // acquiring the lock is the wait
 }
 
 // addedSpace is the free disk space, in bytes, that AddBlock requires. A block's chunk files are

@@ -26,6 +26,10 @@ func childDir() string { return os.Getenv(childVar) }
 
 // runChild appends until it is killed, and prints each share that was stored.
 func runChild() {
+	if os.Getenv(childMerge) != "" {
+		runMergingChild()
+		return
+	}
 	if os.Getenv(childErase) != "" {
 		runErasingChild()
 		return

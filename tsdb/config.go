@@ -1,6 +1,7 @@
 package tsdb
 
 import (
+	"context"
 	"log/slog"
 	"path/filepath"
 	"sync/atomic"
@@ -51,6 +52,12 @@ type Config struct {
 	// cannot find archived blocks, and a node may be rolled back to such a release until the
 	// cluster reaches that version. If Archive is nil, archiving is allowed.
 	Archive func() bool
+	// MayMerge reports whether Run may merge archived blocks. If it is nil, Run merges none.
+	MayMerge func() bool
+	Merges   MergeSchedule
+	// InheritUploads records a merge's output as uploaded, and calls install to archive it. It returns ErrMergeDeferred
+	// if an input no longer counts as uploaded. Merges require it if Ship is set.
+	InheritUploads func(ctx context.Context, key Key, inputs []ulid.ULID, output ulid.ULID, install func() error) error
 	// SyncEvery is the interval at which modified WAL and WBL files are fsynced. Default 10s.
 	SyncEvery time.Duration
 	// MinInterval is a lower bound for the intervals of all periodic jobs. Simulations set it to
@@ -124,8 +131,8 @@ type Config struct {
 	savingManifest func()
 	// syncArchive is durable.Sync, except in tests.
 	syncArchive func(dir string) error
-	// erasing is a test hook that is called between the steps of an erasure.
-	erasing func()
+	// rewriting is a test hook that is called between the steps of an erasure or a merge.
+	rewriting func()
 }
 
 // Settings holds one tenant's storage settings, which come from the control state.
@@ -183,6 +190,7 @@ func (c Config) withDefaults() Config {
 	if c.Uploaded == nil && c.Ledger != nil {
 		c.Uploaded = c.Ledger.Safe
 	}
+	c.Merges = c.Merges.withDefaults()
 	c.disk = &disk{dir: c.Dir}
 	if c.Limits == nil {
 		c.Limits = oslimit.New()

@@ -42,6 +42,9 @@ type DB struct {
 	keptFree        atomic.Pointer[freeRequest] // last request of Space.KeepFree
 	reclaiming      atomic.Int64                // bytes for which calls of Space.Reclaim wait
 
+	// replacing is held while an archive has a merge's output and its inputs, whose total size must cause no drop.
+	replacing sync.Mutex
+
 	state      *storeState
 	openSlots  chan struct{} // semaphore for tenants that are being opened
 	checkSlots chan struct{} // semaphore that limits how many tenants check for missing files at startup

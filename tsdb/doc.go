@@ -55,6 +55,7 @@
 // Heads are also cut early when memory is short (relief.go).
 // Old blocks are deleted by retention (retention.go), or dropped earlier for disk space (space.go).
 // Blocks with deleted series are replaced (erasure.go).
+// Archived blocks are merged into days and fortnights (mergeschedule.go, merge.go).
 //
 // Series whose slots have moved to another node are written to separate blocks and dropped from the
 // head early (evictmoved.go). A block with corrupt files is quarantined, and its time range becomes

@@ -75,10 +75,11 @@ type Erasure struct {
 
 	head        erase.Head
 	chunksSince time.Time // since when only head chunk files have deleted samples
-	// blocks holds the blocks that existed when the head was found to be clean. It is nil before.
-	blocks map[ulid.ULID]blockFolder
-	needs  map[ulid.ULID]erase.Need // results for the inspected blocks
-	until  time.Time                // end of the tenant's turn
+	// blocks holds the blocks that existed when the head was found to be clean, or after a later merge. It is nil before.
+	blocks  map[ulid.ULID]blockFolder
+	outputs int                      // tenantMerges.outputs when the blocks were listed
+	needs   map[ulid.ULID]erase.Need // results for the inspected blocks
+	until   time.Time                // end of the tenant's turn
 }
 
 // erasureTurn is the time after which one call of Erase starts on no further block.
@@ -158,6 +159,12 @@ func saveErased(dir string, erased map[uint64]uint64) error {
 
 // advance returns nil when the erasure is complete.
 func (j *Erasure) advance(ctx context.Context) error {
+	merges := &j.t.merges
+	if !merges.tryLock() {
+		merges.erasureWaits.Store(true)
+		return WaitBlocks
+	}
+	defer merges.unlock()
 	var headErr error
 	if j.blocks == nil {
 		headErr = j.checkHead(ctx)
@@ -169,8 +176,9 @@ func (j *Erasure) advance(ctx context.Context) error {
 	if err = cmp.Or(err, j.t.archive.load()); err != nil {
 		return err
 	}
-	if j.blocks == nil && headErr == nil {
+	if headErr == nil && (j.blocks == nil || j.outputs != merges.outputs) { // a merge may have copied deleted samples
 		j.blocks = folders
+		j.outputs = merges.outputs
 	}
 	j.until = time.Now().Add(erasureTurn)
 	for id, folder := range folders {
@@ -277,7 +285,7 @@ func (t *tenant) clearHeadFiles() error {
 		if err := durable.Sync(t.dir); err != nil {
 			return err
 		}
-		t.d.cfg.erasureStep()
+		t.d.cfg.rewriteStep()
 	}
 	if err := torn.ForgetSeries(t.dir); err != nil {
 		return err
@@ -287,7 +295,7 @@ func (t *tenant) clearHeadFiles() error {
 	}
 	blocks, err := spansIn(t.dir)
 	for _, b := range blocks {
-		t.d.cfg.erasureStep()
+		t.d.cfg.rewriteStep()
 		dir := filepath.Join(t.dir, b.id.String())
 		err = errors.Join(err, t.archive.add(dir, b))
 		t.d.cfg.Blocks.Drop(dir)

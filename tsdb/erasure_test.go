@@ -257,19 +257,24 @@ func TestRewrittenAndAddedBlocksKeepOriginAndVotes(t *testing.T) {
 // childErase is the step of an erasure at which the child process kills itself.
 const childErase = "MUSTER_TSDB_TEST_ERASE"
 
-func runErasingChild() {
-	left, _ := strconv.Atoi(os.Getenv(childErase))
-	step := func() {
+// killAtStep returns a hook that kills the process after the number of calls in an environment variable.
+func killAtStep(variable string) func() {
+	left, _ := strconv.Atoi(os.Getenv(variable))
+	return func() {
 		if left--; left < 0 {
 			self, _ := os.FindProcess(os.Getpid())
 			_ = self.Kill()
 			time.Sleep(time.Hour)
 		}
 	}
+}
+
+func runErasingChild() {
+	step := killAtStep(childErase)
 	db := New(Config{Dir: childDir(), MinFree: -1, ChunkFileBytes: 1 << 20, Deletions: func(Key) deleted.Set { return leakUntil(math.MaxInt64/2, 10) }})
 	db.SetTenants([]Settings{{Key: acme}}, nil)
 	err := db.Open(context.Background())
-	db.cfg.erasing, db.cfg.savingManifest = step, step
+	db.cfg.rewriting, db.cfg.savingManifest = step, step
 	if err = errors.Join(err, erasureRounds(context.Background(), &Eraser{DB: db})); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

@@ -69,7 +69,7 @@ func (j *Erasure) Rewrite(ctx context.Context, dir string, owner BlockOwner, ins
 	if err := erase.Rewrite(ctx, dir, tmp, b.BlockMeta, j.set, segment); err != nil {
 		return blockFailed(dir, owner, err)
 	}
-	cfg.erasureStep()
+	cfg.rewriteStep()
 	if !exists(dir) { // the block has expired or was dropped meanwhile
 		return WaitBlocks
 	}
@@ -97,10 +97,7 @@ func (j *Erasure) inheritUpload(old ulid.ULID, tmp string) error {
 
 // AwaitsUpload reports whether the bucket may lack a block's samples. An upload may be reading such a block, so it
 // must not be replaced.
-func (j *Erasure) AwaitsUpload(id ulid.ULID) bool {
-	c := &j.t.d.cfg
-	return c.awaitsUpload(j.t.key, id) || c.Ship && c.Doubted != nil && c.Doubted()
-}
+func (j *Erasure) AwaitsUpload(id ulid.ULID) bool { return j.t.d.cfg.bucketMayLack(j.t.key, id) }
 
 // eraseBlock replaces or removes a block if that is necessary. A crash after each step has this effect:
 //
@@ -135,9 +132,8 @@ func (j *Erasure) eraseBlock(ctx context.Context, id ulid.ULID, folder blockFold
 			return err
 		}
 	}
-	t.archive.opening.Lock()
-	t.archive.opening.Unlock() //nolint:staticcheck // this waits for the queries that have listed only the old block
-	defer t.d.cfg.erasureStep()
+	t.archive.awaitOpening()
+	defer t.d.cfg.rewriteStep()
 	return t.files.expireArchived(func(b blockSpan) bool { return b.id == id })
 }
 
@@ -172,8 +168,8 @@ func (t *tenant) eraseAdded(dir string, meta promtsdb.BlockMeta) (kept bool, err
 	return true, errors.Join(erase.Rewrite(t.d.ctx, from, dir, meta, set, cmp.Or(t.d.cfg.ChunkFileBytes, blockSegment)), os.RemoveAll(from))
 }
 
-func (c *Config) erasureStep() {
-	if c.erasing != nil {
-		c.erasing()
+func (c *Config) rewriteStep() {
+	if c.rewriting != nil {
+		c.rewriting()
 	}
 }

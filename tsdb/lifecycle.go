@@ -50,8 +50,11 @@ func (d *DB) Open(ctx context.Context) error {
 		d.mu.Unlock()
 		return fmt.Errorf("open tsdb: closed: %w", ErrNotReady)
 	}
+	d.replacing.Lock() // nothing else takes it before the DB is open
 	d.open.Store(true)
 	d.mu.Unlock()
+	d.finishMerges(ctx)
+	d.replacing.Unlock()
 	defer d.updateUnshippedExpiry()
 	return d.replay(ctx)
 }
@@ -339,6 +342,8 @@ func (t *tenant) retire(remove bool) {
 // remove deletes the tenant's data. It renames the directory first, so that a partly deleted
 // directory is never opened.
 func (t *tenant) remove() error {
+	t.merges.lock() // a running merge could create the directory again
+	defer t.merges.unlock()
 	if err := t.files.remove(); err != nil {
 		return err
 	}
@@ -366,7 +371,7 @@ func (d *DB) spawn(f func()) bool {
 	return true
 }
 
-// Run performs periodic fsyncs, head compaction and retention until ctx is canceled.
+// Run performs periodic fsyncs, head compaction, merges and retention until ctx is canceled.
 func (d *DB) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -374,6 +379,7 @@ func (d *DB) Run(ctx context.Context) error {
 	loops.Go(func() { d.cfg.every(ctx, mapEvery, d.mapAll) })
 	loops.Go(func() { d.cfg.every(ctx, markEvery, d.Usage().markCreations) })
 	loops.Go(func() { d.Usage().measureDisks(ctx) })
+	loops.Go(func() { d.runMerges(ctx) })
 	d.cfg.every(ctx, d.cfg.cutEvery(), func() {
 		d.spawn(func() { d.cutDue(ctx) })
 		d.retainAll(ctx)

@@ -22,6 +22,8 @@ type metrics struct {
 	droppedBytes   prometheus.Counter
 
 	evictedSeries, evictions, evictionFailures, evictionSeconds prometheus.Counter
+
+	merges, mergedBlocks, mergeFailures, mergeSeconds prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
@@ -49,6 +51,10 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 	m.reliefs = counter("muster_tsdb_memory_compactions_total", "Early compactions of an in-order or out-of-order head because memory was short.")
 	m.droppedBlocks = counter("muster_tsdb_dropped_blocks_total", "Blocks deleted early because the disk was nearly full or the size limit was exceeded.")
 	m.droppedBytes = counter("muster_tsdb_dropped_bytes_total", "Size of the blocks that were deleted early for disk space.")
+	m.merges = counter("muster_tsdb_merges_total", "Merges of old local blocks into one longer block.")
+	m.mergedBlocks = counter("muster_tsdb_merged_blocks_total", "Local blocks that merges have replaced.")
+	m.mergeFailures = counter("muster_tsdb_merge_failures_total", "Failures to merge a tenant's local blocks, which stay readable.")
+	m.mergeSeconds = counter("muster_tsdb_merge_seconds_total", "Total time spent merging local blocks, including pauses, in seconds.")
 	m.syncFailures = counter("muster_tsdb_sync_failures_total", "Periodic fsync rounds that failed for at least one WAL or write-behind log.")
 	m.openFailures = counter("muster_tsdb_open_failures_total", "Failed attempts to open a tenant's TSDB.")
 	m.evictedSeries = counter("muster_tsdb_letgo_series_total", "Series compacted out of a head early because their slots moved to another node.")

@@ -123,6 +123,11 @@ func (c *Config) shipped(key Key, id ulid.ULID) bool {
 // readers of the bucket, because only archived blocks can be dropped for disk space.
 func (c *Config) awaitsUpload(key Key, id ulid.ULID) bool { return c.Ship && !c.uploaded(key, id) }
 
+// bucketMayLack is like awaitsUpload, but also returns true while the ledger is doubted.
+func (c *Config) bucketMayLack(key Key, id ulid.ULID) bool {
+	return c.awaitsUpload(key, id) || (c.Ship && c.Doubted != nil && c.Doubted())
+}
+
 // waitingBlocks is how many blocks that await upload stay in the TSDB's directory, so that a block
 // is rarely moved while the shipper uploads it. During a long bucket outage, older blocks are
 // archived anyway.

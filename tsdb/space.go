@@ -111,6 +111,10 @@ func (s Space) Plan(mayDiscard bool) (plan []Drop) {
 	if !s.d.isOpen() || !c.Ship && !mayDiscard || s.needed() == 0 {
 		return nil
 	}
+	if !s.d.replacing.TryLock() {
+		return nil
+	}
+	defer s.d.replacing.Unlock()
 	users := s.diskUsers()
 	index := map[*tenant]int{}
 	for needed := s.needed(); needed > 0 && len(users) > 0; {
@@ -204,7 +208,7 @@ func (s Space) needed() int64 {
 // of the present.
 func (t *tenant) mayDrop(b blockSpan) bool {
 	c := &t.d.cfg
-	return b.maxt <= c.oldestInHead() && !c.awaitsUpload(t.key, b.id) && (!c.Ship || c.Doubted == nil || !c.Doubted())
+	return b.maxt <= c.oldestInHead() && !c.bucketMayLack(t.key, b.id)
 }
 
 // Execute deletes the blocks of a drop that may still be dropped. After a crash, each block is either

@@ -37,6 +37,7 @@ type tenant struct {
 	files   *inventory
 	evicted evictedSeries
 	erasure tenantErasure
+	merges  tenantMerges
 
 	mu         sync.Mutex
 	settings   Settings
@@ -60,6 +61,7 @@ func (d *DB) newTenant(s Settings) *tenant {
 	t := &tenant{d: d, key: s.Key, settings: s, dir: dir, changed: make(chan struct{})}
 	t.archive = newArchive(dir, d.cfg.Blocks, t)
 	t.files = newInventory(t)
+	t.merges.turn = make(chan struct{}, 1)
 	t.deleted.Store(s.Deleted)
 	return t
 }

@@ -1,0 +1,141 @@
+package concat
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/pace"
+)
+
+// seriesPerCheck is the number of series that are copied between two calls of Write's proceed function.
+const seriesPerCheck = 256
+
+// NewID returns a new ID with the creation time of the newest input. The gap of a damaged block ends at that time.
+func (g Group) NewID() ulid.ULID {
+	return ulid.MustNew(slices.MaxFunc(g.IDs(), ulid.ULID.Compare).Time(), rand.Reader)
+}
+
+// IDs returns the IDs of the inputs.
+func (g Group) IDs() (ids []ulid.ULID) {
+	for _, in := range g {
+		ids = append(ids, in.ULID)
+	}
+	return ids
+}
+
+// Write writes the output to the new directory dir, whose name starts with its ID, and reads it back. It pauses to leave
+// CPU time for writes, and stops if proceed returns an error. The caller removes dir after an error.
+func (g Group) Write(ctx context.Context, dir string, segmentBytes int64, proceed func() error) (promtsdb.BlockMeta, error) {
+	written := checksum{hash: xxhash.New()}
+	meta, err := blockdir.Write(dir, blockdir.IDOf(dir), func(dir string) (promtsdb.BlockMeta, error) {
+		w, err := blockdir.NewWriter(dir, segmentBytes)
+		if err != nil {
+			return promtsdb.BlockMeta{}, err
+		}
+		defer w.Close()
+		err = g.eachSeries(ctx, proceed, func(ls labels.Labels, metas []chunks.Meta) error {
+			written.add(ls, metas)
+			return w.Add(ls, metas)
+		})
+		if err != nil {
+			return promtsdb.BlockMeta{}, err
+		}
+		return g.finish(ctx, w)
+	})
+	if err != nil {
+		return meta, err
+	}
+	read := checksum{hash: xxhash.New()}
+	if _, err := blockdir.CheckEach(ctx, dir, meta.ULID, read.add); err != nil {
+		return meta, fmt.Errorf("verify the output: %w", err)
+	}
+	if read.hash.Sum64() != written.hash.Sum64() {
+		return meta, errors.New("the output has other series or chunks than were written")
+	}
+	return meta, nil
+}
+
+// eachSeries visits the series of all inputs in label order, each with its chunks in time order.
+func (g Group) eachSeries(ctx context.Context, proceed func() error, visit func(labels.Labels, []chunks.Meta) error) error {
+	var sets []storage.ChunkSeriesSet
+	for _, in := range g {
+		b, err := blockdir.Open(in.Dir)
+		if err != nil {
+			return err
+		}
+		defer b.Close()
+		sets = append(sets, b.AllSeries(ctx))
+	}
+	var throttle pace.Throttle
+	all := storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
+	for n := 0; all.Next(); n++ {
+		throttle.Wait()
+		if n%seriesPerCheck == 0 {
+			if err := cmp.Or(ctx.Err(), proceed()); err != nil {
+				return err
+			}
+		}
+		series := all.At()
+		metas, err := storage.ExpandChunks(series.Iterator(nil))
+		if err != nil {
+			return err
+		}
+		slices.SortFunc(metas, func(a, b chunks.Meta) int { return cmp.Compare(a.MinTime, b.MinTime) })
+		if err := visit(series.Labels(), metas); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(all.Err(), ctx.Err())
+}
+
+// finish writes the index, and compares the output with the inputs' metadata.
+func (g Group) finish(ctx context.Context, w *blockdir.Writer) (promtsdb.BlockMeta, error) {
+	meta, err := w.Finish(ctx)
+	if err != nil {
+		return meta, err
+	}
+	var samples uint64
+	for _, in := range g {
+		samples += in.Stats.NumSamples
+	}
+	if meta.Stats.NumSamples < samples {
+		return meta, fmt.Errorf("read %d samples, but the inputs list %d", meta.Stats.NumSamples, samples)
+	}
+	meta.MinTime = min(meta.MinTime, g[0].MinTime)
+	meta.MaxTime = max(meta.MaxTime, g[len(g)-1].MaxTime)
+	if blockdir.Fetched.Is(g[0].BlockMeta) {
+		blockdir.Fetched.Mark(&meta)
+	}
+	return meta, nil
+}
+
+// checksum is a hash of the labels and chunks of a block's series.
+type checksum struct {
+	hash *xxhash.Digest
+	buf  []byte
+}
+
+func (c *checksum) add(ls labels.Labels, metas []chunks.Meta) {
+	c.buf = ls.Bytes(c.buf)
+	for _, m := range metas {
+		c.buf = binary.AppendVarint(c.buf, m.MinTime)
+		c.buf = binary.AppendVarint(c.buf, m.MaxTime)
+		c.buf = append(c.buf, byte(m.Chunk.Encoding()))
+		c.buf = append(c.buf, m.Chunk.Bytes()...)
+		_, _ = c.hash.Write(c.buf) // never fails
+		c.buf = c.buf[:0]
+	}
+}

@@ -1,0 +1,223 @@
+package tsdb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/concat"
+	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/pace"
+)
+
+// ErrMergeDeferred ends a merge whose inputs cannot be replaced now. The next round plans it again.
+var ErrMergeDeferred = errors.New("the blocks cannot be replaced now")
+
+var errMergeSpace = errors.New("too little disk space to merge blocks")
+
+// mergeNoteName is the file that holds a mergeNote while the archive may have both an output and its inputs.
+const mergeNoteName = "merging.json"
+
+type mergeNote struct {
+	Output ulid.ULID   `json:"output"`
+	Inputs []ulid.ULID `json:"inputs"`
+}
+
+// tenantMerges is a tenant's state of merging.
+type tenantMerges struct {
+	// erasureWaits ends the turn of the merges after the current one.
+	erasureWaits atomic.Bool
+	// turn is a semaphore for merges, erasures and the removal of the tenant. It guards the fields below.
+	turn     chan struct{}
+	outputs  int                  // number of outputs that this process has archived
+	paused   map[uint64]time.Time // until when a period is skipped, by hashOfIDs
+	throttle pace.Throttle
+}
+
+func (s *tenantMerges) lock()   { s.turn <- struct{}{} }
+func (s *tenantMerges) unlock() { <-s.turn }
+
+func (s *tenantMerges) tryLock() bool {
+	select {
+	case s.turn <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s *tenantMerges) pause(key uint64, until time.Time) {
+	if s.paused == nil {
+		s.paused = map[uint64]time.Time{}
+	}
+	s.paused[key] = until
+}
+
+// merge replaces a group of archived blocks with one block. The archive lists the inputs or the output at all times, and
+// queries deduplicate them. The caller has the turn. A crash after each step has this effect:
+//
+//  1. Writing and verifying the output: the next start removes it.
+//  2. Writing the note and the output's ledger entry: both are dropped, because the archive lacks their block.
+//  3. Archiving the output, adding it to the manifest, removing the inputs from the manifest, and removing their
+//     files: the next start finds the note, and continues (finishMerge).
+func (t *tenant) merge(ctx context.Context, group concat.Group) error {
+	cfg := &t.d.cfg
+	began := time.Now()
+	defer func() { t.d.met.mergeSeconds.Add(time.Since(began).Seconds()) }()
+	note := mergeNote{Output: group.NewID(), Inputs: group.IDs()}
+	tmp := filepath.Join(t.archive.dir, note.Output.String()+".new"+durable.RemovedSuffix)
+	defer os.RemoveAll(tmp)
+	output, err := t.writeMerged(ctx, group, tmp)
+	if err != nil {
+		return err
+	}
+	cfg.rewriteStep()
+	if err := durable.WriteJSON(filepath.Join(t.dir, mergeNoteName), note); err != nil {
+		return err
+	}
+	t.d.replacing.Lock()
+	defer t.d.replacing.Unlock()
+	install := func() error { return t.installMerged(note, tmp, output) }
+	if cfg.Ship {
+		err = cfg.InheritUploads(ctx, t.key, note.Inputs, note.Output, install)
+	} else {
+		err = install()
+	}
+	if err != nil {
+		return errors.Join(err, t.removeMergeNote())
+	}
+	if err := t.removeInputs(note, output); err != nil {
+		return err
+	}
+	t.d.met.merges.Inc()
+	t.d.met.mergedBlocks.Add(float64(len(group)))
+	cfg.Log.Info("merged local blocks", "tenant", t.key.Tenant, "block", output.id.String(), "inputs", len(group), "mint", output.mint, "maxt", output.maxt)
+	return nil
+}
+
+// writeMerged verifies the inputs, quarantining a damaged one, and writes the output to dir.
+func (t *tenant) writeMerged(ctx context.Context, group concat.Group, dir string) (blockSpan, error) {
+	cfg := &t.d.cfg
+	cost := group.Cost()
+	segment := min(cmp.Or(cfg.ChunkFileBytes, blockSegment), cost.Bytes)
+	cfg.Limits.Add(cost.Files)
+	defer cfg.Limits.Add(-cost.Files)
+	// Writing an index needs temporary files of about twice its size.
+	if err := t.checkMerge(cost.Bytes + 2*cost.IndexBytes + segment); err != nil {
+		return blockSpan{}, err
+	}
+	for _, in := range group {
+		t.merges.throttle.Wait()
+		if err := t.checkBlock(ctx, in.Dir, in.ULID); err != nil {
+			return blockSpan{}, fmt.Errorf("check block %s: %w", in.ULID, err)
+		}
+	}
+	meta, err := group.Write(ctx, dir, segment, func() error { return t.checkMerge(0) })
+	if err != nil {
+		return blockSpan{}, fmt.Errorf("merge blocks %v: %w", group.IDs(), err)
+	}
+	return spanOf(meta), nil
+}
+
+// checkMerge returns an error unless a merge may continue and write the given number of bytes without causing a drop.
+func (t *tenant) checkMerge(bytes int64) error {
+	t.mu.Lock()
+	gone := t.gone
+	t.mu.Unlock()
+	if gone {
+		return ErrMergeDeferred
+	}
+	if space := t.d.Space(); space.Spare() < bytes || !space.FitsTemporary(bytes) {
+		return errMergeSpace
+	}
+	return nil
+}
+
+// installMerged moves the output into the archive, unless an input has expired or was dropped or quarantined.
+func (t *tenant) installMerged(note mergeNote, dir string, output blockSpan) error {
+	t.d.cfg.rewriteStep()
+	t.files.mu.Lock()
+	defer t.files.mu.Unlock()
+	if len(t.archive.filter(note.hasInput)) < len(note.Inputs) {
+		return ErrMergeDeferred
+	}
+	t.merges.outputs++
+	return t.archive.add(dir, output)
+}
+
+func (n mergeNote) hasInput(b blockSpan) bool { return slices.Contains(n.Inputs, b.id) }
+
+// removeInputs makes an archived output durable, and then removes its inputs and the note.
+func (t *tenant) removeInputs(note mergeNote, output blockSpan) error {
+	t.d.cfg.rewriteStep()
+	if err := t.listArchived(output); err != nil {
+		if len(t.archive.filter(note.hasInput)) < len(note.Inputs) {
+			return err
+		}
+		// Undo the merge: the disk may be full, and a second fsync could succeed without having written anything.
+		return errors.Join(err, t.files.expireArchived(func(b blockSpan) bool { return b == output }))
+	}
+	t.archive.awaitOpening()
+	if err := t.files.expireArchived(note.hasInput); err != nil {
+		return err
+	}
+	t.d.cfg.rewriteStep()
+	if err := t.d.cfg.syncArchive(t.archive.dir); err != nil {
+		return err
+	}
+	return t.removeMergeNote()
+}
+
+func (t *tenant) removeMergeNote() error { return os.RemoveAll(filepath.Join(t.dir, mergeNoteName)) }
+
+// finishMerge removes the inputs of an interrupted merge if its output is intact. The caller has the turn.
+func (t *tenant) finishMerge(ctx context.Context) error {
+	var note mergeNote
+	err := durable.ReadJSON(filepath.Join(t.dir, mergeNoteName), &note)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil { // remaining inputs only cost disk space
+		return errors.Join(err, t.removeMergeNote())
+	}
+	if err := t.archive.load(); err != nil {
+		return err
+	}
+	output, archived := t.archive.find(note.Output)
+	if !archived {
+		return t.removeMergeNote()
+	}
+	err = t.checkBlock(ctx, t.archive.path(output), output.id)
+	if errors.Is(err, blockdir.ErrDamaged) {
+		return t.removeMergeNote()
+	}
+	if err != nil {
+		return err
+	}
+	return t.removeInputs(note, output)
+}
+
+// finishMerges calls finishMerge for all tenants at startup. A tenant's next merge retries after a failure.
+func (d *DB) finishMerges(ctx context.Context) {
+	var failed failures
+	for _, t := range d.all() {
+		if !t.merges.tryLock() {
+			continue
+		}
+		if err := t.finishMerge(ctx); err != nil {
+			failed.add(t.key, err)
+		}
+		t.merges.unlock()
+	}
+	failed.log(d.cfg.Log, "failed to finish an interrupted merge")
+}
