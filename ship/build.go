@@ -41,6 +41,9 @@ type input struct {
 	voteOnly bool // see merge.Input
 }
 
+// isWaiting reports whether the build ships the block.
+func (in input) isWaiting() bool { return !in.Shipped && !in.voteOnly && (in.Lost || !in.Longer) }
+
 // pass configures one reading of the inputs.
 type pass struct {
 	checkSpace func(int64) error // nil allows the use of the disk's reserve
@@ -84,6 +87,9 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 		p.checkSpace = nil // uploaded as it is, the block would hide shipped samples from a Thanos Querier
 	}
 	b, unread, err := s.mergeReadable(ctx, dir, j, inputs, p)
+	if errors.Is(err, errInputReplaced) {
+		return false, nil // the next scan lists the inputs again
+	}
 	if voters := s.awaitedVoters(j); errors.Is(err, errNoVote) || errors.Is(err, merge.ErrTie) && len(voters) > 0 {
 		if !slices.ContainsFunc(voters, func(node string) bool { return j.absent[node] }) {
 			return false, nil // their head compactions are due
@@ -151,7 +157,7 @@ func (s *Shipper) setBuilding(state *sourceState, w Window) {
 }
 
 func (s *Shipper) isOwnWaiting(in input) bool {
-	return in.node == s.cfg.Node && !in.Shipped && !in.voteOnly
+	return in.node == s.cfg.Node && in.isWaiting()
 }
 
 // hasLateBlock reports whether this node has already shipped one of its blocks of the window.
@@ -202,6 +208,9 @@ func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs [
 			return b, unread, err
 		}
 		bad := inputs[failed.Index]
+		if bad.Shipped && s.wasReplaced(ctx, j.Window, bad) {
+			return built{}, nil, errInputReplaced
+		}
 		if bad.node == s.cfg.Node {
 			unread = errors.Join(unread, fmt.Errorf("read block %s: %w", bad.ID, err))
 		} else {
@@ -231,7 +240,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 		return p.checkSpace(needed)
 	}}
 	o.Absent, o.AwaitVotes = len(j.absent), len(s.awaitedVoters(j)) > 0
-	o.Deleted = j.filter.times
+	o.Deleted = j.omittedTimes(inputs)
 	o.Repeat = merge.Repeat{MinTime: j.MinTime, MaxTime: j.MaxTime, Quorum: 1}
 	if s.cfg.Members != nil && slices.ContainsFunc(inputs, func(in input) bool { return in.Shipped }) {
 		o.Repeat.Quorum = s.cfg.Members.Quorum(j.Window)
@@ -295,7 +304,7 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 		switch {
 		case ctx.Err() != nil:
 			return built{}, ctx.Err()
-		case errors.Is(err, merge.ErrTie), errors.Is(err, errNoVote):
+		case errors.Is(err, merge.ErrTie), errors.Is(err, errNoVote), errors.Is(err, errInputReplaced):
 			continue
 		case errors.Is(err, merge.ErrOutvoted):
 			conflict := err
@@ -315,8 +324,8 @@ func (s *Shipper) ownBlock(ctx context.Context, dir string, src Source, j job, i
 }
 
 // wholeBlock returns a local block for upload as it is, which needs no disk space. A block with labels
-// that must be renamed or marked, or with deleted samples or label strings, is copied instead, using the
-// disk's reserve if necessary.
+// that must be renamed or marked, or with deleted samples or label strings, is copied instead, and so is a part
+// of a longer block, using the disk's reserve if necessary.
 func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job, in input) (built, error) {
 	b, err := s.open(ctx, src, in.ID)
 	if err != nil {
@@ -325,7 +334,7 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job,
 	names, _, err := b.files.Querier.LabelNames(ctx, nil)
 	collides := slices.ContainsFunc(j.names.Affected(j.form().IsExact()), func(name string) bool { return slices.Contains(names, name) })
 	found, searchErr := j.filter.search(ctx, b.Dir, true)
-	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.isEmpty() {
+	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || in.Longer || !found.isEmpty() {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
 	}
 	_ = os.RemoveAll(dir) // frees the space of a failed copy during the upload
@@ -407,7 +416,7 @@ const notifyTimeout = 30 * time.Second
 func (s *Shipper) notify(ctx context.Context, w Window, bucket string, b built) error {
 	shipped := map[string][]ulid.ULID{}
 	for _, in := range b.inputs {
-		if !in.Shipped && !in.voteOnly {
+		if in.isWaiting() {
 			shipped[in.node] = append(shipped[in.node], in.ID)
 		}
 	}

@@ -30,7 +30,8 @@
 // it may only have a value that they refused.
 //
 // A block fetched from other replicas is shipped without an upload if its meta.json
-// records that its samples are in this bucket (blockdir.MarkShipped).
+// records that its samples are in this bucket (blockdir.MarkShipped). So is a block into which the node
+// has merged shipped blocks (localmerge.go).
 //
 // The ledger is valid for only one bucket, which is identified by a marker object (identity.go). A
 // scan that has windows to build starts with a test write (monitor.go), and uploads nothing if that

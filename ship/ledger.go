@@ -69,6 +69,8 @@ type Entry struct {
 	Lost   bool  `json:"lost,omitempty"`
 	Losses int   `json:"losses,omitempty"`
 	LossMs int64 `json:"loss_ms,omitempty"`
+	// LostPart is set if the block is longer than a window and has had a loss. Only that part is uploaded again.
+	LostPart Part `json:"lost_part,omitzero"`
 	// Upload is set if the entry describes a block in the bucket instead of a local block; see Shipper.Expect.
 	Upload *catalogue.Block `json:"upload,omitempty"`
 }
@@ -222,6 +224,30 @@ func (l *Ledger) Len() int {
 func (l *Ledger) Record(e Entry) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
+	return l.record(e)
+}
+
+// markShipped records that the bucket has a block's samples of a window.
+func (l *Ledger) markShipped(w Window, id ulid.ULID, now time.Time) error {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	e, _ := l.entry(w.Tenant, w.Incarnation, id)
+	switch {
+	case e.LostPart == Part{}:
+		e.Uploaded = now
+	case !w.contains(e.LostPart): // another loss was applied during the build
+		return nil
+	default: // Uploaded stays, because it would hide an earlier loss in the rest of the block
+		e.Fetched = e.Uploaded.IsZero()
+	}
+	e.Merged = true
+	e.Lost = false
+	e.Verified = now
+	return l.record(e)
+}
+
+// record is Record for a caller that holds the writing mutex.
+func (l *Ledger) record(e Entry) error {
 	if l.file == nil {
 		return fmt.Errorf("record block %s: ledger is closed", e.Block)
 	}

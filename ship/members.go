@@ -77,6 +77,8 @@ type HeldBlock struct {
 	Shipped bool      `json:"shipped"`
 	Fetched bool      `json:"fetched,omitempty"` // see blockdir.Fetched
 	Lost    bool      `json:"lost,omitempty"`    // see Entry.Lost
+	// Longer is true if the block extends beyond the window.
+	Longer bool `json:"longer,omitempty"`
 }
 
 // Notice reports to a node that the bucket has all samples of some of its blocks.
@@ -131,6 +133,8 @@ func (s *Shipper) Holding(w Window) Holding {
 		out.Building = state.building.overlaps(w.MinTime, w.MaxTime) && state.building != Window{}
 	}
 	s.statesMu.Unlock()
+	s.installing.RLock()
+	defer s.installing.RUnlock()
 	var blocks []blockdir.Block
 	for _, dir := range src.dirs() {
 		more, _ := tsdb.BlocksWithin(dir, w.MinTime, w.MaxTime-1)
@@ -139,12 +143,15 @@ func (s *Shipper) Holding(w Window) Holding {
 	slices.SortStableFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(b.Stats.NumSamples, a.Stats.NumSamples) })
 	listed := map[bool]int{}
 	for _, b := range blocks {
-		shipped := s.cfg.Ledger.Safe(w.Tenant, w.Incarnation, b.ULID) || s.shippedBySources(src, b)
-		wanted := shipped || b.Compaction.Level <= 1 && w.MinTime <= b.MinTime && b.MaxTime <= w.MaxTime
+		e, recorded := s.cfg.Ledger.entry(w.Tenant, w.Incarnation, b.ULID)
+		part := e.waitingPart(b)
+		lost := e.Lost && w.overlaps(part.MinTime, part.MaxTime)
+		shipped := (recorded && !lost) || s.shippedBySources(src, b)
+		wanted := shipped || (b.Compaction.Level <= 1 && w.contains(part))
 		if wanted && b.Stats.NumSamples > 0 && listed[shipped] < maxHeld {
 			listed[shipped]++
-			e, _ := s.cfg.Ledger.entry(w.Tenant, w.Incarnation, b.ULID)
-			out.Blocks = append(out.Blocks, HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), e.Lost})
+			longer := !w.contains(Part{b.MinTime, b.MaxTime})
+			out.Blocks = append(out.Blocks, HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, longer})
 		}
 	}
 	return out
@@ -224,14 +231,8 @@ func (s *Shipper) MarkShipped(n Notice) error {
 	if id := s.bucketID(); id == "" || id != n.Bucket {
 		return fmt.Errorf("the blocks were uploaded to bucket %s, but this node uses bucket %q", n.Bucket, id)
 	}
-	now := s.cfg.Now().UTC()
 	for _, id := range n.Blocks {
-		e, _ := s.cfg.Ledger.entry(n.Window.Tenant, n.Window.Incarnation, id)
-		e.Merged = true
-		e.Lost = false
-		e.Uploaded = now
-		e.Verified = now
-		if err := s.cfg.Ledger.Record(e); err != nil {
+		if err := s.cfg.Ledger.markShipped(n.Window, id, s.cfg.Now().UTC()); err != nil {
 			return err
 		}
 	}

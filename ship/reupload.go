@@ -120,10 +120,15 @@ func (s *Shipper) mayForget(upload Entry) bool {
 	return age > forgetAfter || (heard && age > uploadMemory)
 }
 
+// isLossOf reports whether a local block may have samples of a loss.
+func isLossOf(l *catalogue.Loss, src Source, b blockdir.Block) bool {
+	return l.Owner == src.Incarnation && l.MinTime < b.MaxTime && b.MinTime < l.MaxTime && (!l.Imported || l.Compacted)
+}
+
 // lastLoss returns when the last loss in a local block's time was noticed, or 0.
 func lastLoss(c *catalogue.Catalogue, src Source, b blockdir.Block) (noticedMs int64) {
 	for _, l := range c.LossesOf(src.Tenant) {
-		if l.Owner == src.Incarnation && l.MinTime < b.MaxTime && b.MinTime < l.MaxTime && (!l.Imported || l.Compacted) {
+		if isLossOf(&l, src, b) {
 			noticedMs = max(noticedMs, l.NoticedMs)
 		}
 	}
@@ -152,12 +157,15 @@ func (s *Shipper) applyLosses(c *catalogue.Catalogue) error {
 			e, recorded := s.cfg.Ledger.entry(state.src.Tenant, state.src.Incarnation, b.ULID)
 			noticedMs := lastLoss(c, state.src, b)
 			shipped := (recorded && !e.Lost) || s.shippedBySources(state.src, b)
-			if noticedMs == 0 || !shipped || e.LossMs == noticedMs || e.Uploaded.UnixMilli() > noticedMs {
+			if noticedMs == 0 || (!shipped && !e.isPartlyLost()) || e.LossMs == noticedMs || e.Uploaded.UnixMilli() > noticedMs {
 				continue
 			}
+			e.LostPart = s.lostPart(c, state.src, b, e)
 			e.Lost = true
 			e.LossMs = noticedMs
-			e.Losses++
+			if shipped {
+				e.Losses++
+			}
 			if err := s.cfg.Ledger.Record(e); err != nil {
 				return err
 			}

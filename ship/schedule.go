@@ -26,6 +26,12 @@ func (c Config) isImpaired() bool { return c.Impaired != nil && c.Impaired() }
 // two-hour blocks.
 func (c Config) builderTimeout() time.Duration { return max(c.BlockDuration/2, 4*c.Every) }
 
+// windowStart returns the start of the window that contains a time.
+func (c Config) windowStart(t int64) int64 {
+	d := c.BlockDuration.Milliseconds()
+	return t - (t%d+d)%d
+}
+
 // isDue reports whether the other replicas have had time to write their copies of a block's samples.
 // With two-hour blocks, replicas compact their heads 60 to 72 minutes after a window's end. A block is
 // due 80 minutes after that end, and at least 15 minutes after its creation, which matters for late
@@ -66,7 +72,7 @@ type attempt struct {
 func (s *Shipper) updateWindows(state *sourceState) {
 	src, d := state.src, s.cfg.BlockDuration.Milliseconds()
 	state.pending = slices.DeleteFunc(state.pending, func(b blockdir.Block) bool { return s.cfg.Ledger.Safe(src.Tenant, src.Incarnation, b.ULID) })
-	floor := func(t int64) int64 { return t - (t%d+d)%d }
+	floor := s.cfg.windowStart
 	old := state.windows
 	state.windows = nil
 	for rest := state.pending; len(rest) > 0; {

@@ -106,6 +106,9 @@ type Shipper struct {
 	applied  atomic.Pointer[catalogue.Catalogue] // see UploadReport.AppliedMs
 	noting   sync.Mutex                          // orders Expect and Report
 
+	listing    semaphore    // held while a scan compares the ledger with the local blocks
+	installing sync.RWMutex // held for reading by Holding, which must list the inputs or the output of a local merge
+
 	statesMu sync.Mutex // guards states, and the fields of each state up to unconfirmed
 	states   map[tsdb.Key]*sourceState
 }
@@ -151,7 +154,7 @@ func New(cfg Config) *Shipper {
 	if cfg.Ledger != nil && cfg.Ledger.dropped > 0 {
 		cfg.Log.Warn("ledger had corrupt lines, shipping their blocks again", "lines", cfg.Ledger.dropped)
 	}
-	s := &Shipper{cfg: cfg, log: cfg.Log, scanning: newSemaphore()}
+	s := &Shipper{cfg: cfg, log: cfg.Log, scanning: newSemaphore(), listing: newSemaphore()}
 	s.m = newMetrics(cfg.Reg, cfg.Ledger, s.pendingBlocks)
 	if m := s.monitor(); m != nil {
 		m.bind(cfg.Ledger)
@@ -248,14 +251,10 @@ func eachTenant(n int, f func(i int)) {
 	_ = g.Wait()
 }
 
-// scanAll lists the blocks of all tenants, and then builds windows: all of them if forced is true, and
-// otherwise the due windows for which this node is the builder.
-func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
-	if err := s.scanning.acquire(ctx); err != nil {
-		return 0, err
-	}
-	defer s.scanning.release()
-	began := time.Now()
+// listAll applies new losses, updates the waiting blocks of all tenants, and forgets the blocks that are gone.
+func (s *Shipper) listAll(ctx context.Context, forced bool) ([]Source, []result, scanErrors) {
+	s.listing <- struct{}{}
+	defer s.listing.release()
 	listed := s.newCatalogue() // before the sources, which are complete once there is a catalogue
 	sources := s.cfg.Sources()
 	s.keepStates(sources)
@@ -267,6 +266,18 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 		s.applied.Store(listed)
 	}
 	errs.add(s.forgetGone(sources, results))
+	return sources, results, errs
+}
+
+// scanAll lists the blocks of all tenants, and then builds windows: all of them if forced is true, and
+// otherwise the due windows for which this node is the builder.
+func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
+	if err := s.scanning.acquire(ctx); err != nil {
+		return 0, err
+	}
+	defer s.scanning.release()
+	began := time.Now()
+	sources, results, errs := s.listAll(ctx, forced)
 	errs.add(os.RemoveAll(s.scratchDir())) // a crash may have left a block
 	var refusal error
 	if s.cfg.Claim != nil {
