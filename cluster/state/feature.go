@@ -125,6 +125,9 @@ const (
 	SampleArrivals Feature = 8
 	// MimirRuleFields lets rule files have the fields namespace and evaluation_delay. An older node cannot read them.
 	MimirRuleFields Feature = 8
+	// MergedBlocks lets nodes merge their local blocks. An older node would not finish an interrupted merge, and its
+	// uploads would omit the votes of a member whose blocks are merged meanwhile.
+	MergedBlocks Feature = 8
 )
 
 // Supports reports whether the cluster version enables the feature.

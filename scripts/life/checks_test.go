@@ -172,7 +172,7 @@ func (c *cluster) checkStores(before time.Time) error {
 		}
 		horizon := t.horizon()
 		for p, h := range samples {
-			if p.at < horizon-blockTimeout.Milliseconds() {
+			if p.at < horizon-(blockTimeout+c.mergedOverhang()).Milliseconds() {
 				return fmt.Errorf("nodes %b still have an expired sample of tenant %s at %s", h, t.name, age(time.UnixMilli(p.at)))
 			}
 		}

@@ -27,6 +27,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
@@ -54,6 +55,8 @@ type settings struct {
 	deleteDelay time.Duration
 	// ruleInterval is the interval of each permanent tenant's rule group. 0 means no rules.
 	ruleInterval time.Duration
+	// merges is the schedule of local merges. With the default, the retentions are too short for any.
+	merges tsdb.MergeSchedule
 }
 
 // production uses the same timeouts and intervals as a real cluster.
@@ -187,6 +190,7 @@ func (c *cluster) newNode() *node {
 	n.cfg.Collections = n.memory.collections
 	n.cfg.SeriesBytes = seriesBytes
 	n.cfg.Fsync = n.fsync
+	n.cfg.Merges = c.merges
 	n.cfg.Alertmanagers = c.alertmanagers
 	n.cfg.Purge.DeleteDelay = c.deleteDelay
 	if c.noBucket {

@@ -11,6 +11,8 @@
 // ledger. One tenant has one shard and one uses all slots; both have durability: fsync. The other
 // two change their shards, also during outages and backfills. Some actions add a temporary tenant.
 //
+// The nodes merge their local blocks into four and eight hours. A run of several days fails without such a merge.
+//
 // A simulated Compactor merges adjacent and overlapping blocks in the bucket, marks them and deletes
 // them later. Up to half of the nodes read the bucket through the test kit's Store Gateway.
 // The flag -history, or else the seed, chooses the setting history:

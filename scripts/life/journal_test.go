@@ -38,6 +38,8 @@ type journal struct {
 	ticks atomic.Int64 // minutes elapsed on the virtual clock
 	// These count the log lines about work in the bucket. Unlike metrics, they survive restarts.
 	nodeCompactions, nodeErasures, nodeSweeps atomic.Int64
+	// localMerges counts the log lines about merged local blocks.
+	localMerges atomic.Int64
 
 	lock        sync.Mutex
 	timeline    []string
@@ -141,6 +143,7 @@ func (l *nodeLog) Write(line []byte) (int, error) {
 		fmt.Fprintf(os.Stdout, "%s %s", l.node, line)
 	}
 	l.noteBucketWork(line)
+	l.noteMerge(line)
 	if hour := time.Now().Truncate(time.Hour); !hour.Equal(l.hour) {
 		l.hour, l.lines = hour, 0
 	}

@@ -59,6 +59,7 @@ func settingsOfSeed() (s settings, size int) {
 	if *rulesFlag { // An alert outlasts three intervals without evaluations, which must cover a failover.
 		s.ruleInterval = max(s.timing.Stretch(ruleFailover)/3, time.Minute)
 	}
+	s.merges = shortMerges
 	modes := []string{state.HistoryRead, state.HistoryManage, state.HistoryManage, state.HistoryOff, state.HistoryManage}
 	s.history = cmp.Or(*historyFlag, modes[*seedFlag%uint64(len(modes))])
 	s.thanos = !s.isManaged() || *seedFlag%2 == 1
@@ -135,6 +136,7 @@ func TestLife(t *testing.T) {
 			c.t.Logf("seed %d, after a day: %v", *seedFlag, first)
 			c.t.Logf("seed %d, at the end:  %v", *seedFlag, last)
 			c.checkGrowth(first, last)
+			c.checkMerges()
 		}
 		c.checkRuleCoverage()
 		queries := stopQueries()

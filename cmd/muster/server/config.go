@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
 	"github.com/muster-metrics/muster/cmd/muster/tracing"
 	"github.com/muster-metrics/muster/ship/cleaner"
+	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
@@ -91,6 +92,7 @@ type Config struct {
 	RepairSettle     time.Duration // how long repair waits after the last missed sample before fetching; see repair.Config
 	EvictMoved       EvictMovedConfig
 	Purge            PurgeConfig
+	Merges           tsdb.MergeSchedule
 	ChunkFileBytes   int64           // size of the chunk files of a block; see tsdb.Config
 	ProcessLimits    *oslimit.Limits // OS resource limits shared by all nodes in one process
 	// MemoryInUse replaces the write path's measurement of memory use; see admit.Config.

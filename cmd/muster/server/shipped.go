@@ -82,3 +82,8 @@ func (n *Node) checkMergeSpace(bytes int64) error {
 	}
 	return nil
 }
+
+// inheritUploads implements tsdb.Config.InheritUploads. The shipper is built after the TSDB.
+func (n *Node) inheritUploads(ctx context.Context, key tsdb.Key, inputs []ulid.ULID, output ulid.ULID, install func() error) error {
+	return n.Shipper.InheritUploads(ctx, key, inputs, output, install)
+}
