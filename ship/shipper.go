@@ -175,7 +175,7 @@ func (s *Shipper) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Every)
 	defer tick.Stop()
 	var logged time.Time // when a failure was last logged; zero if the last scan succeeded
-	for {
+	for scans := 1; ; scans++ {
 		switch n, err := s.scanAll(ctx, false); {
 		case ctx.Err() != nil, claim.IsRefusal(err): // the status reports a refusal
 		case err != nil && time.Since(logged) >= logFailureEvery:
@@ -189,8 +189,21 @@ func (s *Shipper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		case <-s.earlyScan(scans):
 		}
 	}
+}
+
+// earlyScan returns a timer for another scan within the first interval if no tenant is known yet, or nil. A starting
+// node has no sources until it reaches the leader, and local merges may wait for their scan.
+func (s *Shipper) earlyScan(scans int) <-chan time.Time {
+	const maxScans = 10
+	s.statesMu.Lock()
+	defer s.statesMu.Unlock()
+	if scans >= maxScans || len(s.states) > 0 {
+		return nil
+	}
+	return time.After(s.cfg.Every / maxScans)
 }
 
 // Sync ships all of this node's waiting blocks now, without waiting for their windows to be due or for
