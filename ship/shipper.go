@@ -106,6 +106,9 @@ type Shipper struct {
 	applied  atomic.Pointer[catalogue.Catalogue] // see UploadReport.AppliedMs
 	noting   sync.Mutex                          // orders Expect and Report
 
+	listing    semaphore    // held while a scan compares the ledger with the local blocks
+	installing sync.RWMutex // held for reading by Holding, which must list the inputs or the output of a local merge
+
 	statesMu sync.Mutex // guards states, and the fields of each state up to unconfirmed
 	states   map[tsdb.Key]*sourceState
 }
@@ -151,7 +154,7 @@ func New(cfg Config) *Shipper {
 	if cfg.Ledger != nil && cfg.Ledger.dropped > 0 {
 		cfg.Log.Warn("ledger had corrupt lines, shipping their blocks again", "lines", cfg.Ledger.dropped)
 	}
-	s := &Shipper{cfg: cfg, log: cfg.Log, scanning: newSemaphore()}
+	s := &Shipper{cfg: cfg, log: cfg.Log, scanning: newSemaphore(), listing: newSemaphore()}
 	s.m = newMetrics(cfg.Reg, cfg.Ledger, s.pendingBlocks)
 	if m := s.monitor(); m != nil {
 		m.bind(cfg.Ledger)
@@ -172,7 +175,7 @@ func (s *Shipper) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Every)
 	defer tick.Stop()
 	var logged time.Time // when a failure was last logged; zero if the last scan succeeded
-	for {
+	for scans := 1; ; scans++ {
 		switch n, err := s.scanAll(ctx, false); {
 		case ctx.Err() != nil, claim.IsRefusal(err): // the status reports a refusal
 		case err != nil && time.Since(logged) >= logFailureEvery:
@@ -186,8 +189,21 @@ func (s *Shipper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		case <-s.earlyScan(scans):
 		}
 	}
+}
+
+// earlyScan returns a timer for another scan within the first interval if no tenant is known yet, or nil. A starting
+// node has no sources until it reaches the leader, and local merges may wait for their scan.
+func (s *Shipper) earlyScan(scans int) <-chan time.Time {
+	const maxScans = 10
+	s.statesMu.Lock()
+	defer s.statesMu.Unlock()
+	if scans >= maxScans || len(s.states) > 0 {
+		return nil
+	}
+	return time.After(s.cfg.Every / maxScans)
 }
 
 // Sync ships all of this node's waiting blocks now, without waiting for their windows to be due or for
@@ -248,14 +264,10 @@ func eachTenant(n int, f func(i int)) {
 	_ = g.Wait()
 }
 
-// scanAll lists the blocks of all tenants, and then builds windows: all of them if forced is true, and
-// otherwise the due windows for which this node is the builder.
-func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
-	if err := s.scanning.acquire(ctx); err != nil {
-		return 0, err
-	}
-	defer s.scanning.release()
-	began := time.Now()
+// listAll applies new losses, updates the waiting blocks of all tenants, and forgets the blocks that are gone.
+func (s *Shipper) listAll(ctx context.Context, forced bool) ([]Source, []result, scanErrors) {
+	s.listing <- struct{}{}
+	defer s.listing.release()
 	listed := s.newCatalogue() // before the sources, which are complete once there is a catalogue
 	sources := s.cfg.Sources()
 	s.keepStates(sources)
@@ -267,6 +279,18 @@ func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
 		s.applied.Store(listed)
 	}
 	errs.add(s.forgetGone(sources, results))
+	return sources, results, errs
+}
+
+// scanAll lists the blocks of all tenants, and then builds windows: all of them if forced is true, and
+// otherwise the due windows for which this node is the builder.
+func (s *Shipper) scanAll(ctx context.Context, forced bool) (int, error) {
+	if err := s.scanning.acquire(ctx); err != nil {
+		return 0, err
+	}
+	defer s.scanning.release()
+	began := time.Now()
+	sources, results, errs := s.listAll(ctx, forced)
 	errs.add(os.RemoveAll(s.scratchDir())) // a crash may have left a block
 	var refusal error
 	if s.cfg.Claim != nil {
