@@ -5,7 +5,8 @@
 // VictoriaMetrics if they are on the PATH. With --bursts it compares two muster binaries. With
 // --history it checks the cost of reads and compactions in the bucket against fixed limits. With --rules
 // and --small-queries it compares the CPU time of rules and of small queries with Prometheus. With
-// --scraped one real Prometheus sends node exporter metrics to all clusters at once.
+// --scraped one real Prometheus sends node exporter metrics to all clusters at once. With --aged it
+// measures a dashboard over 90 days of samples; see package aged.
 //
 // # Comparing two binaries
 //
@@ -66,6 +67,9 @@ type options struct {
 	rules           bool
 	scraped         time.Duration
 	profiles        string
+	aged            string
+	data            string
+	mergeWait       time.Duration
 	pairs           bool
 	scaling         string
 	history         string
@@ -102,7 +106,10 @@ func main() {
 	flag.BoolVar(&o.smallQueries, "small-queries", false, "compare the panels of one host and a lone query with Prometheus, by alternating bursts")
 	flag.BoolVar(&o.rules, "rules", false, "compare 1,000 rules with Prometheus, and measure 10,000 rules in 100 tenants")
 	flag.DurationVar(&o.scraped, "scraped", 0, "measure for this long while one Prometheus sends node exporter metrics to all clusters at once")
-	flag.StringVar(&o.profiles, "profiles", "", "with --rules or --small-queries, a directory for the nodes' CPU profiles, which are taken after each measurement")
+	flag.StringVar(&o.profiles, "profiles", "", "with --rules, --small-queries or --aged, a directory for the nodes' CPU profiles, which are taken after each measurement")
+	flag.StringVar(&o.aged, "aged", "", "measure a dashboard on three nodes with 90 days of samples: all, or some of "+strings.Join(agedParts(), ",")+"; needs Linux")
+	flag.StringVar(&o.data, "data", "", "with --aged, a directory that keeps the generated data for later runs")
+	flag.DurationVar(&o.mergeWait, "merge-wait", 5*time.Minute, "with --aged, the longest wait for the nodes to merge their blocks")
 	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
 	flag.StringVar(&o.scaling, "scaling", "", "compare the cluster sizes under these loads: large (one tenant), small (400 tenants), or large,small")
 	flag.StringVar(&o.bursts, "bursts", "", "compare with --baseline by alternating bursts of writes and queries, under these loads: large, small, or large,small")
@@ -164,6 +171,9 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	if o.baseline != "" && !o.smallQueries {
 		return errors.New("--baseline needs --bursts, --scaling or --small-queries, such as --bursts large")
+	}
+	if o.aged != "" {
+		return measureAged(ctx, o)
 	}
 	if o.scraped > 0 {
 		return besidePrometheus(ctx, o, measureScraped)

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -79,6 +80,14 @@ func (p *peer) stop() {
 	}
 }
 
+// shutDown is like stop, but lets the processes save their data.
+func (p *peer) shutDown() (err error) {
+	for _, cmd := range slices.Backward(p.processes) {
+		err = errors.Join(err, cmd.Process.Signal(os.Interrupt), cmd.Wait())
+	}
+	return err
+}
+
 // prometheusRuleFile is relative to options.dir.
 const prometheusRuleFile = "rules.yml"
 
@@ -99,11 +108,14 @@ func (p *peer) startPrometheusWith(ctx context.Context, o options, configText st
 	p.name, p.dir, p.url = "Prometheus", filepath.Join(o.dir, "prometheus"), "http://"+free[0]
 	p.targets = []load.Target{{Name: p.name, URL: p.url + "/api/v1/write"}}
 	return p.start(ctx, free[0], o.prometheus, "--config.file="+config, "--storage.tsdb.path="+p.dir,
-		"--web.listen-address="+free[0], "--web.enable-remote-write-receiver", quiet)
+		"--web.listen-address="+free[0], "--web.enable-remote-write-receiver", "--storage.tsdb.retention.time="+peerRetention, quiet)
 }
 
 // quiet is the flag that limits the logs of Prometheus and Thanos to errors.
 const quiet = "--log.level=error"
+
+// peerRetention covers the oldest samples of any benchmark.
+const peerRetention = "91d"
 
 // peerNodes is the number of storage nodes, and the replication factor, of other projects' clusters.
 const peerNodes = 3
@@ -152,30 +164,10 @@ func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) er
 // startVictoriaMetrics runs a cluster of three vmstorage nodes, one vminsert and one vmselect, and
 // calls the fill callback to write the data.
 func (p *peer) startVictoriaMetrics(ctx context.Context, o options, fill func(*server) error) error {
-	const n = peerNodes
-	free, err := freeAddresses(ctx, 3*n+2)
+	// Without these flags vmselect would hide the last 30 s, answer repeated queries from its cache,
+	// and refuse to list more than 30,000 series.
+	pages, err := p.launchVictoriaMetrics(ctx, o, peerNodes, "-search.latencyOffset=1ms", "-search.disableCache", "-search.maxSeries="+strconv.Itoa(2*o.series))
 	if err != nil {
-		return err
-	}
-	pages, inserts, selects, vminsert, vmselect := free[:n], free[n:2*n], free[2*n:3*n], free[3*n], free[3*n+1]
-	p.name, p.dir, p.url = fmt.Sprintf("VictoriaMetrics, %d", n), filepath.Join(o.dir, "victoriametrics"), "http://"+vmselect+"/select/0/prometheus"
-	p.targets = []load.Target{{Name: "vminsert", URL: "http://" + vminsert + "/insert/0/prometheus/api/v1/write"}}
-	start := func(program, address string, args ...string) error {
-		return p.start(ctx, address, filepath.Join(o.victoriaMetrics, program), append(args, "-httpListenAddr="+address, "-loggerLevel=ERROR")...)
-	}
-	for i, page := range pages {
-		if err := start("vmstorage", page, "-storageDataPath="+filepath.Join(p.dir, strconv.Itoa(i)), "-vminsertAddr="+inserts[i], "-vmselectAddr="+selects[i]); err != nil {
-			return err
-		}
-	}
-	factor := "-replicationFactor=" + strconv.Itoa(n)
-	if err := start("vminsert", vminsert, factor, "-storageNode="+strings.Join(inserts, ",")); err != nil {
-		return err
-	}
-	// Without these flags vmselect would count each replica, hide the last 30 s, answer repeated
-	// queries from its cache, and refuse to list more than 30,000 series.
-	if err := start("vmselect", vmselect, factor, "-storageNode="+strings.Join(selects, ","), "-dedup.minScrapeInterval=1ms", "-search.latencyOffset=1ms",
-		"-search.disableCache", "-search.denyPartialResponse", "-search.maxSeries="+strconv.Itoa(2*o.series), "-search.maxQueryDuration=10m"); err != nil {
 		return err
 	}
 	if err := fill(&p.server); err != nil {
@@ -187,6 +179,36 @@ func (p *peer) startVictoriaMetrics(ctx context.Context, o options, fill func(*s
 		}
 	}
 	return nil
+}
+
+// launchVictoriaMetrics starts n vmstorage replicas, one vminsert and one vmselect. It returns the replicas' HTTP addresses.
+func (p *peer) launchVictoriaMetrics(ctx context.Context, o options, n int, selectFlags ...string) ([]string, error) {
+	free, err := freeAddresses(ctx, 3*n+2)
+	if err != nil {
+		return nil, err
+	}
+	pages, inserts, selects, vminsert, vmselect := free[:n], free[n:2*n], free[2*n:3*n], free[3*n], free[3*n+1]
+	p.name, p.dir, p.url = fmt.Sprintf("VictoriaMetrics, %d", n), filepath.Join(o.dir, "victoriametrics"), "http://"+vmselect+"/select/0/prometheus"
+	p.targets = []load.Target{{Name: "vminsert", URL: "http://" + vminsert + "/insert/0/prometheus/api/v1/write"}}
+	start := func(program, address string, args ...string) error {
+		return p.start(ctx, address, filepath.Join(o.victoriaMetrics, program), append(args, "-httpListenAddr="+address, "-loggerLevel=ERROR")...)
+	}
+	for i, page := range pages {
+		if err := start("vmstorage", page, "-storageDataPath="+filepath.Join(p.dir, strconv.Itoa(i)), "-vminsertAddr="+inserts[i], "-vmselectAddr="+selects[i],
+			"-retentionPeriod="+peerRetention); err != nil {
+			return nil, err
+		}
+	}
+	factor := "-replicationFactor=" + strconv.Itoa(n)
+	if err := start("vminsert", vminsert, factor, "-storageNode="+strings.Join(inserts, ",")); err != nil {
+		return nil, err
+	}
+	// Without deduplication vmselect would count each replica.
+	selectFlags = append(selectFlags, factor, "-storageNode="+strings.Join(selects, ","), "-dedup.minScrapeInterval=1ms", "-search.denyPartialResponse", "-search.maxQueryDuration=10m")
+	if err := start("vmselect", vmselect, selectFlags...); err != nil {
+		return nil, err
+	}
+	return pages, nil
 }
 
 // startPeerCluster starts a Thanos or VictoriaMetrics cluster. Once the cluster accepts writes, it

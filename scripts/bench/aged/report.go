@@ -1,0 +1,93 @@
+package aged
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// Row identifies a line of the report.
+type Row struct {
+	Name string
+	// Limit is the highest cost allowed for muster, as a multiple of Prometheus'. Zero means no limit.
+	Limit float64
+}
+
+// Report collects the measurements of all systems.
+type Report struct {
+	// Systems has the column titles: first muster, then Prometheus if HasPrometheus is set, then any others.
+	Systems       []string
+	HasPrometheus bool
+
+	rows    []Row
+	bursts  map[Row][][]float64
+	figures []string
+}
+
+// AddBurst records each system's cost of one burst, in milliseconds.
+func (r *Report) AddBurst(row Row, costs []float64) {
+	if r.bursts == nil {
+		r.bursts = map[Row][][]float64{}
+	}
+	if r.bursts[row] == nil {
+		r.rows = append(r.rows, row)
+	}
+	r.bursts[row] = append(r.bursts[row], costs)
+}
+
+// AddFigure adds a line with an absolute value for each system.
+func (r *Report) AddFigure(name, format string, values []float64) {
+	cells := []string{name}
+	for _, v := range values {
+		cells = append(cells, fmt.Sprintf(format, v))
+	}
+	r.figures = append(r.figures, tableLine(cells, ""))
+}
+
+func tableLine(cells []string, limit string) string {
+	return "| " + strings.Join(cells, " | ") + " | " + limit + " |\n"
+}
+
+// Print writes a Markdown table, and returns an error for each limit that muster exceeds.
+func (r *Report) Print(w io.Writer) (missed error) {
+	fmt.Fprint(w, tableLine(append([]string{""}, r.Systems...), "limit"))
+	fmt.Fprintln(w, strings.Repeat("|---", len(r.Systems)+2)+"|")
+	for _, row := range r.rows {
+		cells := []string{row.Name}
+		for system := range r.Systems {
+			cell := fmt.Sprintf("%.1f ms", Median(r.bursts[row], func(costs []float64) float64 { return costs[system] }))
+			if r.HasPrometheus && system != 1 {
+				cell = fmt.Sprintf("%.2f × (%s)", r.ratio(row, system), cell)
+			}
+			cells = append(cells, cell)
+		}
+		limit := ""
+		if r.HasPrometheus && row.Limit > 0 {
+			limit = fmt.Sprintf("%v ×", row.Limit)
+			// A cost below zero means that the background rate was overestimated.
+			if ratio := r.ratio(row, 0); ratio <= 0 || ratio > row.Limit {
+				limit += ", missed"
+				missed = errors.Join(missed, fmt.Errorf("%s: %.2f times Prometheus' CPU time, want 0 to %v", row.Name, ratio, row.Limit))
+			}
+		}
+		fmt.Fprint(w, tableLine(cells, limit))
+	}
+	fmt.Fprint(w, strings.Join(r.figures, ""))
+	return missed
+}
+
+func (r *Report) ratio(row Row, system int) float64 {
+	return Median(r.bursts[row], func(costs []float64) float64 { return costs[system] / costs[1] })
+}
+
+// Median returns the median of a value that is derived from each of at least one measurement.
+func Median(measurements [][]float64, value func([]float64) float64) float64 {
+	var all []float64
+	for _, m := range measurements {
+		all = append(all, value(m))
+	}
+	slices.Sort(all)
+	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
+}

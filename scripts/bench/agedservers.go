@@ -1,0 +1,175 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/bench/aged"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// agedCluster is a muster cluster that has started with a dataset.
+type agedCluster struct {
+	*fleet.Fleet
+	archives []string // the tenant's archive directory on each node
+}
+
+func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int) (*agedCluster, error) {
+	data, err := o.musterData(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	bucket := filepath.Join(o.dir, "bucket")
+	if err := os.CopyFS(bucket, os.DirFS(filepath.Join(data, aged.BucketDir))); err != nil {
+		return nil, err
+	}
+	config := bucket + ".yml"
+	if err := os.WriteFile(config, fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket), 0o600); err != nil {
+		return nil, err
+	}
+	f, err := fleet.Start(ctx, fleet.Config{
+		Binary: o.binary, Dir: o.dir, Nodes: nodes, Factor: nodes, Args: []string{"--grpc.tls", "off", "--objstore.config-file", config},
+	})
+	if err != nil {
+		return nil, err
+	}
+	c := &agedCluster{Fleet: f}
+	if err = c.createTenant(ctx, d); err == nil {
+		err = c.placeBlocks(ctx, filepath.Join(data, aged.ArchiveDir))
+	}
+	if err != nil {
+		f.Stop()
+		return nil, err
+	}
+	return c, nil
+}
+
+// createTenant creates the tenant, and writes a sample so that each node creates its directory.
+func (c *agedCluster) createTenant(ctx context.Context, d aged.Dataset) error {
+	if _, err := c.Nodes[0].CLI(ctx, "tenant", "create", tenant, "--retention", "16d"); err != nil {
+		return err
+	}
+	// A current timestamp would make the sender's first hours out of order.
+	at := max(d.End, time.Now().Add(-4*time.Hour).UnixMilli())
+	body, err := fleet.Samples("bench_started", 1, strconv.Itoa, 1, time.UnixMilli(at))
+	if err != nil {
+		return err
+	}
+	return fleet.AwaitWithin(ctx, time.Minute, 200*time.Millisecond, func(ctx context.Context) error {
+		if err := postTo(musterOf(c.Fleet))(ctx, body); err != nil {
+			return err
+		}
+		c.archives = nil
+		for _, n := range c.Nodes {
+			found, _ := filepath.Glob(filepath.Join(n.Dir, "tenants", tenant+".*"))
+			if len(found) != 1 {
+				return fmt.Errorf("%s has %d directories of the tenant", n.Name, len(found))
+			}
+			c.archives = append(c.archives, filepath.Join(found[0], tsdb.ArchiveName))
+		}
+		return nil
+	})
+}
+
+func (c *agedCluster) placeBlocks(ctx context.Context, blocks string) error {
+	c.Stop()
+	for _, archive := range c.archives {
+		if err := os.CopyFS(archive, os.DirFS(blocks)); err != nil {
+			return err
+		}
+	}
+	return c.resume(ctx)
+}
+
+// resume starts the stopped nodes, and waits until each returns complete results.
+func (c *agedCluster) resume(ctx context.Context) error {
+	for _, n := range c.Nodes {
+		if err := n.Start(ctx); err != nil {
+			return err
+		}
+	}
+	return fleet.AwaitWithin(ctx, 2*time.Minute, 500*time.Millisecond, func(ctx context.Context) error {
+		for _, n := range c.Nodes {
+			if err := n.AwaitReady(ctx); err != nil {
+				return err
+			}
+			if _, err := n.Sum(ctx, tenant, "count_over_time(bench_started[5h])", time.Now()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// awaitMerges waits until the nodes have merged their old blocks. A timeout is only reported, so that a release
+// without merges can be measured.
+func (c *agedCluster) awaitMerges(ctx context.Context, limit time.Duration) {
+	began := time.Now()
+	err := fleet.AwaitWithin(ctx, limit, time.Second, func(context.Context) error {
+		for _, archive := range c.archives {
+			if err := aged.CheckMerged(archive, began); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		fmt.Printf("blocks are not merged after %v: %v\n", limit, err)
+		return
+	}
+	progress("blocks are merged after %v", time.Since(began).Round(time.Second))
+}
+
+func (p *peer) startAgedPrometheus(ctx context.Context, o options, d aged.Dataset) error {
+	data, err := o.prometheusData(ctx, d)
+	if err != nil {
+		return err
+	}
+	if err := os.CopyFS(filepath.Join(o.dir, "prometheus"), os.DirFS(data)); err != nil {
+		return err
+	}
+	if err := p.startPrometheus(ctx, o); err != nil {
+		return err
+	}
+	// In Prometheus 2 a range includes its start, so its results differ from muster's.
+	points, err := p.sum(ctx, url.Values{"query": {"count_over_time(vector(1)[1m:1m])"}, "time": {"120"}})
+	if err == nil && points != 1 {
+		return fmt.Errorf("%s is older than Prometheus 3: name another binary with --prometheus, or none", o.prometheus)
+	}
+	return err
+}
+
+// startAgedVictoriaMetrics starts three equal replicas. The result cache has its default settings.
+func (p *peer) startAgedVictoriaMetrics(ctx context.Context, o options, d aged.Dataset) error {
+	data, err := o.victoriaMetricsData(ctx, d)
+	if err != nil {
+		return err
+	}
+	for i := range peerNodes {
+		if err := os.CopyFS(filepath.Join(o.dir, "victoriametrics", strconv.Itoa(i)), os.DirFS(data)); err != nil {
+			return err
+		}
+	}
+	_, err = p.launchVictoriaMetrics(ctx, o, peerNodes, "-cacheDataPath="+filepath.Join(o.dir, "vmselect"), "-search.maxQueueDuration=10m")
+	return err
+}
+
+// postTo returns a function that sends a request to each server, without retries.
+func postTo(servers ...*server) aged.Post {
+	return func(ctx context.Context, body []byte) error {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+		defer cancel()
+		for _, s := range servers {
+			if status, text := fleet.Post(ctx, client, s.targets[0].URL, tenant, body, 0); status/100 != 2 {
+				return fmt.Errorf("write to %s: %d %s", s.name, status, text)
+			}
+		}
+		return nil
+	}
+}
