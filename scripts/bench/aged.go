@@ -124,7 +124,9 @@ func (r *agedRun) runSystems(ctx context.Context) (err error) {
 // measureIdle measures the systems without writes or queries, after a pause in which they finish starting.
 func (r *agedRun) measureIdle(ctx context.Context) error {
 	progress("measuring idle")
-	if err := fleet.Rest(ctx, 15*time.Second); err != nil {
+	// A new cluster takes its first daily snapshot after a minute.
+	pause := max(15*time.Second, 75*time.Second-time.Since(r.cluster.started))
+	if err := fleet.Rest(ctx, pause); err != nil {
 		return err
 	}
 	rates, err := r.millicores(ctx, 20*time.Second)

@@ -18,6 +18,7 @@ import (
 type agedCluster struct {
 	*fleet.Fleet
 	archives []string // the tenant's archive directory on each node
+	started  time.Time
 }
 
 func startAgedCluster(ctx context.Context, o options, d aged.Dataset, nodes int) (*agedCluster, error) {
@@ -94,6 +95,7 @@ func (c *agedCluster) resume(ctx context.Context) error {
 			return err
 		}
 	}
+	c.started = time.Now()
 	return fleet.AwaitWithin(ctx, 2*time.Minute, 500*time.Millisecond, func(ctx context.Context) error {
 		for _, n := range c.Nodes {
 			if err := n.AwaitReady(ctx); err != nil {

@@ -201,6 +201,11 @@ func run(ctx context.Context, o options) (err error) {
 	if o.urls != "" {
 		return measureOthers(ctx, o)
 	}
+	return measureWrites(ctx, o)
+}
+
+// measureWrites runs the write benchmark against each cluster size and each installed peer.
+func measureWrites(ctx context.Context, o options) error {
 	var results []result
 	for _, n := range o.nodes {
 		fmt.Fprintf(os.Stderr, "%d nodes: ", n)
