@@ -1,14 +1,19 @@
 package life
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
+
+	"github.com/thanos-io/objstore"
 
 	"github.com/oklog/ulid/v2"
 
@@ -101,4 +106,26 @@ func (c *cluster) ageGarbage(by time.Duration) error {
 	return c.eachGarbageFile(func(path string, modified time.Time) error {
 		return os.Chtimes(path, time.Time{}, modified.Add(-by))
 	})
+}
+
+func (c *cluster) wrapBucket(b objstore.Bucket) objstore.Bucket {
+	return simulatedTimes{c.bucketFaults.Wrap(b), &c.bucketFaults}
+}
+
+// simulatedTimes converts the modification times of blocks' files to the simulation's clock while the bucket is full.
+// A node cannot read the bucket's clock then, and compares them with its own.
+type simulatedTimes struct {
+	objstore.Bucket
+	faults *apitest.BucketFaults
+}
+
+func (b simulatedTimes) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
+	attrs, err := b.Bucket.Attributes(ctx, name)
+	if err != nil || !b.faults.Full.Load() || strings.HasPrefix(name, "muster/") || strings.HasSuffix(name, "/meta.json") {
+		return attrs, err
+	}
+	var now syscall.Timeval
+	err = syscall.Gettimeofday(&now)
+	attrs.LastModified = time.Now().Add(attrs.LastModified.Sub(time.Unix(now.Unix())))
+	return attrs, err
 }

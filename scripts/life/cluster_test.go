@@ -184,7 +184,7 @@ func (c *cluster) newNode() *node {
 		BlockDuration: blockDuration, QuorumTimeout: 5 * time.Second, MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20,
 		TenantHeader: "THANOS-TENANT", StoreTLS: server.StoreTLS{Mode: "off"}, Version: "life", Timing: c.timing,
 		ChunkFileBytes: 128 << 10, ProcessLimits: c.limits,
-		Bucket: bucketIn(c.bucket()), WrapBucket: c.bucketFaults.Wrap,
+		Bucket: bucketIn(c.bucket()), WrapBucket: c.wrapBucket,
 	}}
 	n.cfg.MemoryBudget, n.cfg.MemoryInUse = memoryBudget, n.memory.inUse
 	n.cfg.Collections = n.memory.collections
