@@ -234,6 +234,8 @@ type mergedIterator struct {
 	differedAt     int64     // time of the last returned sample for which the rows differed
 	exclusiveUntil int64     // time up to which only the current chunk sequence has samples, capped at the end of the queried range
 	ended          bool
+	plainFloat     bool    // whether the current chunk is an XOR chunk, which has no start timestamps
+	float          float64 // the current value, if it is a float
 	votes          *Votes
 	labels         labels.Labels
 
@@ -265,7 +267,13 @@ func (m *mergedIterator) Next() chunkenc.ValueType {
 	}
 	if before < m.exclusiveUntil { // fast path: no overlapping chunk has a sample at this time
 		if kind := l.it.Next(); kind != chunkenc.ValNone {
-			if l.kind, l.before, l.t, l.first = kind, before, l.it.AtT(), false; before < l.t && l.t <= m.exclusiveUntil {
+			l.kind, l.before, l.first = kind, before, false
+			if kind == chunkenc.ValFloat {
+				l.t, m.float = l.it.At()
+			} else {
+				l.t = l.it.AtT()
+			}
+			if before < l.t && l.t <= m.exclusiveUntil {
 				m.sameChunk = true
 				return kind
 			}
@@ -323,6 +331,10 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 	if differ {
 		m.differedAt = m.current.t
 	}
+	m.plainFloat = m.current.chunks[0].Encoding == chunkenc.EncXOR
+	if m.current.kind == chunkenc.ValFloat {
+		_, m.float = m.current.it.At()
+	}
 	m.exclusiveUntil = m.period.MaxTime
 	for _, l := range m.rows {
 		if l != m.current && l.kind != chunkenc.ValNone {
@@ -356,7 +368,7 @@ func (m *mergedIterator) end() chunkenc.ValueType {
 	return chunkenc.ValNone
 }
 
-func (m *mergedIterator) At() (int64, float64) { return m.current.it.At() }
+func (m *mergedIterator) At() (int64, float64) { return m.current.t, m.float }
 
 // AtHistogram returns the current histogram. If its chunk lacks the series' previous sample, the
 // counter reset hint does not apply and is dropped.
@@ -392,8 +404,14 @@ func (m *mergedIterator) AtFloatHistogram(fh *histogram.FloatHistogram) (int64, 
 	return t, fh
 }
 
-func (m *mergedIterator) AtT() int64  { return m.current.t }
-func (m *mergedIterator) AtST() int64 { return m.current.it.AtST() }
+func (m *mergedIterator) AtT() int64 { return m.current.t }
+
+func (m *mergedIterator) AtST() int64 {
+	if m.plainFloat {
+		return 0
+	}
+	return m.current.it.AtST()
+}
 
 func (m *mergedIterator) Err() error {
 	for _, l := range m.rows {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
@@ -241,4 +242,24 @@ func newMergedIterator(chunks []Chunk, p Period) *mergedIterator {
 	used := (&Series{Chunks: chunks[:min(1, len(chunks))], Period: always}).Iterator(nil)
 	used.Next()
 	return (&Series{Chunks: chunks, Period: p}).Iterator(used).(*mergedIterator)
+}
+
+// BenchmarkFloats reads a counter as the engine does for a range selector.
+func BenchmarkFloats(b *testing.B) {
+	series := Series{Period: Period{MaxTime: math.MaxInt64}}
+	for first := int64(0); first < 12_000; first += 120 {
+		c := chunkenc.NewXORChunk()
+		app, _ := c.Appender()
+		for i := first; i < first+120; i++ {
+			app.Append(0, i*15_000, float64(i)*14.37)
+		}
+		series.Chunks = append(series.Chunks, Chunk{MinTime: first * 15_000, MaxTime: (first + 119) * 15_000, Encoding: c.Encoding(), Data: c.Bytes()})
+	}
+	buffer := storage.NewBuffer(300_000)
+	for b.Loop() {
+		buffer.Reset(series.Iterator(nil))
+		for at := int64(0); buffer.Seek(at) != chunkenc.ValNone; {
+			at += 300_000
+		}
+	}
 }
