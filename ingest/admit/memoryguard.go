@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/gate"
 )
 
-// memoryGuard compares this process's memory use with its budget ten times per second. Near the
+// memoryGuard compares this process's memory use with its budget up to ten times per second. Near the
 // budget it refuses writes before reading them, and at a higher threshold also shares from other
 // members. Refusing a share does less harm than running out of memory.
 //
@@ -130,12 +130,10 @@ func (m *memoryGuard) Run(ctx context.Context) {
 	if m.heads != nil {
 		compacting.Go(func() { m.runCompactions(ctx) })
 	}
-	tick := time.NewTicker(max(memoryTick, m.minInterval))
-	defer tick.Stop()
 	for {
 		m.Check(time.Now())
 		select {
-		case <-tick.C:
+		case <-time.After(m.pause(memoryTick)):
 		case <-ctx.Done():
 			m.state.Store(memoryFree) // stop refusing requests, because nothing measures memory after Run returns
 			return
@@ -143,10 +141,18 @@ func (m *memoryGuard) Run(ctx context.Context) {
 	}
 }
 
+// pause returns the time until the next round. It is longer while the process cannot reach any threshold within that
+// time, because waking up is much of an idle node's CPU time.
+func (m *memoryGuard) pause(usual time.Duration) time.Duration {
+	const fastestGrowth = 2 << 20 // bytes per millisecond
+	safe := time.Duration((m.budget/8*3-m.used.Load())/fastestGrowth) * time.Millisecond
+	return max(min(safe, time.Second), usual, m.minInterval)
+}
+
 func (m *memoryGuard) runCompactions(ctx context.Context) {
 	for {
 		select {
-		case <-time.After(max(compactPause, m.minInterval)):
+		case <-time.After(m.pause(compactPause)):
 		case <-ctx.Done():
 			return
 		}

@@ -99,3 +99,11 @@ func TestCachesAreClearedBeforeWritesAreRefused(t *testing.T) {
 		require.NoError(t, m.RefusesWrites())
 	}
 }
+
+func TestMemoryIsCheckedRarelyOnlyFarBelowTheThresholds(t *testing.T) {
+	m := newMemoryGuard(Config{MemoryBudget: 16 << 30}, slog.New(slog.DiscardHandler))
+	for used, want := range map[int64]time.Duration{1 << 30: time.Second, 6 << 30: memoryTick, 20 << 30: memoryTick} {
+		m.used.Store(used)
+		require.Equal(t, want, m.pause(memoryTick))
+	}
+}
