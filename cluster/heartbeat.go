@@ -50,12 +50,20 @@ func (n *Node) RequestHeartbeat() { n.reporting.Notify() }
 // from the leader's last response, and without a leader it is based on this node's own
 // observations. It is empty on a node without a cluster.
 func (n *Node) Health() []*clusterpb.Health {
+	if e := n.raft.Engine(); e != nil && e.Leads() {
+		n.heartbeats.reportLocally(e)
+	}
+	return n.ReportedHealth()
+}
+
+// ReportedHealth is like Health, but the leader's own report is that of its last heartbeat, as for any other member.
+// It is cheap enough for each query.
+func (n *Node) ReportedHealth() []*clusterpb.Health {
 	e := n.raft.Engine()
 	switch {
 	case e == nil:
 		return nil
 	case e.Leads():
-		n.heartbeats.reportLocally(e)
 		return n.withHungDisks(n.gather(e).Healths())
 	}
 	// After a restart, peers may still name this node as the leader.

@@ -59,7 +59,7 @@ type blockSpan struct {
 }
 
 func (b blockSpan) name() string {
-	return fmt.Sprintf("%s.%d.%d", b.id, b.mint, b.maxt)
+	return b.id.String() + "." + strconv.FormatInt(b.mint, 10) + "." + strconv.FormatInt(b.maxt, 10)
 }
 
 func (b blockSpan) overlaps(mint, maxt int64) bool { return b.mint <= maxt && mint < b.maxt }
@@ -81,7 +81,7 @@ func newArchive(tenantDir string, cache *BlockCache, owner BlockOwner) *archive 
 	return &archive{dir: filepath.Join(tenantDir, ArchiveName), cache: cache, owner: owner, newest: map[ulid.ULID]int64{}}
 }
 
-func (a *archive) path(b blockSpan) string { return filepath.Join(a.dir, b.name()) }
+func (a *archive) path(b blockSpan) string { return a.dir + string(filepath.Separator) + b.name() }
 
 // load lists the archived blocks and finishes interrupted removals. After the first success it does
 // nothing.

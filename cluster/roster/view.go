@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/muster-metrics/muster/cluster/news"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -56,13 +56,18 @@ func (v *View) Known(leader string, now time.Time) uint64 {
 	return v.list
 }
 
-// Members returns copies of the members' health, with last-contact ages advanced to now.
+// Members returns shallow copies of the members' health, with last-contact ages advanced to now. As on the leader, the
+// reports are shared and must not be modified.
 func (v *View) Members(now time.Time) []*clusterpb.Health {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	out := make([]*clusterpb.Health, 0, len(v.members))
-	for _, h := range v.members {
-		h = proto.CloneOf(h)
+	for _, known := range v.members {
+		h := &clusterpb.Health{}
+		known.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+			h.ProtoReflect().Set(field, value)
+			return true
+		})
 		if h.GetLastContactMs() >= 0 {
 			h.LastContactMs += now.Sub(v.heard).Milliseconds()
 		}

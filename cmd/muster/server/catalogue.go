@@ -21,7 +21,7 @@ func (n *Node) newCatalogue() {
 			if err := n.claim.Doubt(); err != nil {
 				return err
 			}
-			return c.Doubt(tenant, n.bucket.ID(), n.Cluster.Health(), n.bucket.Markers()...)
+			return c.Doubt(tenant, n.bucket.ID(), n.Cluster.ReportedHealth(), n.bucket.Markers()...)
 		},
 	}
 	n.Catalogue.Open()

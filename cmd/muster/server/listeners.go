@@ -61,9 +61,12 @@ func (n *Node) attachServices() {
 	})
 }
 
+// memberWorkers is the number of goroutines that keep their grown stacks between calls. Further calls start their own.
+const memberWorkers = 16
+
 // newMemberServer builds the gRPC server that other members call.
 func (n *Node) newMemberServer() *grpc.Server {
-	s := grpc.NewServer(n.Door.ServerOptions()...)
+	s := grpc.NewServer(append(n.Door.ServerOptions(), grpc.NumStreamWorkers(memberWorkers))...)
 	n.Cluster.RegisterControl(s)
 	n.ingest.RegisterReplication(s)
 	n.reader.Register(s)
