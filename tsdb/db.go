@@ -42,8 +42,10 @@ type DB struct {
 	keptFree        atomic.Pointer[freeRequest] // last request of Space.KeepFree
 	reclaiming      atomic.Int64                // bytes for which calls of Space.Reclaim wait
 
-	// replacing is held while an archive has a merge's output and its inputs, whose total size must cause no drop.
-	replacing sync.Mutex
+	// replacing is held while drops are planned, and while the start finishes merges. It guards duplicateBytes, the size
+	// of a merge's output while the archive may also have the inputs. That size must cause no drop.
+	replacing      sync.Mutex
+	duplicateBytes int64
 
 	state      *storeState
 	openSlots  chan struct{} // semaphore for tenants that are being opened

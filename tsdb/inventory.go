@@ -360,6 +360,10 @@ func (v *inventory) removeBlocks(expired []blockSpan, remove func() error) error
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	return v.removeLocked(expired, remove)
+}
+
+func (v *inventory) removeLocked(expired []blockSpan, remove func() error) error {
 	if err := v.load(); err != nil {
 		return err
 	}
@@ -375,8 +379,23 @@ func (v *inventory) removeBlocks(expired []blockSpan, remove func() error) error
 
 // expireArchived deletes the expired blocks of the archive.
 func (v *inventory) expireArchived(expired func(blockSpan) bool) error {
-	old := v.t.archive.filter(expired)
-	return v.removeBlocks(old, func() error {
+	_, err := v.removeArchived(v.t.archive.filter(expired), func(blockSpan) bool { return false })
+	return err
+}
+
+// removeArchived deletes the given blocks except the needed ones, and returns the deleted blocks. No block is
+// quarantined, and no merge adds its output, between the calls of isNeeded and the deletion.
+func (v *inventory) removeArchived(blocks []blockSpan, isNeeded func(blockSpan) bool) ([]blockSpan, error) {
+	if len(blocks) == 0 {
+		return nil, nil
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	old := slices.DeleteFunc(slices.Clone(blocks), isNeeded)
+	if len(old) == 0 {
+		return nil, nil
+	}
+	return old, v.removeLocked(old, func() error {
 		defer v.t.disk.archiveShrank()
 		return v.t.archive.remove(func(b blockSpan) bool { return slices.Contains(old, b) })
 	})

@@ -28,6 +28,8 @@ var errMergeSpace = errors.New("too little disk space to merge blocks")
 // mergeNoteName is the file that holds a mergeNote while the archive may have both an output and its inputs.
 const mergeNoteName = "merging.json"
 
+const maxMergeNoteBytes = 4 << 10
+
 type mergeNote struct {
 	Output ulid.ULID   `json:"output"`
 	Inputs []ulid.ULID `json:"inputs"`
@@ -69,7 +71,7 @@ func (s *tenantMerges) pause(key uint64, until time.Time) {
 //  1. Writing and verifying the output: the next start removes it.
 //  2. Writing the note and the output's ledger entry: both are dropped, because the archive lacks their block.
 //  3. Archiving the output, adding it to the manifest, removing the inputs from the manifest, and removing their
-//     files: the next start finds the note, and continues (finishMerge).
+//     files: the next start finds the note, and undoes or completes the merge (finishMerge).
 func (t *tenant) merge(ctx context.Context, group concat.Group) error {
 	cfg := &t.d.cfg
 	began := time.Now()
@@ -85,8 +87,9 @@ func (t *tenant) merge(ctx context.Context, group concat.Group) error {
 	if err := durable.WriteJSON(filepath.Join(t.dir, mergeNoteName), note); err != nil {
 		return err
 	}
-	t.d.replacing.Lock()
-	defer t.d.replacing.Unlock()
+	duplicate := bytesBelow(tmp) + maxMergeNoteBytes
+	t.d.addDuplicateBytes(duplicate)
+	defer t.d.addDuplicateBytes(-duplicate)
 	install := func() error { return t.installMerged(note, tmp, output) }
 	if cfg.Ship {
 		err = cfg.InheritUploads(ctx, t.key, note.Inputs, note.Output, install)
@@ -103,6 +106,12 @@ func (t *tenant) merge(ctx context.Context, group concat.Group) error {
 	t.d.met.mergedBlocks.Add(float64(len(group)))
 	cfg.Log.Info("merged local blocks", "tenant", t.key.Tenant, "block", output.id.String(), "inputs", len(group), "mint", output.mint, "maxt", output.maxt)
 	return nil
+}
+
+func (d *DB) addDuplicateBytes(bytes int64) {
+	d.replacing.Lock()
+	defer d.replacing.Unlock()
+	d.duplicateBytes += bytes
 }
 
 // writeMerged verifies the inputs, quarantining a damaged one, and writes the output to dir.
@@ -157,7 +166,8 @@ func (t *tenant) installMerged(note mergeNote, dir string, output blockSpan) err
 
 func (n mergeNote) hasInput(b blockSpan) bool { return slices.Contains(n.Inputs, b.id) }
 
-// removeInputs makes an archived output durable, and then removes its inputs and the note.
+// removeInputs makes an archived output durable, and then removes its inputs and the note. The inputs stay if the
+// output has left the archive.
 func (t *tenant) removeInputs(note mergeNote, output blockSpan) error {
 	t.d.cfg.rewriteStep()
 	if err := t.listArchived(output); err != nil {
@@ -168,10 +178,20 @@ func (t *tenant) removeInputs(note mergeNote, output blockSpan) error {
 		return errors.Join(err, t.files.expireArchived(func(b blockSpan) bool { return b == output }))
 	}
 	t.archive.awaitOpening()
-	if err := t.files.expireArchived(note.hasInput); err != nil {
+	inputs := t.archive.filter(note.hasInput)
+	removed, err := t.files.removeArchived(inputs, func(blockSpan) bool { return !t.archive.hasAll([]blockSpan{output}) })
+	if err != nil {
 		return err
 	}
+	if len(removed) < len(inputs) {
+		return cmp.Or(t.removeMergeNote(), ErrMergeDeferred)
+	}
 	t.d.cfg.rewriteStep()
+	return t.endMerge()
+}
+
+// endMerge removes the note once the removal of blocks is durable.
+func (t *tenant) endMerge() error {
 	if err := t.d.cfg.syncArchive(t.archive.dir); err != nil {
 		return err
 	}
@@ -180,7 +200,17 @@ func (t *tenant) removeInputs(note mergeNote, output blockSpan) error {
 
 func (t *tenant) removeMergeNote() error { return os.RemoveAll(filepath.Join(t.dir, mergeNoteName)) }
 
-// finishMerge removes the inputs of an interrupted merge if its output is intact. The caller has the turn.
+// hasInputs reports whether the archive has all inputs of a merge, with all their files.
+func (t *tenant) hasInputs(note mergeNote) bool {
+	inputs := t.archive.filter(note.hasInput)
+	return len(inputs) == len(note.Inputs) && !slices.ContainsFunc(inputs, func(b blockSpan) bool {
+		_, err := blockdir.Probe(t.archive.path(b), b.id)
+		return err != nil
+	})
+}
+
+// finishMerge undoes an interrupted merge that still has all inputs, because verifying the output would delay the start.
+// Otherwise it removes the remaining inputs if the output is intact. The caller has the turn.
 func (t *tenant) finishMerge(ctx context.Context) error {
 	var note mergeNote
 	err := durable.ReadJSON(filepath.Join(t.dir, mergeNoteName), &note)
@@ -196,6 +226,13 @@ func (t *tenant) finishMerge(ctx context.Context) error {
 	output, archived := t.archive.find(note.Output)
 	if !archived {
 		return t.removeMergeNote()
+	}
+	undone, err := t.files.removeArchived([]blockSpan{output}, func(blockSpan) bool { return !t.hasInputs(note) })
+	if err != nil {
+		return err
+	}
+	if len(undone) > 0 || len(t.archive.filter(note.hasInput)) == 0 {
+		return t.endMerge()
 	}
 	err = t.checkBlock(ctx, t.archive.path(output), output.id)
 	if errors.Is(err, blockdir.ErrDamaged) {

@@ -207,7 +207,7 @@ func TestAnInterruptedMergeRemovesInputsOnlyForAnIntactOutput(t *testing.T) {
 		b.DB = reopenDB(t, b.cfg)
 		require.Len(t, b.archived(), want)
 		expectHeld(t, b.DB, `{__name__="up"}`, b.kept...)
-		require.Equal(t, damaged, len(b.DB.Status(acme).Gaps) > 0)
+		require.Empty(t, b.DB.Status(acme).Gaps)
 	}
 }
 

@@ -185,16 +185,21 @@ func (t *tenant) mergePeriod(ctx context.Context, blocks []blockSpan) (merged bo
 		}
 		inputs = append(inputs, in)
 	}
+	var spaceErr error
 	for _, group := range concat.Plan(inputs, t.d.cfg.mergeLimits()) {
 		if t.merges.erasureWaits.Load() {
 			return merged, ErrMergeDeferred
 		}
-		if err := t.merge(ctx, group); err != nil {
+		switch err := t.merge(ctx, group); {
+		case errors.Is(err, errMergeSpace): // a smaller group may fit
+			spaceErr = err
+		case err != nil:
 			return merged, err
+		default:
+			merged = true
 		}
-		merged = true
 	}
-	return merged, nil
+	return merged, spaceErr
 }
 
 func (c *Config) mergeLimits() concat.Limits {

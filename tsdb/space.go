@@ -117,9 +117,13 @@ func (s Space) Plan(mayDiscard bool) (plan []Drop) {
 	defer s.d.replacing.Unlock()
 	users := s.diskUsers()
 	index := map[*tenant]int{}
-	for needed := s.needed(); needed > 0 && len(users) > 0; {
+	for needed := s.neededWithout(s.d.duplicateBytes); needed > 0 && len(users) > 0; {
 		k := nextToDrop(users)
 		u := &users[k]
+		if u.t.archive.isNeededRuling(u.blocks[0], u.planned) {
+			users = withoutOldest(users, k)
+			continue
+		}
 		i, listed := index[u.t]
 		if !listed && len(plan) == maxDrops {
 			break
@@ -135,19 +139,27 @@ func (s Space) Plan(mayDiscard bool) (plan []Drop) {
 		drop.blocks[b] = size
 		needed -= size
 		u.bytes = max(u.bytes-size, 0)
-		u.blocks = u.blocks[1:]
-		if len(u.blocks) == 0 {
-			users = slices.Delete(users, k, k+1)
-		}
+		u.planned = append(u.planned, b)
+		users = withoutOldest(users, k)
 	}
 	return plan
 }
 
+// withoutOldest removes the oldest block of the user at index k, and the user with its last block.
+func withoutOldest(users []diskUser, k int) []diskUser {
+	users[k].blocks = users[k].blocks[1:]
+	if len(users[k].blocks) == 0 {
+		return slices.Delete(users, k, k+1)
+	}
+	return users
+}
+
 // A diskUser is a tenant that has blocks to drop.
 type diskUser struct {
-	t      *tenant
-	bytes  int64       // size of its directory
-	blocks []blockSpan // oldest first
+	t       *tenant
+	bytes   int64       // size of its directory
+	blocks  []blockSpan // oldest first
+	planned []blockSpan
 }
 
 func (s Space) diskUsers() (users []diskUser) {
@@ -195,8 +207,12 @@ func nextToDrop(users []diskUser) int {
 }
 
 // needed returns how many bytes of blocks to drop.
-func (s Space) needed() int64 {
+func (s Space) needed() int64 { return s.neededWithout(0) }
+
+// neededWithout is like needed, but exempts some bytes from the size limit.
+func (s Space) neededWithout(exempt int64) int64 {
 	onDisk, overLimit := s.Shortage()
+	overLimit = max(overLimit-exempt, 0)
 	if !s.d.cfg.Ship {
 		return overLimit
 	}
@@ -220,14 +236,14 @@ func (s Space) Execute(drop Drop) (blocks int, bytes int64, err error) {
 	} else if err != nil {
 		return 0, 0, err
 	}
-	err = t.files.expireArchived(func(b blockSpan) bool {
-		size, planned := drop.blocks[b]
-		if !planned || !t.mayDrop(b) {
-			return false
-		}
-		blocks, bytes = blocks+1, bytes+size
-		return true
-	})
+	dropped, err := t.removeOld(t.archive.filter(func(b blockSpan) bool {
+		_, planned := drop.blocks[b]
+		return planned && t.mayDrop(b)
+	}))
+	for _, b := range dropped {
+		blocks++
+		bytes += drop.blocks[b]
+	}
 	t.measureDisk()
 	if err != nil {
 		s.d.met.retainFailures.Inc()

@@ -55,6 +55,9 @@ func TestAMergedBlockDoesNotOutliveItsRulings(t *testing.T) {
 				b.DB.retainAll(t.Context())
 			}
 			require.NotContains(t, held(t, b.DB, acme)[`{__name__="up"}`], refused, "the outvoted value is back")
+			b.DB.SetTenants([]Settings{{Key: acme, Retention: time.Hour}}, nil)
+			b.DB.retainAll(t.Context())
+			require.Empty(t, b.archived())
 		})
 	}
 }
@@ -71,4 +74,30 @@ func TestAMergeKeepsItsInputsIfItsOutputIsQuarantined(t *testing.T) {
 	})
 	b.DB.MergeBlocks(t.Context())
 	expectHeld(t, b.DB, `{__name__="up"}`, b.kept...)
+}
+
+func TestAStalledMergeDoesNotStopDrops(t *testing.T) {
+	b := newMergeBed(t)
+	var plan []Drop
+	b.atStep(stepArchived, func() {
+		b.DB.cfg.MaxBytes = 1
+		b.tenant().measureDisk()
+		plan = b.DB.Space().Plan(true)
+	})
+	require.NoError(t, os.WriteFile(filepath.Join(b.tenant().dir, "filler"), make([]byte, maxMergeNoteBytes), 0o600))
+	b.mergeTo(1)
+	require.NotEmpty(t, plan)
+}
+
+func TestAGroupThatDoesNotFitDelaysNoOtherGroup(t *testing.T) {
+	b := newMergeBed(t)
+	large := b.archived()
+	require.NoError(t, os.WriteFile(filepath.Join(b.tenant().archive.path(large[0]), blockdir.ChunksName, "filler"), make([]byte, 2<<20), 0o600))
+	for _, s := range b.kept[1:3] {
+		b.addHistogram(s.t, blockdir.Fetched)
+	}
+	b.DB.cfg.MinFree = 1 << 20
+	b.DB.cfg.Limits.FakeFree = func(string) (int64, bool) { return 3 << 20, true }
+	b.mergeTo(4)
+	require.True(t, b.tenant().archive.hasAll(large))
 }
