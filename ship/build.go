@@ -39,10 +39,11 @@ type input struct {
 	node string
 	HeldBlock
 	voteOnly bool // see merge.Input
+	partial  bool // see Holding.Partial
 }
 
-// isWaiting reports whether the build ships the block.
-func (in input) isWaiting() bool { return !in.Shipped && !in.voteOnly && (in.Lost || !in.Longer) }
+// isWaiting reports whether the build ships the block, or a part of it.
+func (in input) isWaiting() bool { return !in.Shipped && !in.voteOnly && (in.partial || !in.Longer) }
 
 // pass configures one reading of the inputs.
 type pass struct {
@@ -75,7 +76,7 @@ func (s *Shipper) build(ctx context.Context, state *sourceState, j job) (uploade
 	s.setBuilding(state, j.Window)
 	defer s.setBuilding(state, Window{})
 	bucket := s.bucketID()
-	inputs, busy := s.listInputs(ctx, j, bucket)
+	inputs, busy := s.listFitting(ctx, &j, bucket)
 	if busy && !j.forced && !j.overdue || !slices.ContainsFunc(inputs, s.isOwnWaiting) {
 		return false, nil
 	}
@@ -168,7 +169,7 @@ func (s *Shipper) hasLateBlock(inputs []input) bool {
 // listInputs returns the window's blocks on all members that use the given bucket, and whether another
 // member is building the window. This node's blocks come last, so that the other members verify their
 // blocks while this node opens its own. It records an absent member in the job.
-func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs []input, busy bool) {
+func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs []input, busy, truncated bool) {
 	var others map[string]Holding
 	if s.cfg.Members != nil {
 		others = s.cfg.Members.Holdings(ctx, j.Window)
@@ -177,6 +178,10 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 		for _, b := range h.Blocks {
 			inputs = append(inputs, input{node: node, HeldBlock: b})
 		}
+		for _, b := range h.Partial {
+			inputs = append(inputs, input{node: node, HeldBlock: b, partial: true})
+		}
+		truncated = truncated || h.Truncated
 	}
 	j.absent = map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(others)) {
@@ -192,7 +197,7 @@ func (s *Shipper) listInputs(ctx context.Context, j job, bucket string) (inputs 
 		}
 	}
 	add(s.cfg.Node, s.Holding(j.Window))
-	return withoutShipped(inputs), busy
+	return withoutShipped(inputs), busy, truncated
 }
 
 // mergeReadable merges the inputs. If one cannot be read to its end, the merge starts again without
@@ -414,20 +419,27 @@ const notifyTimeout = 30 * time.Second
 // notify marks the waiting inputs of a build as shipped, first on this node. A member that misses its
 // notice builds the window again and subtracts the shipped blocks.
 func (s *Shipper) notify(ctx context.Context, w Window, bucket string, b built) error {
-	shipped := map[string][]ulid.ULID{}
+	notices := map[string]*Notice{s.cfg.Node: {Window: w, Bucket: bucket}}
 	for _, in := range b.inputs {
-		if in.isWaiting() {
-			shipped[in.node] = append(shipped[in.node], in.ID)
+		if !in.isWaiting() {
+			continue
+		}
+		n := cmp.Or(notices[in.node], &Notice{Window: w, Bucket: bucket})
+		notices[in.node] = n
+		if in.partial {
+			n.Partial = append(n.Partial, in.ID)
+		} else {
+			n.Blocks = append(n.Blocks, in.ID)
 		}
 	}
 	if len(b.parts) == 0 {
-		s.m.found.Add(float64(len(shipped[s.cfg.Node])))
+		s.m.found.Add(float64(len(notices[s.cfg.Node].Blocks)))
 	}
-	err := s.MarkShipped(Notice{w, bucket, shipped[s.cfg.Node]})
-	delete(shipped, s.cfg.Node)
-	for node, blocks := range shipped {
+	err := s.MarkShipped(*notices[s.cfg.Node])
+	delete(notices, s.cfg.Node)
+	for node, n := range notices {
 		ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
-		if err := s.cfg.Members.MarkShipped(ctx, node, Notice{w, bucket, blocks}); err != nil {
+		if err := s.cfg.Members.MarkShipped(ctx, node, *n); err != nil {
 			s.log.Warn("failed to notify a member of its shipped blocks", "tenant", w.Tenant, "member", node, "err", err)
 		}
 		cancel()

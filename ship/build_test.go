@@ -200,7 +200,7 @@ func TestAMemberWithAnotherBucketIsLeftOut(t *testing.T) {
 	_, err := c.nodes[0].Sync(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []int{0, 0, 1}, c.pending(t))
-	require.Error(t, c.nodes[2].MarkShipped(Notice{Window{"a", 1, 0, 2 * hour}, c.nodes[0].bucketID(), blocksOf(t, c.nodes[2].src.Dir)}))
+	require.Error(t, c.nodes[2].MarkShipped(Notice{Window{"a", 1, 0, 2 * hour}, c.nodes[0].bucketID(), blocksOf(t, c.nodes[2].src.Dir), nil}))
 	_, err = c.nodes[2].Sync(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, clusterSeries*samples, samplesIn(t, other), "blocks that were shipped to another bucket are not subtracted")

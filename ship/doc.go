@@ -19,7 +19,7 @@
 //     exported_ labels, it splits the block by their form, and repeats step 2 for the parts.
 //  4. It uploads the block, with meta.json last, and reads meta.json and the object sizes back.
 //  5. It notifies each member of the waiting blocks that it has read to the end, and the member adds
-//     them to its ledger.
+//     them to its ledger. Of a longer block, only the part in the window is shipped (parts.go).
 //
 // After a crash before meta.json is uploaded, all blocks still wait. Readers ignore the partial
 // block, and a Sweeper or a Thanos Compactor removes it. After a later crash or a lost notification,

@@ -64,13 +64,14 @@ type Entry struct {
 	Merged bool `json:"merged,omitempty"`
 	// Verified is when the entry was recorded.
 	Verified time.Time `json:"verified"`
-	// Lost is true if the block is waiting again, because the bucket has lost samples of its time. Losses counts how
-	// often that has happened, and LossMs is when the last loss was noticed.
+	// Lost is true if the block is waiting, because the bucket has lost samples of its time or has only some parts yet.
+	// Losses counts the losses, and restarts at 1 with the first loss of a part. LossMs is when the last was noticed.
 	Lost   bool  `json:"lost,omitempty"`
 	Losses int   `json:"losses,omitempty"`
 	LossMs int64 `json:"loss_ms,omitempty"`
-	// LostPart is set if the block is longer than a window and has had a loss. Only that part is uploaded again.
-	LostPart Part `json:"lost_part,omitzero"`
+	// Waiting holds the parts that must be uploaded while Lost is true, and EverLost all parts that have had a loss.
+	Waiting  Parts `json:"waiting,omitempty"`
+	EverLost Parts `json:"ever_lost,omitempty"`
 	// Upload is set if the entry describes a block in the bucket instead of a local block; see Shipper.Expect.
 	Upload *catalogue.Block `json:"upload,omitempty"`
 }
@@ -143,6 +144,9 @@ func (l *Ledger) rewrite() error {
 	err := durable.Replace(l.path, func(w io.Writer) error {
 		b := bufio.NewWriter(w)
 		for _, e := range l.entries {
+			if e.isFirstUpload() {
+				continue
+			}
 			if _, err := b.Write(appendLine(nil, e)); err != nil {
 				return err
 			}
@@ -227,19 +231,16 @@ func (l *Ledger) Record(e Entry) error {
 	return l.record(e)
 }
 
-// markShipped records that the bucket has a block's samples of a window.
+// markShipped records that the bucket has all samples of a block, unless a part outside the window is waiting.
 func (l *Ledger) markShipped(w Window, id ulid.ULID, now time.Time) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	e, _ := l.entry(w.Tenant, w.Incarnation, id)
-	switch {
-	case e.LostPart == Part{}:
-		e.Uploaded = now
-	case !w.contains(e.LostPart): // another loss was applied during the build
+	if len(e.Waiting.without(w.MinTime, w.MaxTime)) > 0 {
 		return nil
-	default: // Uploaded stays, because it would hide an earlier loss in the rest of the block
-		e.Fetched = e.Uploaded.IsZero()
 	}
+	e.Uploaded = now
+	e.Waiting = nil
 	e.Merged = true
 	e.Lost = false
 	e.Verified = now

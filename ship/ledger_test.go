@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"runtime"
 	"testing"
 	"time"
@@ -101,7 +102,7 @@ func TestLedgerWithADamagedByte(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, ledgerFile), bad, 0o600))
 		l := openLedger(t, dir)
 		for _, e := range l.entries {
-			if e != entry("a", 0) && e != entry("a", 1) {
+			if !reflect.DeepEqual(e, entry("a", 0)) && !reflect.DeepEqual(e, entry("a", 1)) {
 				t.Fatalf("byte %d damaged: the ledger has %+v", n, e)
 			}
 		}

@@ -3,7 +3,6 @@ package ship
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/oklog/ulid/v2"
@@ -35,7 +34,7 @@ func (s *Shipper) InheritUploads(ctx context.Context, key tsdb.Key, inputs []uli
 func (l *Ledger) inherit(key tsdb.Key, inputs []ulid.ULID, output ulid.ULID, appliedMs int64) error {
 	l.writing.Lock() // the ledger must not be cleared between the check and the record
 	defer l.writing.Unlock()
-	out := Entry{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: output, Merged: true, Losses: math.MaxInt}
+	out := Entry{Tenant: key.Tenant, Incarnation: key.Incarnation, Block: output, Merged: true}
 	for i, id := range inputs {
 		e, recorded := l.entry(key.Tenant, key.Incarnation, id)
 		if !recorded || e.Lost || l.Doubted() {
@@ -50,7 +49,6 @@ func (l *Ledger) inherit(key tsdb.Key, inputs []ulid.ULID, output ulid.ULID, app
 		if e.LossMs <= appliedMs {
 			out.LossMs = max(out.LossMs, e.LossMs)
 		}
-		out.Losses = min(out.Losses, e.Losses)
 	}
 	out.Fetched = out.Uploaded.IsZero() // keeps the delay for readers of the bucket
 	return l.record(out)

@@ -125,7 +125,7 @@ func TestTheUploadOfOnePartOfAMergedBlockHidesNoOtherLoss(t *testing.T) {
 		first, second, third := c.lose(t, 0), c.lose(t, 2*hour), c.lose(t, 4*hour)
 		n.learn(t, first)
 		n.learn(t, first, second)
-		require.NoError(t, n.MarkShipped(Notice{Window{"a", 1, 0, 2 * hour}, n.bucketID(), []ulid.ULID{id}}))
+		require.NoError(t, n.MarkShipped(Notice{Window{"a", 1, 0, 2 * hour}, n.bucketID(), []ulid.ULID{id}, nil}))
 		time.Sleep(time.Minute)
 		c.run(t, 3*time.Minute)
 		c.requireOneCopy(t, 2, 1)

@@ -63,6 +63,10 @@ type Offer struct {
 type Holding struct {
 	Bucket string      `json:"bucket"` // ID of the bucket that has the samples of the shipped blocks
 	Blocks []HeldBlock `json:"blocks"`
+	// Partial holds the waiting blocks that extend beyond the window. Builders up to release 0.6.0 ignore it.
+	Partial []HeldBlock `json:"partial,omitempty"`
+	// Truncated is true if blocks were omitted because of maxHeld.
+	Truncated bool `json:"truncated,omitempty"`
 	// Building is true if the node is building an overlapping window.
 	Building bool `json:"building"`
 	// Uncut is true if the node has yet to write a block of the window, as after a restart.
@@ -81,11 +85,13 @@ type HeldBlock struct {
 	Longer bool `json:"longer,omitempty"`
 }
 
-// Notice reports to a node that the bucket has all samples of some of its blocks.
+// Notice reports to a node that the bucket has all samples of some of its blocks within a window.
 type Notice struct {
 	Window Window      `json:"window"`
 	Bucket string      `json:"bucket"`
 	Blocks []ulid.ULID `json:"blocks"`
+	// Partial holds the blocks from Holding.Partial.
+	Partial []ulid.ULID `json:"partial,omitempty"`
 }
 
 // maxHeld limits the number of waiting blocks, and of shipped blocks, that one node contributes to a
@@ -118,7 +124,7 @@ func (s *Shipper) Offer() Offer {
 	return out
 }
 
-// Holding returns this node's shipped blocks that overlap the window, and its waiting blocks that lie
+// Holding returns this node's blocks that overlap the window. A block counts as shipped if no part of it waits
 // within the window. The largest blocks come first. Unreadable blocks are omitted, because the scan
 // reports them.
 func (s *Shipper) Holding(w Window) Holding {
@@ -135,32 +141,49 @@ func (s *Shipper) Holding(w Window) Holding {
 	s.statesMu.Unlock()
 	s.installing.RLock()
 	defer s.installing.RUnlock()
-	var blocks []blockdir.Block
-	for _, dir := range src.dirs() {
-		more, _ := tsdb.BlocksWithin(dir, w.MinTime, w.MaxTime-1)
-		blocks = append(blocks, more...)
-	}
+	blocks := src.blocksIn(w)
 	slices.SortStableFunc(blocks, func(a, b blockdir.Block) int { return cmp.Compare(b.Stats.NumSamples, a.Stats.NumSamples) })
 	listed := map[bool]int{}
 	for _, b := range blocks {
 		e, recorded := s.cfg.Ledger.entry(w.Tenant, w.Incarnation, b.ULID)
-		part := e.waitingPart(b)
-		lost := e.Lost && w.overlaps(part.MinTime, part.MaxTime)
-		shipped := (recorded && !lost) || s.shippedBySources(src, b)
-		wanted := shipped || (b.Compaction.Level <= 1 && w.contains(part))
-		if wanted && b.Stats.NumSamples > 0 && listed[shipped] < maxHeld {
-			listed[shipped]++
-			longer := !w.contains(Part{b.MinTime, b.MaxTime})
-			out.Blocks = append(out.Blocks, HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, longer})
+		waits := e.Lost && len(e.waitingParts(b).within(w.MinTime, w.MaxTime)) > 0
+		shipped := (recorded && !waits) || s.shippedBySources(src, b)
+		if b.Stats.NumSamples == 0 || (!shipped && b.Compaction.Level > 1) {
+			continue
+		}
+		if listed[shipped] == maxHeld {
+			out.Truncated = true
+			continue
+		}
+		listed[shipped]++
+		lost := waits && !e.isFirstUpload()
+		held := HeldBlock{b.ULID, b.Stats.NumSamples, chunkBytes(b), shipped, blockdir.Fetched.Is(b.BlockMeta), lost, !w.contains(partOf(b))}
+		if held.Longer && !shipped {
+			out.Partial = append(out.Partial, held)
+		} else {
+			out.Blocks = append(out.Blocks, held)
 		}
 	}
 	return out
 }
 
-// HasShipped reports whether any shipped block of a tenant overlaps [mint, maxt].
+// blocksIn returns the readable blocks that overlap a window.
+func (s Source) blocksIn(w Window) (blocks []blockdir.Block) {
+	for _, dir := range s.dirs() {
+		more, _ := tsdb.BlocksWithin(dir, w.MinTime, w.MaxTime-1)
+		blocks = append(blocks, more...)
+	}
+	return blocks
+}
+
+// HasShipped reports whether any shipped or partly shipped block of a tenant overlaps [mint, maxt].
 func (s *Shipper) HasShipped(key tsdb.Key, mint, maxt int64) bool {
 	w := Window{key.Tenant, key.Incarnation, mint, min(maxt, math.MaxInt64-1) + 1}
-	return slices.ContainsFunc(s.Holding(w).Blocks, func(b HeldBlock) bool { return b.Shipped })
+	h := s.Holding(w)
+	return slices.ContainsFunc(slices.Concat(h.Blocks, h.Partial), func(b HeldBlock) bool {
+		e, _ := s.cfg.Ledger.entry(key.Tenant, key.Incarnation, b.ID)
+		return b.Shipped || e.isFirstUpload()
+	})
 }
 
 // chunkBytes returns the size of a block's readable chunk files.
@@ -236,10 +259,29 @@ func (s *Shipper) MarkShipped(n Notice) error {
 			return err
 		}
 	}
+	if err := s.markPartsShipped(n); err != nil {
+		return err
+	}
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
 	if state := s.states[n.Window.key()]; state != nil {
 		s.updateWindows(state)
+	}
+	return nil
+}
+
+func (s *Shipper) markPartsShipped(n Notice) error {
+	src, found := s.source(n.Window.key())
+	if !found || len(n.Partial) == 0 {
+		return nil
+	}
+	for _, b := range src.blocksIn(n.Window) {
+		if !slices.Contains(n.Partial, b.ULID) {
+			continue
+		}
+		if err := s.cfg.Ledger.markPartShipped(n.Window, b, s.cfg.Now().UTC()); err != nil {
+			return err
+		}
 	}
 	return nil
 }

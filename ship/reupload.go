@@ -155,17 +155,12 @@ func (s *Shipper) applyLosses(c *catalogue.Catalogue) error {
 		local, _ := scan(state.src, func(ulid.ULID) bool { return false }) // the tenant's own scan reports unreadable blocks
 		for _, b := range local.blocks {
 			e, recorded := s.cfg.Ledger.entry(state.src.Tenant, state.src.Incarnation, b.ULID)
-			noticedMs := lastLoss(c, state.src, b)
-			shipped := (recorded && !e.Lost) || s.shippedBySources(state.src, b)
-			if noticedMs == 0 || (!shipped && !e.isPartlyLost()) || e.LossMs == noticedMs || e.Uploaded.UnixMilli() > noticedMs {
+			lost := s.newlyLost(c, state.src, b, e)
+			if len(lost) == 0 || (!recorded && !s.shippedBySources(state.src, b)) {
 				continue
 			}
-			e.LostPart = s.lostPart(c, state.src, b, e)
-			e.Lost = true
-			e.LossMs = noticedMs
-			if shipped {
-				e.Losses++
-			}
+			e = e.withLoss(b, lost)
+			e.LossMs = lastLoss(c, state.src, b)
 			if err := s.cfg.Ledger.Record(e); err != nil {
 				return err
 			}

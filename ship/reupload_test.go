@@ -23,7 +23,7 @@ func TestALossExtendsTheLocalRetentionOnlyOnce(t *testing.T) {
 	s.keepStates([]Source{{Tenant: "a", Incarnation: 1, Dir: dir}})
 	mayExpire := func() bool { return DelayedLedger{ledger, clock}.Safe("a", 1, block) }
 	for losses := range 2 {
-		require.NoError(t, s.MarkShipped(Notice{Window{Tenant: "a", Incarnation: 1}, s.bucketID(), []ulid.ULID{block}}))
+		require.NoError(t, s.MarkShipped(Notice{Window{Tenant: "a", Incarnation: 1, MaxTime: 2 * hour}, s.bucketID(), []ulid.ULID{block}, nil}))
 		require.False(t, mayExpire())
 		now = now.Add(keepAfterUpload)
 		require.True(t, mayExpire())

@@ -118,7 +118,6 @@ func (s *Shipper) listDirs(ctx context.Context, state *sourceState) (f found, r 
 	if f.blocks = slices.DeleteFunc(f.blocks, func(b blockdir.Block) bool { return b.Compaction.Level > 1 }); len(f.blocks) < listed {
 		s.m.skipped.WithLabelValues("compacted").Add(float64(listed - len(f.blocks)))
 	}
-	s.narrowToLosses(src, f.blocks)
 	return f, r
 }
 

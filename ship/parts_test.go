@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // withOneConflict runs a test on three nodes with one block per window. In the contested window, the series m has the
@@ -113,6 +114,11 @@ func TestAMergedBlockIsKeptForTheFirstLossOfEachWindow(t *testing.T) {
 		c.requireOneCopy(t, 3, 3)
 		n.learn(t, c.lose(t, 4*hour))
 		require.False(t, DelayedLedger{Ledger: n.cfg.Ledger}.Safe("a", 1, id), "retention may delete samples that the bucket lacks")
+		c.run(t, 3*time.Minute)
+		n.learn(t, c.lose(t, 0))
+		require.True(t, DelayedLedger{Ledger: n.cfg.Ledger}.Safe("a", 1, id), "repeated losses must not fill the disk")
+		n.learn(t, c.lose(t, 2*hour))
+		require.False(t, DelayedLedger{Ledger: n.cfg.Ledger}.Safe("a", 1, id))
 	})
 }
 
@@ -137,4 +143,36 @@ func TestTheEndOfALossDoesNotRepeatTheUploadForAnOlderLoss(t *testing.T) {
 		c.nodes[0].learn(t, older)
 		require.Equal(t, []int{0, 0, 0}, c.pending(t))
 	})
+}
+
+func TestALongWindowCountsTheVotesOfAllShippedBlocks(t *testing.T) {
+	const windows = maxHeld + 1
+	withOneConflict(t, windows, windows-1, 0, func(t *testing.T, c *cluster) {
+		for c.pending(t)[0] > 1 {
+			c.nodes[0].mustMerge(t, 0, windows*2*hour, false)
+		}
+		c.nodes[0].down = true
+		_, err := c.nodes[1].Sync(t.Context())
+		require.NoError(t, err)
+		c.nodes[0].down = false
+		c.requireMajorityUploaded(t)
+		require.Len(t, blocksOf(t, c.root()), windows)
+	})
+}
+
+func TestALongBlockIsShippedOnlyWithItsLastPart(t *testing.T) {
+	dir, b := t.TempDir(), blockdir.Block{}
+	b.MaxTime = 6 * hour
+	l, err := OpenLedger(dir)
+	require.NoError(t, err)
+	defer l.Close()
+	for _, mint := range []int64{2 * hour, 0, 4 * hour} {
+		require.False(t, l.Safe("a", 1, b.ULID))
+		require.NoError(t, l.rewrite())
+		require.NoError(t, l.markPartShipped(Window{"a", 1, mint, mint + 2*hour}, b, time.Now()))
+		lines, err := os.ReadFile(l.path)
+		require.NoError(t, err)
+		require.Equal(t, mint == 4*hour, len(lines) > 0, "release 0.6.0 takes any line for a shipped block")
+	}
+	require.True(t, l.Safe("a", 1, b.ULID))
 }

@@ -1,0 +1,162 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+// A block that is longer than a build's window votes in that window, and is shipped part by part. Replicas may therefore
+// merge their blocks differently. After a loss, only the affected windows wait again, so that the audit can compare the
+// upload with the lost block.
+
+// Part is a time range [MinTime, MaxTime) of a local block, in Unix milliseconds.
+type Part struct {
+	MinTime int64 `json:"min_time"`
+	MaxTime int64 `json:"max_time"`
+}
+
+func (w Window) contains(p Part) bool { return w.MinTime <= p.MinTime && p.MaxTime <= w.MaxTime }
+
+func partOf(b blockdir.Block) Part { return Part{b.MinTime, b.MaxTime} }
+
+// Parts holds sorted time ranges that do not touch. Its methods return copies.
+type Parts []Part
+
+func (ps Parts) within(mint, maxt int64) (out Parts) {
+	for _, p := range ps {
+		common := Part{max(p.MinTime, mint), min(p.MaxTime, maxt)}
+		if common.MinTime < common.MaxTime {
+			out = append(out, common)
+		}
+	}
+	return out
+}
+
+func (ps Parts) without(mint, maxt int64) Parts {
+	return append(ps.within(math.MinInt64, mint), ps.within(maxt, math.MaxInt64)...)
+}
+
+func (ps Parts) with(added Part) Parts {
+	for _, p := range ps {
+		if p.MinTime <= added.MaxTime && added.MinTime <= p.MaxTime {
+			added = Part{min(p.MinTime, added.MinTime), max(p.MaxTime, added.MaxTime)}
+		}
+	}
+	return slices.Concat(ps.within(math.MinInt64, added.MinTime), Parts{added}, ps.within(added.MaxTime, math.MaxInt64))
+}
+
+// isFirstUpload reports whether a block is partly shipped and has had no loss. Such an entry stays in memory, because
+// release 0.6.0 would take the block for shipped. After a restart, the whole block waits again.
+func (e Entry) isFirstUpload() bool { return e.Lost && e.Losses == 0 }
+
+// waitingParts returns the parts of a waiting block that must be uploaded.
+func (e Entry) waitingParts(b blockdir.Block) Parts {
+	if len(e.Waiting) > 0 {
+		return e.Waiting.within(b.MinTime, b.MaxTime)
+	}
+	return Parts{partOf(b)}
+}
+
+// newlyLost returns the windows of a block that have a loss which its entry does not reflect.
+func (s *Shipper) newlyLost(c *catalogue.Catalogue, src Source, b blockdir.Block, e Entry) (lost Parts) {
+	appliedMs := e.LossMs
+	if appliedMs > s.cfg.Now().UnixMilli() && appliedMs != lastLoss(c, src, b) { // a clock was wrong
+		appliedMs = 0
+	}
+	for _, l := range c.LossesOf(src.Tenant) {
+		if isLossOf(&l, src, b) && l.NoticedMs > appliedMs && l.NoticedMs >= e.Uploaded.UnixMilli() {
+			first := s.cfg.windowStart(max(l.MinTime, b.MinTime))
+			last := s.cfg.windowStart(min(l.MaxTime, b.MaxTime) - 1)
+			lost = lost.with(Part{first, last + s.cfg.BlockDuration.Milliseconds()})
+		}
+	}
+	return lost.within(b.MinTime, b.MaxTime)
+}
+
+// withLoss returns the entry of a block after the loss of some parts.
+func (e Entry) withLoss(b blockdir.Block, lost Parts) Entry {
+	if e.Lost {
+		e.Waiting = e.waitingParts(b)
+	} else {
+		e.Losses++
+	}
+	e.Lost = true
+	former := e.EverLost
+	for _, p := range lost {
+		e.Waiting = e.Waiting.with(p)
+		e.EverLost = e.EverLost.with(p)
+	}
+	if !slices.Equal(former, e.EverLost) {
+		e.Losses = 1
+	}
+	return e
+}
+
+// markPartShipped records that the bucket has a longer block's samples of a window.
+func (l *Ledger) markPartShipped(w Window, b blockdir.Block, now time.Time) error {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	e, recorded := l.entry(w.Tenant, w.Incarnation, b.ULID)
+	if recorded && !e.Lost {
+		return nil
+	}
+	if !recorded { // a later time would hide a loss in the rest of the block
+		e.Uploaded = now
+	}
+	e.Waiting = e.waitingParts(b).without(w.MinTime, w.MaxTime)
+	e.Lost = len(e.Waiting) > 0
+	e.Fetched = e.Uploaded.IsZero() // keeps the delay for readers of the bucket
+	e.Merged = true
+	e.Verified = now
+	if e.isFirstUpload() {
+		l.add(e)
+		return nil
+	}
+	return l.record(e)
+}
+
+// splitWaiting returns a copy of each waiting block for each of its waiting parts, with that time range, oldest first.
+func (s *Shipper) splitWaiting(src Source, blocks []blockdir.Block) (out []blockdir.Block) {
+	for _, b := range blocks {
+		e, _ := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
+		for _, p := range e.waitingParts(b) {
+			b.MinTime = p.MinTime
+			b.MaxTime = p.MaxTime
+			out = append(out, b)
+		}
+	}
+	slices.SortStableFunc(out, func(a, b blockdir.Block) int { return cmp.Compare(a.MinTime, b.MinTime) })
+	return out
+}
+
+// listFitting is like listInputs, but halves the job's window until each member lists all its blocks, whose votes
+// the build needs. Later scans build the rest.
+func (s *Shipper) listFitting(ctx context.Context, j *job, bucket string) ([]input, bool) {
+	for {
+		inputs, busy, truncated := s.listInputs(ctx, *j, bucket)
+		middle := s.cfg.windowStart(j.MinTime + (j.MaxTime-j.MinTime)/2)
+		if !truncated || middle <= j.MinTime {
+			return inputs, busy
+		}
+		j.MaxTime = middle
+	}
+}
+
+// omittedTimes returns merge.Options.Deleted for a build. If a longer block counts as waiting, its samples
+// outside the window are omitted, because the inputs lack the votes and rulings for them.
+func (j job) omittedTimes(inputs []input) func(labels.Labels) tombstones.Intervals {
+	if !slices.ContainsFunc(inputs, func(in input) bool { return in.Longer && !in.Shipped }) {
+		return j.filter.times
+	}
+	outside := tombstones.Intervals{{Mint: math.MinInt64, Maxt: j.MinTime - 1}, {Mint: j.MaxTime, Maxt: math.MaxInt64}}
+	return blockCopy{filter: j.filter, omitted: outside}.removed
+}
