@@ -86,7 +86,7 @@ func (b mergeBed) storedChunks() (all []string) {
 		metas, err := storage.ExpandChunks(set.At().Iterator(nil))
 		require.NoError(b.t, err)
 		for _, m := range metas {
-			all = append(all, fmt.Sprint(set.At().Labels(), m.MinTime, m.MaxTime, m.Chunk.Bytes()))
+			all = append(all, fmt.Sprintf("%s %d %d %x", set.At().Labels(), m.MinTime, m.MaxTime, m.Chunk.Bytes()))
 		}
 	}
 	require.NoError(b.t, set.Err())

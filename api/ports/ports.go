@@ -315,4 +315,7 @@ func (p *Ports) Close() {
 	for _, l := range p.listeners {
 		l.Close()
 	}
+	if p.services.Members != nil { // its workers run even if it has never served
+		p.services.Members.Stop()
+	}
 }
