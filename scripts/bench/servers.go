@@ -252,6 +252,7 @@ func (s *server) get(ctx context.Context, path string, to io.Writer) (int64, err
 		return 0, err
 	}
 	req.Header.Set("THANOS-TENANT", cmp.Or(s.tenant, tenant))
+	req.Header.Set("Cache-Control", "no-store") // repeated queries must read their samples again
 	resp, err := client.Do(req)
 	if err != nil {
 		return 0, err

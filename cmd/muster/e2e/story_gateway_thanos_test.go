@@ -98,6 +98,7 @@ func (b thanosBed) get(address, tenant, path string, form url.Values) (string, e
 	req, err := http.NewRequest(http.MethodGet, "http://"+address+"/api/v1/"+path+"?"+form.Encode(), nil)
 	require.NoError(b.t, err)
 	req.Header.Set("THANOS-TENANT", tenant)
+	req.Header.Set("Cache-Control", "no-store") // repeated queries must reach the gateway
 	resp, err := b.client.Do(req)
 	if err != nil {
 		return "", err
