@@ -59,6 +59,14 @@ func (b *bed) rulesAndDashboardsFindTheirData(t *testing.T) {
 		}
 		return nil
 	})
+	testkit.Until(b.t, "a node has listed the bucket", func() bool {
+		for i := range b.nodes {
+			if _, ok := b.scrape(t, i)["muster_bucket_lost_blocks{}"]; ok {
+				return true
+			}
+		}
+		return false
+	})
 	now, known, asked := time.Now(), lines{}, 0
 	db := b.monitored(t, now)
 	known.metrics(b.nodes[0].node.Reg)
