@@ -56,7 +56,7 @@ func (n *Node) Health() []*clusterpb.Health {
 	return n.ReportedHealth()
 }
 
-// ReportedHealth is like Health, but the leader's own report is that of its last heartbeat, as for any other member.
+// ReportedHealth is like Health, but the leader uses the report from its last heartbeat instead of building a new one.
 // It is cheap enough for each query.
 func (n *Node) ReportedHealth() []*clusterpb.Health {
 	e := n.raft.Engine()

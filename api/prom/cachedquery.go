@@ -28,7 +28,7 @@ const (
 	maxReaches = 8
 )
 
-// cacheLookup is what a range query has found in the result cache, and what it needs to store its own result.
+// cacheLookup holds the cache key and the current stamps of a range query, and the cached steps that are still valid.
 type cacheLookup struct {
 	key    resultcache.Key
 	inputs []resultcache.Input

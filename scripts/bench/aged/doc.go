@@ -23,7 +23,7 @@
 // multiplied by the burst's duration. The background rate is measured beforehand, with the sender running. The table
 // has the median of the bursts' ratios to Prometheus. Each of muster's responses must equal Prometheus'.
 //
-// The disk per sample is that of one replica, for two separate days in which every series has every sample.
+// The disk per sample is measured on one replica, for two separate days in which every series has every sample.
 //
 // # Repeated runs
 //

@@ -24,7 +24,7 @@ type Part struct {
 	Profiles map[string]func(i int64) Burst
 }
 
-// Parts returns all parts that consist of queries. The steps are those that Grafana chooses.
+// Parts returns all parts that consist of queries. Each range has the step that Grafana would choose.
 func Parts() []Part {
 	return []Part{
 		view{name: "1h", length: hour, step: 15 * second, firstLimit: 3.8, refreshLimit: 3.8}.part(5, 5),
