@@ -101,3 +101,21 @@ func TestAGroupThatDoesNotFitDelaysNoOtherGroup(t *testing.T) {
 	b.mergeTo(4)
 	require.True(t, b.tenant().archive.hasAll(large))
 }
+
+func TestAStalledMergeDoesNotStopWritesQueriesOrHeadCompactions(t *testing.T) {
+	for _, step := range []int{stepWritten, stepRecorded, stepArchived} {
+		b := newMergeBed(t)
+		b.atStep(step, func() {
+			b.scrape(0)
+			b.nextWindow()
+			b.DB.retainAll(t.Context())
+			b.requireKept()
+		})
+		b.DB.MergeBlocks(t.Context())
+		require.Len(t, b.kept, 5)
+		b.requireKept()
+		closeDB(t, b.DB)
+		b.DB = reopenDB(t, b.cfg)
+		b.requireKept()
+	}
+}
