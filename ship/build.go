@@ -38,8 +38,9 @@ const (
 type input struct {
 	node string
 	HeldBlock
-	voteOnly bool // see merge.Input
-	partial  bool // see Holding.Partial
+	voteOnly   bool // see merge.Input
+	partial    bool // see Holding.Partial
+	wasShipped bool // see withoutShipped
 }
 
 // isWaiting reports whether the build ships the block, or a part of it.
@@ -213,7 +214,7 @@ func (s *Shipper) mergeReadable(ctx context.Context, dir string, j job, inputs [
 			return b, unread, err
 		}
 		bad := inputs[failed.Index]
-		if bad.Shipped && s.wasReplaced(ctx, j.Window, bad) {
+		if (bad.Shipped || bad.wasShipped) && s.wasReplaced(ctx, j.Window, bad) {
 			return built{}, nil, errInputReplaced
 		}
 		if bad.node == s.cfg.Node {
@@ -234,7 +235,7 @@ func (s *Shipper) merge(ctx context.Context, dir string, j job, inputs []input, 
 	var size int64
 	for _, in := range inputs {
 		if !in.voteOnly { // shipped blocks count, because changed series are repeated
-			size += in.Bytes
+			size += in.segmentBytes()
 		}
 	}
 	o := merge.Options{Merge: dedup.MergeChunks, SegmentBytes: min(size+minSegmentBytes, maxSegmentBytes), Progress: func(needed int64) error {
@@ -339,8 +340,15 @@ func (s *Shipper) wholeBlock(ctx context.Context, dir string, src Source, j job,
 	names, _, err := b.files.Querier.LabelNames(ctx, nil)
 	collides := slices.ContainsFunc(j.names.Affected(j.form().IsExact()), func(name string) bool { return slices.Contains(names, name) })
 	found, searchErr := j.filter.search(ctx, b.Dir, true)
-	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || in.Longer || !found.isEmpty() {
+	if err = errors.Join(err, searchErr, b.Close()); err != nil || collides || !found.isEmpty() {
 		return s.merge(ctx, dir, j, []input{in}, pass{})
+	}
+	if in.Longer {
+		part, err := s.merge(ctx, dir, j, []input{in}, pass{})
+		if err != nil {
+			return built{}, partCopyError{err, partOf(b.Block)}
+		}
+		return part, nil
 	}
 	_ = os.RemoveAll(dir) // frees the space of a failed copy during the upload
 	return built{[]merge.Part{{Block: b.Block, Form: j.form()}}, in.ID.String(), []input{in}}, nil
@@ -411,38 +419,4 @@ func (s *Shipper) uploadPart(ctx context.Context, src Source, j job, b merge.Par
 	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", want.ULID.String(), "inputs", inputs,
 		"samples", b.Stats.NumSamples, "mint", b.MinTime, "maxt", b.MaxTime)
 	return s.expectUpload(src, want)
-}
-
-// notifyTimeout limits how long a member may take to record its shipped blocks.
-const notifyTimeout = 30 * time.Second
-
-// notify marks the waiting inputs of a build as shipped, first on this node. A member that misses its
-// notice builds the window again and subtracts the shipped blocks.
-func (s *Shipper) notify(ctx context.Context, w Window, bucket string, b built) error {
-	notices := map[string]*Notice{s.cfg.Node: {Window: w, Bucket: bucket}}
-	for _, in := range b.inputs {
-		if !in.isWaiting() {
-			continue
-		}
-		n := cmp.Or(notices[in.node], &Notice{Window: w, Bucket: bucket})
-		notices[in.node] = n
-		if in.partial {
-			n.Partial = append(n.Partial, in.ID)
-		} else {
-			n.Blocks = append(n.Blocks, in.ID)
-		}
-	}
-	if len(b.parts) == 0 {
-		s.m.found.Add(float64(len(notices[s.cfg.Node].Blocks)))
-	}
-	err := s.MarkShipped(*notices[s.cfg.Node])
-	delete(notices, s.cfg.Node)
-	for node, n := range notices {
-		ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
-		if err := s.cfg.Members.MarkShipped(ctx, node, *n); err != nil {
-			s.log.Warn("failed to notify a member of its shipped blocks", "tenant", w.Tenant, "member", node, "err", err)
-		}
-		cancel()
-	}
-	return err
 }

@@ -3,6 +3,7 @@ package ship
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -70,8 +71,9 @@ type Entry struct {
 	Losses int   `json:"losses,omitempty"`
 	LossMs int64 `json:"loss_ms,omitempty"`
 	// Waiting holds the parts that must be uploaded while Lost is true, and EverLost all parts that have had a loss.
-	Waiting  Parts `json:"waiting,omitempty"`
-	EverLost Parts `json:"ever_lost,omitempty"`
+	Waiting  Parts          `json:"waiting,omitempty"`
+	EverLost Parts          `json:"ever_lost,omitempty"`
+	Repeated []RepeatedPart `json:"repeated,omitempty"`
 	// Upload is set if the entry describes a block in the bucket instead of a local block; see Shipper.Expect.
 	Upload *catalogue.Block `json:"upload,omitempty"`
 }
@@ -144,9 +146,6 @@ func (l *Ledger) rewrite() error {
 	err := durable.Replace(l.path, func(w io.Writer) error {
 		b := bufio.NewWriter(w)
 		for _, e := range l.entries {
-			if e.isFirstUpload() {
-				continue
-			}
 			if _, err := b.Write(appendLine(nil, e)); err != nil {
 				return err
 			}
@@ -229,6 +228,14 @@ func (l *Ledger) Record(e Entry) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	return l.record(e)
+}
+
+// keepInMemory adds an entry that could not be written. The next record repairs the file.
+func (l *Ledger) keepInMemory(e Entry) {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	l.add(e)
+	l.broken = true
 }
 
 // markShipped records that the bucket has all samples of a block, unless a part outside the window is waiting.
@@ -319,8 +326,20 @@ func (l *Ledger) Close() error {
 	return err
 }
 
+// storedEntry is the JSON of a line. Release 0.6.0 takes any Entry.Block for shipped, so the ID of a waiting block is
+// in another field.
+type storedEntry struct {
+	Entry
+	WaitingBlock ulid.ULID `json:"waiting_block,omitzero"`
+}
+
 func appendLine(dst []byte, e Entry) []byte {
-	body, err := json.Marshal(e)
+	stored := storedEntry{Entry: e}
+	if e.Lost {
+		stored.WaitingBlock = e.Block
+		stored.Block = ulid.ULID{}
+	}
+	body, err := json.Marshal(stored)
 	if err != nil {
 		panic(err) // cannot happen: an Entry has only strings, numbers and valid times
 	}
@@ -335,9 +354,10 @@ func parseLine(line []byte) (Entry, error) {
 	if !ok || string(sum) != fmt.Sprintf("%08x", blockdir.Checksum(body)) {
 		return Entry{}, errLine
 	}
-	var e Entry
+	var e storedEntry
 	if err := json.Unmarshal(body, &e); err != nil {
 		return Entry{}, errLine
 	}
-	return e, nil
+	e.Block = cmp.Or(e.WaitingBlock, e.Block)
+	return e.Entry, nil
 }

@@ -56,7 +56,7 @@ func (l *Ledger) inherit(key tsdb.Key, inputs []ulid.ULID, output ulid.ULID, app
 
 var errInputReplaced = errors.New("a block was replaced during the build")
 
-// wasReplaced reports whether an unreadable input's node no longer has it, but has a shipped block that may be its
+// wasReplaced reports whether an unreadable input's node no longer has it, but has a block that may be its
 // replacement.
 func (s *Shipper) wasReplaced(ctx context.Context, w Window, bad input) bool {
 	var now Holding
@@ -65,6 +65,7 @@ func (s *Shipper) wasReplaced(ctx context.Context, w Window, bad input) bool {
 	} else {
 		now = s.cfg.Members.Holdings(ctx, w)[bad.node]
 	}
-	isListed := slices.ContainsFunc(now.Blocks, func(b HeldBlock) bool { return b.ID == bad.ID })
-	return !isListed && slices.ContainsFunc(now.Blocks, func(b HeldBlock) bool { return b.Shipped })
+	blocks := slices.Concat(now.Blocks, now.Partial)
+	isListed := slices.ContainsFunc(blocks, func(b HeldBlock) bool { return b.ID == bad.ID })
+	return !isListed && slices.ContainsFunc(blocks, func(b HeldBlock) bool { return b.Shipped || b.Lost })
 }

@@ -128,10 +128,10 @@ func TestTheUploadOfOnePartOfAMergedBlockHidesNoOtherLoss(t *testing.T) {
 		require.NoError(t, n.MarkShipped(Notice{Window{"a", 1, 0, 2 * hour}, n.bucketID(), []ulid.ULID{id}, nil}))
 		time.Sleep(time.Minute)
 		c.run(t, 3*time.Minute)
-		c.requireOneCopy(t, 2, 1)
+		c.requireOneCopy(t, 2, 2)
 		n.learn(t, third)
 		c.run(t, 3*time.Minute)
-		c.requireOneCopy(t, 3, 2)
+		c.requireOneCopy(t, 3, 3)
 	})
 }
 

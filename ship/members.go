@@ -90,7 +90,7 @@ type Notice struct {
 	Window Window      `json:"window"`
 	Bucket string      `json:"bucket"`
 	Blocks []ulid.ULID `json:"blocks"`
-	// Partial holds the blocks from Holding.Partial.
+	// Partial holds the blocks that extend beyond the window.
 	Partial []ulid.ULID `json:"partial,omitempty"`
 }
 
@@ -146,7 +146,7 @@ func (s *Shipper) Holding(w Window) Holding {
 	listed := map[bool]int{}
 	for _, b := range blocks {
 		e, recorded := s.cfg.Ledger.entry(w.Tenant, w.Incarnation, b.ULID)
-		waits := e.Lost && len(e.waitingParts(b).within(w.MinTime, w.MaxTime)) > 0
+		waits := e.waitsWithin(w, b)
 		shipped := (recorded && !waits) || s.shippedBySources(src, b)
 		if b.Stats.NumSamples == 0 || (!shipped && b.Compaction.Level > 1) {
 			continue
@@ -276,7 +276,8 @@ func (s *Shipper) markPartsShipped(n Notice) error {
 		return nil
 	}
 	for _, b := range src.blocksIn(n.Window) {
-		if !slices.Contains(n.Partial, b.ULID) {
+		_, recorded := s.cfg.Ledger.entry(src.Tenant, src.Incarnation, b.ULID)
+		if !slices.Contains(n.Partial, b.ULID) || (!recorded && s.shippedBySources(src, b)) {
 			continue
 		}
 		if err := s.cfg.Ledger.markPartShipped(n.Window, b, s.cfg.Now().UTC()); err != nil {

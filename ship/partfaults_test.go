@@ -164,3 +164,17 @@ func TestMembersThatLearnOfALossLaterDoNotRepeatItsUpload(t *testing.T) {
 		c.requireOneCopy(t, 3, 3)
 	})
 }
+
+func TestALossKeepsItsBlocksIfTheLedgerCannotBeWritten(t *testing.T) {
+	withShippedWindows(t, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		losses := map[string][]catalogue.Loss{"a": {c.lose(t, 0), c.lose(t, 2*hour)}}
+		require.NoError(t, n.cfg.Ledger.Close())
+		require.Error(t, n.applyLosses(catalogue.New(catalogue.Header{Losses: losses}, nil)))
+		blocks := n.src.blocksIn(Window{MaxTime: 4 * hour})
+		require.NotEmpty(t, blocks)
+		for _, b := range blocks {
+			require.False(t, n.cfg.Ledger.Safe("a", 1, b.ULID))
+		}
+	})
+}

@@ -3,6 +3,7 @@ package ship
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"time"
@@ -28,7 +29,8 @@ func (w Window) contains(p Part) bool { return w.MinTime <= p.MinTime && p.MaxTi
 
 func partOf(b blockdir.Block) Part { return Part{b.MinTime, b.MaxTime} }
 
-// Parts holds sorted time ranges that do not touch. Its methods return copies.
+// Parts holds sorted time ranges that do not overlap. Adjacent ranges stay separate, so that each lost block gets
+// its own upload. The methods return copies.
 type Parts []Part
 
 func (ps Parts) within(mint, maxt int64) (out Parts) {
@@ -47,15 +49,14 @@ func (ps Parts) without(mint, maxt int64) Parts {
 
 func (ps Parts) with(added Part) Parts {
 	for _, p := range ps {
-		if p.MinTime <= added.MaxTime && added.MinTime <= p.MaxTime {
+		if p.MinTime < added.MaxTime && added.MinTime < p.MaxTime {
 			added = Part{min(p.MinTime, added.MinTime), max(p.MaxTime, added.MaxTime)}
 		}
 	}
 	return slices.Concat(ps.within(math.MinInt64, added.MinTime), Parts{added}, ps.within(added.MaxTime, math.MaxInt64))
 }
 
-// isFirstUpload reports whether a block is partly shipped and has had no loss. Such an entry stays in memory, because
-// release 0.6.0 would take the block for shipped. After a restart, the whole block waits again.
+// isFirstUpload reports whether a block is partly shipped and has had no loss.
 func (e Entry) isFirstUpload() bool { return e.Lost && e.Losses == 0 }
 
 // waitingParts returns the parts of a waiting block that must be uploaded.
@@ -64,6 +65,10 @@ func (e Entry) waitingParts(b blockdir.Block) Parts {
 		return e.Waiting.within(b.MinTime, b.MaxTime)
 	}
 	return Parts{partOf(b)}
+}
+
+func (e Entry) waitsWithin(w Window, b blockdir.Block) bool {
+	return e.Lost && len(e.waitingParts(b).within(w.MinTime, w.MaxTime)) > 0
 }
 
 // newlyLost returns the windows of a block that have a loss which its entry does not reflect.
@@ -76,10 +81,29 @@ func (s *Shipper) newlyLost(c *catalogue.Catalogue, src Source, b blockdir.Block
 		if isLossOf(&l, src, b) && l.NoticedMs > appliedMs && l.NoticedMs >= e.Uploaded.UnixMilli() {
 			first := s.cfg.windowStart(max(l.MinTime, b.MinTime))
 			last := s.cfg.windowStart(min(l.MaxTime, b.MaxTime) - 1)
-			lost = lost.with(Part{first, last + s.cfg.BlockDuration.Milliseconds()})
+			for _, p := range e.notRepeatedSince(l.NoticedMs, Part{first, last + s.cfg.BlockDuration.Milliseconds()}) {
+				lost = lost.with(p)
+			}
 		}
 	}
 	return lost.within(b.MinTime, b.MaxTime)
+}
+
+// RepeatedPart is a part that another member has uploaded again before this node learned of its loss.
+type RepeatedPart struct {
+	Part
+	UploadedMs int64 `json:"uploaded_ms"`
+}
+
+// notRepeatedSince returns the ranges of a part that have had no upload after a time.
+func (e Entry) notRepeatedSince(ms int64, p Part) Parts {
+	rest := Parts{p}
+	for _, r := range e.Repeated {
+		if r.UploadedMs > ms {
+			rest = rest.without(r.MinTime, r.MaxTime)
+		}
+	}
+	return rest
 }
 
 // withLoss returns the entry of a block after the loss of some parts.
@@ -106,21 +130,19 @@ func (l *Ledger) markPartShipped(w Window, b blockdir.Block, now time.Time) erro
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	e, recorded := l.entry(w.Tenant, w.Incarnation, b.ULID)
-	if recorded && !e.Lost {
-		return nil
-	}
 	if !recorded { // a later time would hide a loss in the rest of the block
 		e.Uploaded = now
 	}
-	e.Waiting = e.waitingParts(b).without(w.MinTime, w.MaxTime)
-	e.Lost = len(e.Waiting) > 0
+	if recorded && !e.waitsWithin(w, b) {
+		e.Repeated = slices.DeleteFunc(slices.Clone(e.Repeated), func(r RepeatedPart) bool { return w.overlaps(r.MinTime, r.MaxTime) })
+		e.Repeated = append(e.Repeated, RepeatedPart{Part{w.MinTime, w.MaxTime}, now.UnixMilli()})
+	} else {
+		e.Waiting = e.waitingParts(b).without(w.MinTime, w.MaxTime)
+		e.Lost = len(e.Waiting) > 0
+	}
 	e.Fetched = e.Uploaded.IsZero() // keeps the delay for readers of the bucket
 	e.Merged = true
 	e.Verified = now
-	if e.isFirstUpload() {
-		l.add(e)
-		return nil
-	}
 	return l.record(e)
 }
 
@@ -159,4 +181,37 @@ func (j job) omittedTimes(inputs []input) func(labels.Labels) tombstones.Interva
 	}
 	outside := tombstones.Intervals{{Mint: math.MinInt64, Maxt: j.MinTime - 1}, {Mint: j.MaxTime, Maxt: math.MaxInt64}}
 	return blockCopy{filter: j.filter, omitted: outside}.removed
+}
+
+// segmentBytes returns the input's share of the size at which a build preallocates its chunk files.
+func (in input) segmentBytes() int64 {
+	if in.Longer { // the size of the part is unknown, and must fit into the disk's reserve
+		return min(in.Bytes, 32<<20)
+	}
+	return in.Bytes
+}
+
+// partCopyError means that a part of a local block could not be copied, even into the disk's reserve.
+type partCopyError struct {
+	error
+	block Part
+}
+
+func (e partCopyError) Unwrap() error { return e.error }
+
+// buildPartOrWhole builds a window. If a part of a longer block cannot be copied, it builds the block's whole time
+// instead. That repeats samples in the bucket, but needs no disk space.
+func (s *Shipper) buildPartOrWhole(ctx context.Context, state *sourceState, j job) (uploaded bool, err error) {
+	uploaded, err = s.build(ctx, state, j)
+	var failed partCopyError
+	if !errors.As(err, &failed) || ctx.Err() != nil {
+		return uploaded, err
+	}
+	j.MinTime = min(j.MinTime, s.cfg.windowStart(failed.block.MinTime))
+	j.MaxTime = max(j.MaxTime, s.cfg.windowStart(failed.block.MaxTime-1)+s.cfg.BlockDuration.Milliseconds())
+	uploaded, wholeErr := s.build(ctx, state, j)
+	if uploaded {
+		return true, wholeErr
+	}
+	return false, cmp.Or(wholeErr, err)
 }

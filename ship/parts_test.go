@@ -3,10 +3,12 @@ package ship
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/testkit"
@@ -162,6 +164,7 @@ func TestALongWindowCountsTheVotesOfAllShippedBlocks(t *testing.T) {
 
 func TestALongBlockIsShippedOnlyWithItsLastPart(t *testing.T) {
 	dir, b := t.TempDir(), blockdir.Block{}
+	b.ULID = ulid.Make()
 	b.MaxTime = 6 * hour
 	l, err := OpenLedger(dir)
 	require.NoError(t, err)
@@ -172,7 +175,7 @@ func TestALongBlockIsShippedOnlyWithItsLastPart(t *testing.T) {
 		require.NoError(t, l.markPartShipped(Window{"a", 1, mint, mint + 2*hour}, b, time.Now()))
 		lines, err := os.ReadFile(l.path)
 		require.NoError(t, err)
-		require.Equal(t, mint == 4*hour, len(lines) > 0, "release 0.6.0 takes any line for a shipped block")
+		require.Equal(t, mint == 4*hour, strings.Contains(string(lines), `"block":"`+b.ULID.String()), "release 0.6.0 takes any such line for a shipped block")
 	}
 	require.True(t, l.Safe("a", 1, b.ULID))
 }

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -147,7 +148,7 @@ func (s *Shipper) newCatalogue() *catalogue.Catalogue {
 }
 
 // applyLosses returns the blocks that were shipped before a loss in their time to waiting. The catalogue may be nil.
-func (s *Shipper) applyLosses(c *catalogue.Catalogue) error {
+func (s *Shipper) applyLosses(c *catalogue.Catalogue) (failure error) {
 	for _, state := range s.states {
 		if len(c.LossesOf(state.src.Tenant)) == 0 {
 			continue
@@ -162,18 +163,20 @@ func (s *Shipper) applyLosses(c *catalogue.Catalogue) error {
 			e = e.withLoss(b, lost)
 			e.LossMs = lastLoss(c, state.src, b)
 			if err := s.cfg.Ledger.Record(e); err != nil {
-				return err
+				s.cfg.Ledger.keepInMemory(e) // retention must spare the block; a restart applies the loss again
+				failure = cmp.Or(failure, err)
 			}
 			state.listed = changes{}
 		}
 	}
-	return nil
+	return failure
 }
 
 // withoutShipped makes all inputs of a build count as waiting if the bucket has lost the samples of one.
 func withoutShipped(inputs []input) []input {
 	if slices.ContainsFunc(inputs, func(in input) bool { return in.Lost }) {
 		for i := range inputs {
+			inputs[i].wasShipped = inputs[i].Shipped
 			inputs[i].Shipped = false
 		}
 	}

@@ -65,7 +65,7 @@ func (s *Shipper) shipTenant(ctx, work context.Context, state *sourceState, roun
 			break
 		}
 		j.announce = announce
-		uploaded, err := s.build(work, state, j)
+		uploaded, err := s.buildPartOrWhole(work, state, j)
 		if uploaded {
 			r.uploaded++
 		}
