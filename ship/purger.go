@@ -87,7 +87,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 		}
 	}
 	details := fmt.Sprintf("tenant %s was deleted, incarnation %d", of.Tenant, of.Through)
-	var mu sync.Mutex
+	counting := newSemaphore() // progress may wait for Raft, and a mutex would then stop a simulation's clock
 	err = eachDespiteErrors(ctx, blocks, func(ctx context.Context, id ulid.ULID) error {
 		verdict, replica, err := p.classify(ctx, id, of, known)
 		if err != nil {
@@ -103,8 +103,8 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 				return nil
 			}
 		}
-		mu.Lock()
-		defer mu.Unlock()
+		counting <- struct{}{}
+		defer counting.release()
 		switch verdict {
 		case ours:
 			out.Marked++
