@@ -130,6 +130,8 @@ const (
 	// MergedBlocks lets nodes merge their local blocks. An older node would not finish an interrupted merge, and its
 	// uploads would omit the votes of a member whose blocks are merged meanwhile.
 	MergedBlocks Feature = 8
+	// CoveredTenants lets a tenant token cover other tenants. An older node would refuse their series.
+	CoveredTenants Feature = 8
 )
 
 // Supports reports whether the cluster version enables the feature.

@@ -3729,7 +3729,9 @@ type TenantToken struct {
 	ExpiresMs int64  `protobuf:"varint,40,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	CreatedBy string `protobuf:"bytes,41,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	// Any value but ACCESS_READ_WRITE requires cluster version 5.
-	Access        TokenAccess `protobuf:"varint,42,opt,name=access,proto3,enum=muster.cluster.v1.TokenAccess" json:"access,omitempty"`
+	Access TokenAccess `protobuf:"varint,42,opt,name=access,proto3,enum=muster.cluster.v1.TokenAccess" json:"access,omitempty"`
+	// The tenants that the token covers besides its owner, sorted by ID. Requires cluster version 8.
+	Also          []*CoveredTenant `protobuf:"bytes,43,rep,name=also,proto3" json:"also,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3806,6 +3808,67 @@ func (x *TenantToken) GetAccess() TokenAccess {
 	return TokenAccess_ACCESS_READ_WRITE
 }
 
+func (x *TenantToken) GetAlso() []*CoveredTenant {
+	if x != nil {
+		return x.Also
+	}
+	return nil
+}
+
+// CoveredTenant binds a token to one incarnation of a tenant, so that the token does not cover a later
+// tenant with the same ID.
+type CoveredTenant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CoveredTenant) Reset() {
+	*x = CoveredTenant{}
+	mi := &file_clusterpb_state_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CoveredTenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CoveredTenant) ProtoMessage() {}
+
+func (x *CoveredTenant) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CoveredTenant.ProtoReflect.Descriptor instead.
+func (*CoveredTenant) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *CoveredTenant) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *CoveredTenant) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // Tombstone records a deleted tenant, so that it is not recreated automatically.
 type Tombstone struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -3828,7 +3891,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +3903,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +3916,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -3938,7 +4001,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3950,7 +4013,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3963,7 +4026,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Purge) GetTenant() string {
@@ -4034,7 +4097,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4046,7 +4109,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[36]
+	mi := &file_clusterpb_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4059,7 +4122,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -4117,7 +4180,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4129,7 +4192,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[37]
+	mi := &file_clusterpb_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4142,7 +4205,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -4323,7 +4386,7 @@ type LabelNames struct {
 
 func (x *LabelNames) Reset() {
 	*x = LabelNames{}
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4335,7 +4398,7 @@ func (x *LabelNames) String() string {
 func (*LabelNames) ProtoMessage() {}
 
 func (x *LabelNames) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[38]
+	mi := &file_clusterpb_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4348,7 +4411,7 @@ func (x *LabelNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelNames.ProtoReflect.Descriptor instead.
 func (*LabelNames) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LabelNames) GetNames() []string {
@@ -4383,7 +4446,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4395,7 +4458,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[39]
+	mi := &file_clusterpb_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4408,7 +4471,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Token) GetId() string {
@@ -4499,7 +4562,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4574,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[40]
+	mi := &file_clusterpb_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4587,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TokenUse) GetName() string {
@@ -4560,7 +4623,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4572,7 +4635,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[41]
+	mi := &file_clusterpb_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4585,7 +4648,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -4656,7 +4719,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +4731,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[42]
+	mi := &file_clusterpb_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +4744,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FieldChange) GetField() string {
@@ -4725,7 +4788,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4737,7 +4800,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[43]
+	mi := &file_clusterpb_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4750,7 +4813,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Request) GetId() []byte {
@@ -4861,7 +4924,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +4936,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[44]
+	mi := &file_clusterpb_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +4949,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Cluster) GetName() string {
@@ -5062,7 +5125,7 @@ type BucketClaim struct {
 
 func (x *BucketClaim) Reset() {
 	*x = BucketClaim{}
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5074,7 +5137,7 @@ func (x *BucketClaim) String() string {
 func (*BucketClaim) ProtoMessage() {}
 
 func (x *BucketClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[45]
+	mi := &file_clusterpb_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5087,7 +5150,7 @@ func (x *BucketClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketClaim.ProtoReflect.Descriptor instead.
 func (*BucketClaim) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BucketClaim) GetInstance() int64 {
@@ -5167,7 +5230,7 @@ type OtherInstance struct {
 
 func (x *OtherInstance) Reset() {
 	*x = OtherInstance{}
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5179,7 +5242,7 @@ func (x *OtherInstance) String() string {
 func (*OtherInstance) ProtoMessage() {}
 
 func (x *OtherInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[46]
+	mi := &file_clusterpb_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5192,7 +5255,7 @@ func (x *OtherInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherInstance.ProtoReflect.Descriptor instead.
 func (*OtherInstance) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *OtherInstance) GetRenewal() string {
@@ -5228,7 +5291,7 @@ type RetentionRaise struct {
 
 func (x *RetentionRaise) Reset() {
 	*x = RetentionRaise{}
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5240,7 +5303,7 @@ func (x *RetentionRaise) String() string {
 func (*RetentionRaise) ProtoMessage() {}
 
 func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[47]
+	mi := &file_clusterpb_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5253,7 +5316,7 @@ func (x *RetentionRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRaise.ProtoReflect.Descriptor instead.
 func (*RetentionRaise) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RetentionRaise) GetRevision() uint64 {
@@ -5292,7 +5355,7 @@ type AcceptedLoss struct {
 
 func (x *AcceptedLoss) Reset() {
 	*x = AcceptedLoss{}
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5304,7 +5367,7 @@ func (x *AcceptedLoss) String() string {
 func (*AcceptedLoss) ProtoMessage() {}
 
 func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[48]
+	mi := &file_clusterpb_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5317,7 +5380,7 @@ func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
 func (*AcceptedLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AcceptedLoss) GetRing() uint64 {
@@ -5383,7 +5446,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5395,7 +5458,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[49]
+	mi := &file_clusterpb_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5408,7 +5471,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -5454,7 +5517,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5466,7 +5529,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[50]
+	mi := &file_clusterpb_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5479,7 +5542,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -5545,7 +5608,7 @@ type FormerStore struct {
 
 func (x *FormerStore) Reset() {
 	*x = FormerStore{}
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5557,7 +5620,7 @@ func (x *FormerStore) String() string {
 func (*FormerStore) ProtoMessage() {}
 
 func (x *FormerStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[51]
+	mi := &file_clusterpb_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5570,7 +5633,7 @@ func (x *FormerStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerStore.ProtoReflect.Descriptor instead.
 func (*FormerStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FormerStore) GetNumber() uint32 {
@@ -5605,7 +5668,7 @@ type LostTenant struct {
 
 func (x *LostTenant) Reset() {
 	*x = LostTenant{}
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5617,7 +5680,7 @@ func (x *LostTenant) String() string {
 func (*LostTenant) ProtoMessage() {}
 
 func (x *LostTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[52]
+	mi := &file_clusterpb_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5630,7 +5693,7 @@ func (x *LostTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTenant.ProtoReflect.Descriptor instead.
 func (*LostTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LostTenant) GetId() string {
@@ -5661,7 +5724,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5736,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[53]
+	mi := &file_clusterpb_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5749,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -5734,7 +5797,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5746,7 +5809,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[54]
+	mi := &file_clusterpb_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5759,7 +5822,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -5853,7 +5916,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5865,7 +5928,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[55]
+	mi := &file_clusterpb_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5878,7 +5941,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -6128,7 +6191,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6203,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[56]
+	mi := &file_clusterpb_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6216,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6181,7 +6244,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6256,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[57]
+	mi := &file_clusterpb_state_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6269,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -6563,7 +6626,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06end_ms\x18\x05 \x01(\x03R\x05endMs\x12\x16\n" +
 	"\x06closed\x18\x14 \x01(\x04R\x06closed\x12\x1b\n" +
 	"\tclosed_ms\x18\x15 \x01(\x03R\bclosedMs\x12\x16\n" +
-	"\x06shards\x18\x16 \x01(\rR\x06shards\"\xc6\x01\n" +
+	"\x06shards\x18\x16 \x01(\rR\x06shards\"\xfc\x01\n" +
 	"\vTenantToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1d\n" +
@@ -6573,7 +6636,11 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"expires_ms\x18( \x01(\x03R\texpiresMs\x12\x1d\n" +
 	"\n" +
 	"created_by\x18) \x01(\tR\tcreatedBy\x126\n" +
-	"\x06access\x18* \x01(\x0e2\x1e.muster.cluster.v1.TokenAccessR\x06access\"\x80\x02\n" +
+	"\x06access\x18* \x01(\x0e2\x1e.muster.cluster.v1.TokenAccessR\x06access\x124\n" +
+	"\x04also\x18+ \x03(\v2 .muster.cluster.v1.CoveredTenantR\x04also\"A\n" +
+	"\rCoveredTenant\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x80\x02\n" +
 	"\tTombstone\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
@@ -6856,7 +6923,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -6902,30 +6969,31 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*Limits)(nil),            // 41: muster.cluster.v1.Limits
 	(*Route)(nil),             // 42: muster.cluster.v1.Route
 	(*TenantToken)(nil),       // 43: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 44: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 45: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 46: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 47: muster.cluster.v1.Settings
-	(*LabelNames)(nil),        // 48: muster.cluster.v1.LabelNames
-	(*Token)(nil),             // 49: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 50: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 51: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 52: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 53: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 54: muster.cluster.v1.Cluster
-	(*BucketClaim)(nil),       // 55: muster.cluster.v1.BucketClaim
-	(*OtherInstance)(nil),     // 56: muster.cluster.v1.OtherInstance
-	(*RetentionRaise)(nil),    // 57: muster.cluster.v1.RetentionRaise
-	(*AcceptedLoss)(nil),      // 58: muster.cluster.v1.AcceptedLoss
-	(*LatePeriod)(nil),        // 59: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 60: muster.cluster.v1.LostHistory
-	(*FormerStore)(nil),       // 61: muster.cluster.v1.FormerStore
-	(*LostTenant)(nil),        // 62: muster.cluster.v1.LostTenant
-	(*CARotation)(nil),        // 63: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 64: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 65: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 66: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 67: muster.cluster.v1.SnapshotFooter
+	(*CoveredTenant)(nil),     // 44: muster.cluster.v1.CoveredTenant
+	(*Tombstone)(nil),         // 45: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 46: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 47: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 48: muster.cluster.v1.Settings
+	(*LabelNames)(nil),        // 49: muster.cluster.v1.LabelNames
+	(*Token)(nil),             // 50: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 51: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 52: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 53: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 54: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 55: muster.cluster.v1.Cluster
+	(*BucketClaim)(nil),       // 56: muster.cluster.v1.BucketClaim
+	(*OtherInstance)(nil),     // 57: muster.cluster.v1.OtherInstance
+	(*RetentionRaise)(nil),    // 58: muster.cluster.v1.RetentionRaise
+	(*AcceptedLoss)(nil),      // 59: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 60: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 61: muster.cluster.v1.LostHistory
+	(*FormerStore)(nil),       // 62: muster.cluster.v1.FormerStore
+	(*LostTenant)(nil),        // 63: muster.cluster.v1.LostTenant
+	(*CARotation)(nil),        // 64: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 65: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 66: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 67: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 68: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -6965,48 +7033,49 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	33, // 34: muster.cluster.v1.ExternalLabels.labels:type_name -> muster.cluster.v1.ExternalLabel
 	40, // 35: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
 	6,  // 36: muster.cluster.v1.TenantToken.access:type_name -> muster.cluster.v1.TokenAccess
-	19, // 37: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	46, // 38: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	7,  // 39: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	30, // 40: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	28, // 41: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
-	28, // 42: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
-	48, // 43: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
-	8,  // 44: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	50, // 45: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	52, // 46: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	60, // 47: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	63, // 48: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	64, // 49: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	59, // 50: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	58, // 51: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
-	25, // 52: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
-	57, // 53: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
-	26, // 54: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
-	55, // 55: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
-	56, // 56: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
-	61, // 57: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
-	62, // 58: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
-	66, // 59: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	54, // 60: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	47, // 61: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	10, // 62: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	12, // 63: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	13, // 64: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	14, // 65: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	19, // 66: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	44, // 67: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	49, // 68: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	51, // 69: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	53, // 70: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	67, // 71: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	45, // 72: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	34, // 73: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
-	74, // [74:74] is the sub-list for method output_type
-	74, // [74:74] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	44, // 37: muster.cluster.v1.TenantToken.also:type_name -> muster.cluster.v1.CoveredTenant
+	19, // 38: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	47, // 39: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	7,  // 40: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	30, // 41: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	28, // 42: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	28, // 43: muster.cluster.v1.Settings.former_bucket_retention:type_name -> muster.cluster.v1.FormerRetention
+	49, // 44: muster.cluster.v1.Settings.ignored_external_labels:type_name -> muster.cluster.v1.LabelNames
+	8,  // 45: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	51, // 46: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	53, // 47: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	61, // 48: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	64, // 49: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	65, // 50: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	60, // 51: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	59, // 52: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	25, // 53: muster.cluster.v1.Cluster.uploads:type_name -> muster.cluster.v1.UploadProgress
+	58, // 54: muster.cluster.v1.Cluster.default_raise:type_name -> muster.cluster.v1.RetentionRaise
+	26, // 55: muster.cluster.v1.Cluster.windows:type_name -> muster.cluster.v1.WindowPeriod
+	56, // 56: muster.cluster.v1.Cluster.bucket_claim:type_name -> muster.cluster.v1.BucketClaim
+	57, // 57: muster.cluster.v1.BucketClaim.other:type_name -> muster.cluster.v1.OtherInstance
+	62, // 58: muster.cluster.v1.LostHistory.stores:type_name -> muster.cluster.v1.FormerStore
+	63, // 59: muster.cluster.v1.LostHistory.tenants:type_name -> muster.cluster.v1.LostTenant
+	67, // 60: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	55, // 61: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	48, // 62: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	10, // 63: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	12, // 64: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	13, // 65: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	14, // 66: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	19, // 67: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	45, // 68: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	50, // 69: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	52, // 70: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	54, // 71: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	68, // 72: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	46, // 73: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	34, // 74: muster.cluster.v1.Record.rule_file:type_name -> muster.cluster.v1.RuleFile
+	75, // [75:75] is the sub-list for method output_type
+	75, // [75:75] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -7021,8 +7090,8 @@ func file_clusterpb_state_proto_init() {
 	file_clusterpb_state_proto_msgTypes[28].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[31].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[37].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[55].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[38].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[56].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -7045,7 +7114,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
