@@ -31,6 +31,9 @@ func deleteWithDelay(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Ref
 	if r != nil {
 		return 0, r
 	}
+	if r := checkWritesOnlyForItself(e, t); r != nil {
+		return 0, r
+	}
 	delay := e.next.DeletionDelay()
 	if c.GetNow() {
 		delay = 0

@@ -142,7 +142,7 @@ func restoreTenantTokens(e *edit, t *clusterpb.RestoredTenant) *clusterpb.Refusa
 		if _, taken := e.next.tenantHashes.Get(tok.GetHash()); taken || slices.ContainsFunc(next.GetTokens(), hasID(tok.GetId())) {
 			return Refuse(clusterpb.Refusal_EXISTS, "tokens", "token %s of tenant %s exists already", Quote(tok.GetId()), t.GetId())
 		}
-		next.Tokens = append(next.Tokens, copyOf(tok))
+		next.Tokens = append(next.Tokens, bindRestored(e, tok))
 		e.next.tenantHashes, _, _ = e.next.tenantHashes.Insert(bytes.Clone(tok.GetHash()), t.GetId())
 	}
 	e.setTenant(next)

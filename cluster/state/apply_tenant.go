@@ -36,6 +36,11 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	if old == nil {
 		return createTenant(e, c)
 	}
+	if c.GetState() == clusterpb.TenantState_TENANT_SUSPENDED && old.GetState() != c.GetState() {
+		if r := checkWritesOnlyForItself(e, old); r != nil {
+			return 0, r
+		}
+	}
 	return replaceTenantSettings(e, old, c)
 }
 

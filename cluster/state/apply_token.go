@@ -189,10 +189,14 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 	if len(t.GetTokens()) >= maxTenantTokens {
 		return 0, LimitReached("tenant", "tenant %s has %d tokens: revoke one first", t.GetId(), maxTenantTokens)
 	}
+	also, r := bindCovered(e, t.GetId(), tok)
+	if r != nil {
+		return 0, r
+	}
 	next := copyOf(t)
 	next.Tokens = append(next.Tokens, &clusterpb.TenantToken{
 		Id: tok.GetId(), Hash: bytes.Clone(tok.GetHash()), CreatedMs: e.timeMs, ExpiresMs: tok.GetExpiresMs(), CreatedBy: e.requester(),
-		Access: tok.GetAccess(),
+		Access: tok.GetAccess(), Also: also,
 	})
 	next.Version = e.rev
 	e.setTenant(next)
@@ -202,6 +206,9 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 		detail += ", reads and changes rules"
 	} else if isRestricted(tok) {
 		detail += ", " + AccessText(tok.GetAccess()) + "-only"
+	}
+	if len(also) > 0 {
+		detail += ", also for " + ShortList(AlsoCovered(&e.next, TenantToken(next, tok.GetId())))
 	}
 	e.setEvent("tenant token created", t.GetId(), detail)
 	return e.rev, nil

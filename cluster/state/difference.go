@@ -176,7 +176,7 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 	back := 0
 	var held []string // deleted tenants whose samples are still there
 	file.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		is := &clusterpb.RestoredTenant{Id: t.GetId(), State: t.GetState(), Spec: t.GetSpec(), Tokens: t.GetTokens()}
+		is := &clusterpb.RestoredTenant{Id: t.GetId(), State: t.GetState(), Spec: t.GetSpec(), Tokens: restoredTokens(live, file, t)}
 		if undeletes(live, file, t.GetId()) {
 			detail := fmt.Sprintf("undeleted with its samples and %s", Plural(len(t.GetTokens()), "token"))
 			if changes := tenantChanges(live.TenantWithData(t.GetId()), t); changes != "" {

@@ -234,6 +234,7 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 	case *clusterpb.Command_CreateToken:
 		r.needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
 	case *clusterpb.Command_CreateTenantToken:
+		r.needs(CoveredTenants, "also", CoversOthers(c.CreateTenantToken.GetToken()))
 		r.needs(Rules, "access", TokenChangesRules(c.CreateTenantToken.GetToken()))
 		r.needs(RestrictedTokens, "access", isRestricted(c.CreateTenantToken.GetToken()))
 	case *clusterpb.Command_DeleteTenant:
@@ -251,6 +252,7 @@ func requirementsOf(cmd *clusterpb.Command) (r requirements) {
 		for _, t := range c.RestoreState.GetTenants() {
 			r.spec("", t.GetSpec())
 			r.needs(PrunedTenants, "pruned", t.GetPruned() || t.GetUndelete())
+			r.needs(CoveredTenants, "tokens.also", slices.ContainsFunc(t.GetTokens(), CoversOthers))
 			r.needs(Rules, "restoring rules", t.GetRules() != nil)
 			r.needs(Rules, "tokens.access", slices.ContainsFunc(t.GetTokens(), TokenChangesRules))
 			r.needs(RestrictedTokens, "tokens.access", slices.ContainsFunc(t.GetTokens(), isRestricted))

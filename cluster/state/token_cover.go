@@ -1,0 +1,135 @@
+package state
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// A tenant token belongs to one tenant, its owner, and may also cover other tenants.
+
+// maxCoveredTenants limits the tenants that a token covers besides its owner. One write may contain 1,000 tenants.
+const maxCoveredTenants = 999
+
+// CoversOthers reports whether a token was created for several tenants. The token may be nil.
+func CoversOthers(t *clusterpb.TenantToken) bool { return len(t.GetAlso()) > 0 }
+
+// AlsoCovers reports whether a token covers a tenant that is not its owner. Both may be nil.
+func AlsoCovers(token *clusterpb.TenantToken, t *clusterpb.Tenant) bool {
+	i, found := slices.BinarySearchFunc(token.GetAlso(), t.GetId(), func(c *clusterpb.CoveredTenant, id string) int {
+		return strings.Compare(c.GetId(), id)
+	})
+	return found && token.GetAlso()[i].GetIncarnation() == t.GetIncarnation()
+}
+
+// AlsoCovered returns the sorted IDs of the existing tenants that a token covers besides its owner.
+func AlsoCovered(st *State, token *clusterpb.TenantToken) (ids []string) {
+	for _, c := range token.GetAlso() {
+		if AlsoCovers(token, st.Tenant(c.GetId())) {
+			ids = append(ids, c.GetId())
+		}
+	}
+	return ids
+}
+
+// TenantToken returns a tenant's token with the given ID, or nil.
+func TenantToken(t *clusterpb.Tenant, id string) *clusterpb.TenantToken {
+	if i := slices.IndexFunc(t.GetTokens(), hasID(id)); i >= 0 {
+		return t.GetTokens()[i]
+	}
+	return nil
+}
+
+// bindCovered validates the other tenants of a new token, and returns their current incarnations.
+func bindCovered(e *edit, owner string, token *clusterpb.TenantToken) (bound []*clusterpb.CoveredTenant, _ *clusterpb.Refusal) {
+	if CoversOthers(token) && TokenChangesRules(token) {
+		return nil, Invalid("also", "a token that changes rules covers only one tenant: create one for each tenant")
+	}
+	if n := len(token.GetAlso()); n > maxCoveredTenants {
+		return nil, Invalid("also", "%d other tenants: want at most %d", n, maxCoveredTenants)
+	}
+	var ids []string
+	for _, c := range token.GetAlso() {
+		ids = append(ids, c.GetId())
+	}
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		if r := checkTenantID("also", id); r != nil {
+			return nil, r
+		}
+		t := e.next.Tenant(id)
+		if t == nil {
+			return nil, NotFound("there is no tenant %s: create it before the token", id)
+		}
+		if id != owner {
+			bound = append(bound, &clusterpb.CoveredTenant{Id: id, Incarnation: t.GetIncarnation()})
+		}
+	}
+	return bound, nil
+}
+
+// checkWritesOnlyForItself refuses to delete or suspend a tenant if senders would then drop other tenants' samples.
+func checkWritesOnlyForItself(e *edit, t *clusterpb.Tenant) *clusterpb.Refusal {
+	for _, token := range t.GetTokens() {
+		valid := token.GetExpiresMs() == 0 || token.GetExpiresMs() > e.timeMs
+		others := AlsoCovered(&e.next, token)
+		if valid && TokenAllows(token, true) && len(others) > 0 {
+			return Unsafe("id", "token %s of tenant %s also writes for %s, whose samples would be refused too: give its senders a token of another tenant, then run `muster tenant token revoke %s %s`",
+				token.GetId(), t.GetId(), ShortList(others), t.GetId(), token.GetId())
+		}
+	}
+	return nil
+}
+
+// Incarnations in the tokens of a RestoreState command.
+const (
+	// createdByRestore stands for the incarnation of the tenants that the command creates.
+	createdByRestore = 0
+	noIncarnation    = math.MaxUint64
+)
+
+// restoredTokens returns the tokens of a snapshot's tenant for a RestoreState command. A restored token covers the
+// tenants that are still the same, and the tenants that are restored together with it.
+func restoredTokens(live, file *State, t *clusterpb.Tenant) []*clusterpb.TenantToken {
+	tokens := slices.Clone(t.GetTokens())
+	for i, token := range t.GetTokens() {
+		if !CoversOthers(token) {
+			continue
+		}
+		if current := TenantToken(live.TenantWithData(t.GetId()), token.GetId()); sameToken(token)(current) && !recreates(live, file, t.GetId()) {
+			tokens[i] = current
+			continue
+		}
+		tokens[i] = copyOf(token)
+		for _, c := range tokens[i].GetAlso() {
+			was := file.TenantWithData(c.GetId())
+			switch {
+			case !AlsoCovers(token, was):
+				c.Incarnation = noIncarnation
+			case recreates(live, file, c.GetId()):
+				c.Incarnation = createdByRestore
+			case live.TenantWithData(c.GetId()).GetCreatedMs() != was.GetCreatedMs(): // another cluster may use the same incarnation
+				c.Incarnation = noIncarnation
+			}
+		}
+	}
+	return tokens
+}
+
+// recreates reports whether a restore creates a new incarnation of a tenant.
+func recreates(live, file *State, id string) bool {
+	return file.Tenant(id) != nil && live.Tenant(id) == nil && !undeletes(live, file, id)
+}
+
+// bindRestored returns a copy of a token from a RestoreState command, with its final incarnations.
+func bindRestored(e *edit, token *clusterpb.TenantToken) *clusterpb.TenantToken {
+	token = copyOf(token)
+	for _, c := range token.GetAlso() {
+		if c.GetIncarnation() == createdByRestore {
+			c.Incarnation = e.rev
+		}
+	}
+	return token
+}
