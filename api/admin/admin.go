@@ -101,6 +101,8 @@ type Config struct {
 	// GuessesNames reports whether a tenant's blocks that overlap [mint, maxt] may not record their written
 	// label names. Nil means false.
 	GuessesNames func(tenant string, mint, maxt int64) bool
+	// SenderWarnings describes the effect of a change from st to next on the current senders. It may be nil.
+	SenderWarnings func(ctx context.Context, st, next *state.State) []string
 	// StoppedTenants returns the last write of each tenant whose senders have stopped. It may be nil.
 	StoppedTenants func() map[string]time.Time
 	// RuleGroups returns the state of a tenant's rule groups, or of all groups for "". It may be nil.

@@ -272,9 +272,12 @@ func (s clusterView) checkClocks() check {
 }
 
 func (s clusterView) checkCertificates() check {
+	if faults := s.servedCertificateFaults(); len(faults) > 0 {
+		return result("certificates", "", append(faults, s.found("certificates")...), "replace the certificate files on these nodes")
+	}
 	least := time.Duration(1<<63 - 1)
 	for _, h := range s.healths {
-		if ms := h.GetReport().GetGuards().GetCertificateExpiresMs(); ms != 0 {
+		if ms := firstExpiry(h.GetReport()); ms != 0 {
 			least = min(least, time.UnixMilli(ms).Sub(s.now))
 		}
 	}

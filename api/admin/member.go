@@ -24,8 +24,10 @@ type Member struct {
 	Version      uint64 `json:"version"`
 	provenance
 
-	Drain   *drainObject   `json:"drain,omitempty"`
-	Removal *removalObject `json:"removal,omitempty"`
+	// RemoteWriteURL has the scheme and a host that the member's TLS configuration requires.
+	RemoteWriteURL string         `json:"remote_write_url,omitempty"`
+	Drain          *drainObject   `json:"drain,omitempty"`
+	Removal        *removalObject `json:"removal,omitempty"`
 }
 
 func memberState(s clusterpb.MemberState) string {

@@ -97,7 +97,7 @@ func lossesOf(healths []*clusterpb.Health) []loss {
 func (o *Status) addLosses(healths []*clusterpb.Health) {
 	named, more := map[clusterpb.TenantLoss_Kind]int{}, 0
 	for _, l := range lossesOf(healths) {
-		if named[l.kind]++; named[l.kind] > maxNamedTenants {
+		if named[l.kind]++; named[l.kind] > maxNamedTenants && l.kind != clusterpb.TenantLoss_TLS_FAILURES {
 			more++
 			continue
 		}
@@ -108,6 +108,8 @@ func (o *Status) addLosses(healths []*clusterpb.Health) {
 		switch requests := state.Plural(int(l.count), "request"); l.kind {
 		case clusterpb.TenantLoss_LIMITED_REQUESTS:
 			o.warn(next, "%s: %s got 429 in the last two minutes because of %s; Prometheus drops them unless retry_on_http_429 is set", who, requests, l.reason)
+		case clusterpb.TenantLoss_TLS_FAILURES:
+			o.warn(next, "%s refused %s in the last two minutes, which senders retry: %s", state.ShortList(l.nodes), state.Plural(int(l.count), "connection"), l.reason)
 		case clusterpb.TenantLoss_DROPPED_SAMPLES:
 			o.warn(next, "%s: relabel rules dropped all samples that %s received in the last two minutes (%d)", who, strings.Join(l.nodes, ", "), l.count)
 		default:

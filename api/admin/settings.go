@@ -89,7 +89,9 @@ func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 		return change{}, err
 	}
 	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutSettings{PutSettings: &clusterpb.PutSettings{Settings: s, Now: now}}}
-	warn := func(st, next *state.State) []string { return a.settingsWarnings(st, next, o) }
+	warn := func(st, next *state.State) []string {
+		return append(a.senderWarnings(r.Context(), st, next), a.settingsWarnings(st, next, o)...)
+	}
 	return change{command: cmd, current: showSettings, answer: a.putAnswer(r.Context(), cmd, "", warn)}, nil
 }
 

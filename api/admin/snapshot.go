@@ -77,6 +77,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 		return nil, err
 	}
 	keptNotes := a.keptDataNotes(r.Context(), archive.State)
+	refusedSenders := a.senderWarnings(r.Context(), a.node.State(), archive.State)
 	c := callerOf(r)
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout)
 	defer cancel()
@@ -93,7 +94,7 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 		Outcome:  outcomeOf(res.Answer),
 	}
 	out.Notes = append(out.Notes, keptNotes...)
-	out.Warnings = a.restoreWarnings(archive.State, res.Difference.Objects)
+	out.Warnings = append(refusedSenders, a.restoreWarnings(archive.State, res.Difference.Objects)...)
 	out.DryRun = dry
 	if res.Answer == nil {
 		out.Revision = a.node.State().Revision()

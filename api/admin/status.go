@@ -116,7 +116,7 @@ type NodeStatus struct {
 	NotReadyReason string `json:"not_ready_reason,omitempty"`
 	Diverged       string `json:"diverged,omitempty"`
 	ClockOffsetMS  int64  `json:"clock_offset_ms"`
-	// CertificateDays is the number of days until the node's certificate expires, or -1 if unknown.
+	// CertificateDays is the number of days until the first of the node's certificates expires, or -1 if unknown.
 	CertificateDays int `json:"certificate_days"`
 	// RaftFreeBytes is the free disk space for the control state. Below RaftWantedBytes a
 	// leader refuses changes.
@@ -209,6 +209,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addDrops(healths)
 	o.addRefusals(healths)
 	o.addLosses(healths)
+	o.addServedCertificates(healths, at)
 	o.addUnpromoted(st, healths)
 	o.addDeltas(healths)
 	o.addMergedScopes(st, healths)
@@ -342,7 +343,7 @@ func nodeOf(st *state.State, m *clusterpb.Member, h *clusterpb.Health) NodeStatu
 	n.ClockOffsetMS, n.CertificateDays = h.GetClockOffsetMs(), -1
 	g := r.GetGuards()
 	n.RaftFreeBytes, n.RaftWantedBytes = g.GetRaftFreeBytes(), g.GetRaftWantedBytes()
-	if ms := g.GetCertificateExpiresMs(); ms != 0 {
+	if ms := firstExpiry(r); ms != 0 {
 		n.CertificateDays = max(int(time.Until(time.UnixMilli(ms)).Hours()/24), 0)
 	}
 	if st.Revision() > n.Applied {

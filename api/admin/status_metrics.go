@@ -23,6 +23,7 @@ const (
 	problemBlocks
 	problemHistory
 	problemAlertmanager
+	problemCertificate
 	problemKinds // the number of kinds
 )
 
@@ -40,6 +41,7 @@ var problemLabels = [problemKinds]string{
 	problemBlocks:       "blocks",
 	problemHistory:      "history",
 	problemAlertmanager: "alertmanager",
+	problemCertificate:  "certificate",
 }
 
 var problemsDesc = prometheus.NewDesc("muster_cluster_problems",

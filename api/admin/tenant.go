@@ -3,11 +3,9 @@ package admin
 import (
 	"cmp"
 	"net/http"
-	"slices"
 	"strconv"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -225,14 +223,17 @@ func (a *tenantAPI) tenants(r *http.Request, st *state.State) (object, error) {
 	if err != nil {
 		return object{}, err
 	}
-	now := time.Now().UnixMilli()
+	var covered map[string]bool
+	if withToken || withWriteToken {
+		covered = tenantsWithToken(st, time.Now().UnixMilli(), withWriteToken)
+	}
 	page := struct {
 		Tenants []any  `json:"tenants"`
 		Next    string `json:"next,omitempty"`
 	}{Tenants: []any{}}
 	last := ""
 	st.WalkTenants(after, func(t *clusterpb.Tenant) bool {
-		if (withToken || withWriteToken) && !hasToken(t, now, withWriteToken) {
+		if covered != nil && !covered[t.GetId()] {
 			return true
 		}
 		if len(page.Tenants) == limit {
@@ -244,14 +245,6 @@ func (a *tenantAPI) tenants(r *http.Request, st *state.State) (object, error) {
 		return true
 	})
 	return object{body: page}, nil
-}
-
-// hasToken reports whether the tenant has a token that has not expired. If mustWrite is
-// true, read-only tokens do not count.
-func hasToken(t *clusterpb.Tenant, now int64, mustWrite bool) bool {
-	return slices.ContainsFunc(t.GetTokens(), func(t *clusterpb.TenantToken) bool {
-		return (t.GetExpiresMs() == 0 || t.GetExpiresMs() > now) && (!mustWrite || state.TokenAllows(t, true))
-	})
 }
 
 // pageOf parses the pagination parameters `after` and `limit` of a tenant list.
@@ -299,87 +292,4 @@ func (a *tenantAPI) putTenant(r *http.Request) (change, error) {
 	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}}
 	warn := func(_, next *state.State) []string { return a.tenantWarnings(next, id, o) }
 	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r.Context(), cmd, id, warn)}, nil
-}
-
-func (a *tenantAPI) tenantTokens(r *http.Request, st *state.State) (object, error) {
-	t := st.Tenant(r.PathValue("id"))
-	if t == nil {
-		return object{}, notFound("there is no tenant %q", r.PathValue("id"))
-	}
-	o, err := listOf("tokens", t.GetTokens(), func(token *clusterpb.TenantToken) object {
-		return object{body: Token{
-			ID: token.GetId(), Tenant: t.GetId(), Access: state.AccessText(token.GetAccess()),
-			Created: timeText(token.GetCreatedMs()), By: token.GetCreatedBy(), Expires: timeText(token.GetExpiresMs()),
-			Expired: token.GetExpiresMs() != 0 && token.GetExpiresMs() <= time.Now().UnixMilli(),
-		}}
-	})
-	o.version = t.GetVersion()
-	return o, err
-}
-
-func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
-	id := r.PathValue("id")
-	var o struct {
-		Expires *duration `json:"expires"`
-		Access  *string   `json:"access"`
-	}
-	if err := decode(r, &o); err != nil {
-		return change{}, err
-	}
-	life, err := o.Expires.milliseconds("expires")
-	if err != nil {
-		return change{}, err
-	}
-	token, err := pki.TokenFrom(pki.Fingerprint{}, a.secretReader(r))
-	if err != nil {
-		return change{}, err
-	}
-	made := &clusterpb.TenantToken{Id: token.ID, Hash: token.Hash()}
-	if o.Access != nil {
-		var ok bool
-		if made.Access, ok = state.ParseAccess(*o.Access); !ok {
-			return change{}, bad("access", "access %q: want read, write, read-write or rules", shorten(*o.Access))
-		}
-	}
-	if life != nil && *life > 0 {
-		made.ExpiresMs = a.node.Time().UnixMilli() + *life
-	}
-	return change{
-		command: &clusterpb.Command{Change: &clusterpb.Command_CreateTenantToken{CreateTenantToken: &clusterpb.CreateTenantToken{
-			Tenant: id, Token: made,
-		}}},
-		current:      showTenant(id),
-		secretStored: func(st *state.State) bool { return st.TenantByToken(token.Hash()) != nil },
-		answer: func(out Outcome) any {
-			if out.DryRun {
-				return out // a dry run does not store the token, so do not return one
-			}
-			// A retried request returns the token from the first attempt, which expires earlier.
-			stored := made
-			for _, t := range a.node.State().Tenant(id).GetTokens() {
-				if t.GetId() == token.ID {
-					stored = t
-				}
-			}
-			return struct {
-				ID     string `json:"id"`
-				Tenant string `json:"tenant"`
-				Access string `json:"access"`
-				Token  string `json:"token"`
-				// Expires is left out if the token never expires.
-				Expires string `json:"expires,omitempty"`
-				Outcome
-			}{token.ID, id, state.AccessText(stored.GetAccess()), token.Text(), timeText(stored.GetExpiresMs()), out}
-		},
-	}, nil
-}
-
-func (a *tenantAPI) revokeTenantToken(r *http.Request) (change, error) {
-	id := r.PathValue("id")
-	return change{
-		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeTenantToken{RevokeTenantToken: &clusterpb.RevokeTenantToken{
-			Tenant: id, Id: r.PathValue("tid"),
-		}}},
-		current: showTenant(id),
-	}, nil
 }

@@ -28,6 +28,8 @@ type Token struct {
 	Uses     int    `json:"uses,omitempty"`
 	UsesLeft *int   `json:"uses_left,omitempty"`
 	Version  uint64 `json:"version,omitempty"`
+	// Also lists the existing tenants that a tenant token covers besides its owner.
+	Also []string `json:"also,omitempty"`
 }
 
 var roles = map[clusterpb.TokenRole]string{

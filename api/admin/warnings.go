@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"regexp"
 	"slices"
@@ -107,6 +108,16 @@ func (a *api) settingsWarnings(st, next *state.State, o settingsObject) []string
 		a.checkSpec(&w, *o.TenantDefaults, next.TenantConfig(nil))
 	}
 	return w.lines
+}
+
+// senderWarnings names the tenants whose current senders the settings of next would refuse.
+func (a *api) senderWarnings(ctx context.Context, st, next *state.State) []string {
+	if a.cfg.SenderWarnings == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.ReadTimeout)
+	defer cancel()
+	return a.cfg.SenderWarnings(ctx, st, next)
 }
 
 // restoreWarnings returns the warnings for the objects that a restore takes from a snapshot.

@@ -11,6 +11,7 @@ func NewHTTPServer(h http.Handler, refusals *RefusalLog) *http.Server {
 	return &http.Server{
 		ErrorLog:          refusals.serverLog(),
 		Handler:           limitBodyTime(h, bodyTimeout, discardTimeout),
+		ConnContext:       markTLS,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       5 * time.Minute,
 	}

@@ -26,6 +26,9 @@ const (
 
 // RefusalLog is a rate-limited log of the clients that a port refuses, with the reason.
 type RefusalLog struct {
+	// OnTLSFailure, if set, is called for each failed handshake and each client that uses the wrong protocol.
+	OnTLSFailure func(TLSFailure)
+
 	log  *slog.Logger
 	door string
 
@@ -75,6 +78,7 @@ func (l *RefusalLog) handshake(from, reason string) {
 		return
 	}
 	l.Refused(from, "a TLS handshake", reason)
+	l.countFailure(handshakeFailure(reason))
 }
 
 // serverLog returns an ErrorLog for an http.Server, which is the only place where net/http reports

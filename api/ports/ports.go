@@ -2,7 +2,6 @@ package ports
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -62,6 +61,8 @@ type Services struct {
 	NewStore func([]grpc.ServerOption) *grpc.Server
 	// Uncompressed marks the context of an OTLP request whose body is not compressed.
 	Uncompressed func(context.Context) context.Context
+	// TLSFailed is called when a client of a port that accepts writes fails because of TLS.
+	TLSFailed func(reason string)
 }
 
 // Addresses lists the addresses that the node listens on. Scripts read them from addresses.json,
@@ -87,6 +88,9 @@ type Ports struct {
 	otlp            *http.Server // nil if OTLP over gRPC is disabled
 	store           *grpc.Server
 	web             *tlsconfig.WebFile // nil without --web.config.file
+
+	refusals     map[string]*listener.RefusalLog // by listener name
+	certificates servedCertificates
 }
 
 // New returns ports that are not bound yet. The peer argument is the port for traffic between
@@ -99,8 +103,9 @@ func New(cfg Config, peer *door.Door) *Ports {
 // because the services need the advertised addresses.
 func (p *Ports) Attach(s Services) {
 	p.services = s
-	p.write = listener.NewHTTPServer(s.Write, listener.NewRefusalLog(p.log, "write"))
-	p.operator = listener.NewHTTPServer(s.Operator, listener.NewRefusalLog(p.log, "operator"))
+	p.observeTLS()
+	p.write = listener.NewHTTPServer(s.Write, p.refusals["write"])
+	p.operator = listener.NewHTTPServer(s.Operator, p.refusals["http"])
 	p.operator.ConnContext = admin.ConnContext
 }
 
@@ -114,12 +119,12 @@ func (p *Ports) Open(ctx context.Context) error {
 		return err
 	}
 	if p.cfg.OTLP != "" {
-		p.otlp = otlpgrpc.NewServer(p.write.Handler, p.services.Uncompressed, listener.NewRefusalLog(p.log, "OTLP"))
+		p.otlp = otlpgrpc.NewServer(p.write.Handler, p.services.Uncompressed, p.refusals["otlp"])
 	}
 	if err := p.wrapTLS(); err != nil {
 		return err
 	}
-	opts, err := p.cfg.StoreTLS.ServerOptions(p.peer.Credentials, p.cfg.State, p.cfg.Now, listener.NewRefusalLog(p.log, "store"))
+	opts, err := p.cfg.StoreTLS.ServerOptions(p.peer.Credentials, p.cfg.State, p.cfg.Now, p.refusals["grpc"])
 	if err != nil {
 		return err
 	}
@@ -171,30 +176,6 @@ func (p *Ports) bindSocket(ctx context.Context, path string) error {
 		return err
 	}
 	p.listeners["socket"] = l
-	return nil
-}
-
-// wrapTLS makes the operator port accept both TLS and plain HTTP. If --web.config.file is set, it
-// also enables TLS on the write and OTLP ports.
-func (p *Ports) wrapTLS() (err error) {
-	conf := tlsconfig.Cluster(p.peer.Credentials)
-	if p.cfg.WebConfig != "" {
-		if p.web, err = tlsconfig.OpenWeb(p.cfg.WebConfig, p.log); err != nil {
-			return err
-		}
-		conf = p.web.OperatorTLS()
-		p.listeners["write"] = tls.NewListener(p.listeners["write"], p.web.WriteTLS())
-		if p.otlp != nil {
-			p.listeners["otlp"] = tls.NewListener(p.listeners["otlp"], p.web.OTLPTLS())
-		}
-		for _, s := range p.httpServers() {
-			if s != p.otlp { // gRPC clients would not understand the added headers and the HTTP 429 responses
-				s.Handler = p.web.Wrap(s.Handler)
-			}
-			s.TLSConfig = p.web.WriteTLS() // net/http needs a TLSConfig on the server to enable HTTP/2
-		}
-	}
-	p.listeners["http"] = listener.NewDual(p.listeners["http"].(*listener.Limited), conf)
 	return nil
 }
 

@@ -148,7 +148,7 @@ func Paths() []string {
 
 // ServeTenant handles a tenant's request. An unknown tenant is treated as having no series.
 func (a *API) ServeTenant(w http.ResponseWriter, r *http.Request, tenant string) {
-	a.serve(w, r, scope{tenant: tenant})
+	a.serve(w, r, tenantScope(r.Context(), tenant))
 }
 
 // ServeOperator handles an operator's request. It queries the tenant named in the `tenant`

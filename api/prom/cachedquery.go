@@ -2,6 +2,7 @@ package prom
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/api/prom/pieces"
 	"github.com/muster-metrics/muster/api/prom/resultcache"
@@ -24,7 +26,7 @@ import (
 const (
 	// uncachedRange is the range up to which the validation costs about as much as the cache saves.
 	uncachedRange = 2 * time.Hour
-	// maxReaches limits the requests for stamps of a query with many offsets.
+	// maxReaches limits the requests for stamps of a query with many offsets or tenants.
 	maxReaches = 8
 )
 
@@ -61,27 +63,24 @@ func (e *rangeEvaluation) lookUp(ctx context.Context, header http.Header) *cache
 		return nil
 	}
 	reaches := pieces.Reaches(e.expr, e.lookback, uncachedRange)
-	if len(reaches) == 0 || len(reaches) > maxReaches {
+	if len(reaches) == 0 {
 		return nil
 	}
-	tenants := e.tenants(nil)
-	if len(tenants) == 0 {
+	tenants := e.selectedTenants()
+	if len(tenants) == 0 || len(tenants)*len(reaches) > maxReaches {
 		return nil
 	}
-	t := tenants[0]
-	c := &cacheLookup{key: resultcache.Key{
-		Tenant:    tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()},
-		Deletions: t.GetDeletions().GetRevision(), Settings: e.state.Settings().GetVersion(),
-		Expression: e.text, Lookback: e.lookback, Interval: e.steps.Interval, Phase: e.steps.Start % e.steps.Interval,
-	}}
+	c := &cacheLookup{key: e.cacheKey(tenants)}
 	for _, reach := range reaches {
 		e.stamped = append(e.stamped, coverage.PeriodOf(e.steps.Start+reach.From, e.end.UnixMilli()+reach.To))
 	}
-	for i, reach := range reaches {
-		stamps := e.fetchStamps(ctx, t, e.stamped[i].Begin, e.stamped[i].End)
-		c.inputs = append(c.inputs, resultcache.NewInput(reach, stamps))
-		if i == 0 {
-			c.silent = len(e.failedMembers)
+	for _, t := range tenants {
+		for i, reach := range reaches {
+			stamps := e.fetchStamps(ctx, t, e.stamped[i].Begin, e.stamped[i].End)
+			c.inputs = append(c.inputs, resultcache.NewInput(reach, stamps))
+			if len(c.inputs) == 1 {
+				c.silent = len(e.failedMembers)
+			}
 		}
 	}
 	c.reads, e.reads = e.reads, nil
@@ -95,6 +94,25 @@ func (e *rangeEvaluation) lookUp(ctx context.Context, header http.Header) *cache
 		}
 	}
 	return c
+}
+
+// selectedTenants returns the tenants that a selector of the query can match.
+func (e *rangeEvaluation) selectedTenants() []*clusterpb.Tenant {
+	selectors := parser.ExtractSelectors(e.expr)
+	return slices.DeleteFunc(e.tenants(nil), func(t *clusterpb.Tenant) bool { return len(e.selectorsFor(t, selectors)) == 0 })
+}
+
+func (e *rangeEvaluation) cacheKey(tenants []*clusterpb.Tenant) resultcache.Key {
+	var sources []byte
+	for _, t := range tenants {
+		sources = fmt.Appendf(sources, "%s/%d/%d|", t.GetId(), t.GetIncarnation(), t.GetDeletions().GetRevision())
+	}
+	sender := e.state.Tenant(e.scope.tenant)
+	return resultcache.Key{
+		Tenant:  tsdb.Key{Tenant: sender.GetId(), Incarnation: sender.GetIncarnation()},
+		Sources: string(sources), TenantLabel: e.scope.addsTenantLabel(), Settings: e.state.Settings().GetVersion(),
+		Expression: e.text, Lookback: e.lookback, Interval: e.steps.Interval, Phase: e.steps.Start % e.steps.Interval,
+	}
 }
 
 // fetchStamps returns the stamps of the members and of the bucket's blocks that a select would read.
@@ -145,7 +163,8 @@ func (e *rangeEvaluation) matchesStamps(c *cacheLookup) bool {
 	}
 	return !slices.ContainsFunc(slices.Concat(c.reads, e.reads), func(read *tenantRead) bool {
 		b := read.bucket
-		return !read.used || (b != nil && (b.err != nil || !b.exact || b.catalogue != c.reads[0].bucket.catalogue))
+		stamped := slices.ContainsFunc(c.reads, func(r *tenantRead) bool { return r.tenant == read.tenant })
+		return !stamped || !read.used || (b != nil && (b.err != nil || !b.exact || b.catalogue != c.reads[0].bucket.catalogue))
 	})
 }
 

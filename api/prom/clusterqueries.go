@@ -115,7 +115,8 @@ func TenantQueryPaths() []string {
 func (c *ClusterQueries) ServeTenant(w http.ResponseWriter, r *http.Request, tenant string) {
 	var answer any
 	var err error
-	who := Caller{Tenant: tenant, Name: "tenant " + tenant + " at " + hostOf(r.RemoteAddr)}
+	s := tenantScope(r.Context(), tenant)
+	who := Caller{Tenant: s.tenant, Token: s.sharedToken(), Name: "tenant " + s.tenant + " at " + hostOf(r.RemoteAddr)}
 	if id := r.PathValue("id"); id == "" {
 		answer = c.List(r.Context(), who)
 	} else {

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/util/stats"
 
 	"github.com/muster-metrics/muster/api/prom/pieces"
+	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // result is the data field of a response to an instant or range query.
@@ -224,7 +225,12 @@ func (a *API) addRetentionInfo(q *query, out *response) {
 	if q.readsBucket() || q.scope.all || q.oldest <= minTime.UnixMilli() {
 		return
 	}
-	retention := q.state.TenantConfig(q.state.Tenant(q.scope.tenant)).Retention
+	var retention int64 // the shortest; 0 means forever
+	for _, id := range q.scope.configured(q.state) {
+		if own := q.state.TenantConfig(q.state.Tenant(id)).Retention; state.ShorterRetention(own, retention) {
+			retention = own
+		}
+	}
 	if since := a.cfg.Now().UnixMilli() - retention; retention > 0 && q.oldest < since {
 		out.infos = append(out.infos, "samples before "+timeText(since)+" are beyond the local retention: if they were uploaded to the bucket, query them through a Store Gateway or with the setting history=read")
 	}

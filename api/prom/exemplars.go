@@ -72,7 +72,7 @@ func (a *API) exemplars(ctx context.Context, q *query, r *http.Request) (*respon
 // selectorsFor returns the selectors that can match series of the tenant.
 func (q *query) selectorsFor(t *clusterpb.Tenant, selectors [][]*labels.Matcher) (out []*peerpb.Selector) {
 	for _, ms := range selectors {
-		if q.scope.all {
+		if q.scope.addsTenantLabel() {
 			inner, chosen := splitTenant(ms, q.state.Settings().GetTenantLabel())
 			if !matchesAll(chosen, t.GetId()) {
 				continue
@@ -90,7 +90,7 @@ func (q *query) selectorsFor(t *clusterpb.Tenant, selectors [][]*labels.Matcher)
 // FetchExemplars requests a tenant's exemplars from the members and merges the responses.
 func (q *query) fetchExemplars(ctx context.Context, t *clusterpb.Tenant, req *peerpb.ExemplarsRequest, into *exemplarMerger) {
 	label := ""
-	if q.scope.all {
+	if q.scope.addsTenantLabel() {
 		label = q.state.Settings().GetTenantLabel()
 	}
 	q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (from *peerpb.Provenance, err error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/api/querylimit"
+	"github.com/muster-metrics/muster/cluster/state"
 )
 
 // parse parses the `query` parameter. Experimental functions and aggregations are allowed only if
@@ -22,23 +23,28 @@ func (a *API) parse(q *query, r *http.Request) (parser.Expr, error) {
 		return expr, nil
 	}
 	if expr, experimental := a.experimentalParser.ParseExpr(text); experimental == nil {
-		if a.configOf(s).ExperimentalFunctions {
+		if err = checkExperimental(q.state, s); err == nil {
 			return expr, nil
 		}
-		command := "muster tenant set " + s.tenant + " --experimental-functions"
-		if s.all {
-			command = "muster settings set tenant_defaults.query.experimental_functions=true"
-		}
-		err = fmt.Errorf("it uses an experimental function, which %s does not allow: an operator can enable such functions with `%s`", scopeName(s), command)
 	}
 	return nil, badParam("query", err)
 }
 
-func scopeName(s scope) string {
-	if s.all {
-		return "the setting for all tenants"
+// checkExperimental returns an error unless each tenant in the scope allows experimental functions.
+func checkExperimental(st *state.State, s scope) error {
+	for _, id := range s.configured(st) {
+		if st.TenantConfig(st.Tenant(id)).ExperimentalFunctions {
+			continue
+		}
+		name := "tenant " + id
+		command := "muster tenant set " + id + " --experimental-functions"
+		if s.all {
+			name = "the setting for all tenants"
+			command = "muster settings set tenant_defaults.query.experimental_functions=true"
+		}
+		return fmt.Errorf("it uses an experimental function, which %s does not allow: an operator can enable such functions with `%s`", name, command)
 	}
-	return "tenant " + s.tenant
+	return nil
 }
 
 // treeNodeCost is the memory in bytes that one expression node needs as a tree plus JSON, or as

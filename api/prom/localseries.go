@@ -61,7 +61,7 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	if err != nil {
 		return nil, err
 	}
-	if q.scope.all { // a query across all tenants cannot keep every tenant's querier open until the query ends
+	if q.scope.addsTenantLabel() { // a query across all tenants cannot keep every tenant's querier open until the query ends
 		defer reader.Release(data, key)
 	} else {
 		q.closeLater(func() { reader.Release(data, key) })
@@ -92,13 +92,13 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 		if !req.SkipChunks {
 			for it = series.Iterator(it); it.Next(); {
 				m := it.At()
-				read = append(read, dedup.Chunk{MinTime: m.MinTime, MaxTime: m.MaxTime, Encoding: m.Chunk.Encoding(), Mapped: tsdb.IsMapped(m) && !q.scope.all, Data: m.Chunk.Bytes()})
+				read = append(read, dedup.Chunk{MinTime: m.MinTime, MaxTime: m.MaxTime, Encoding: m.Chunk.Encoding(), Mapped: tsdb.IsMapped(m) && !q.scope.addsTenantLabel(), Data: m.Chunk.Bytes()})
 			}
 			if err := it.Err(); err != nil {
 				return err
 			}
 		}
-		all, size := kept.Keep(nil, read, q.scope.all)
+		all, size := kept.Keep(nil, read, q.scope.addsTenantLabel())
 		found := dedup.Series{Lset: series.Labels(), Chunks: all, Period: dedup.Period{MinTime: req.MinTime, MaxTime: req.MaxTime}}
 		if err := forecast.Add(&found, dedup.SeriesCost+size+selectedSize(found.Lset)); err != nil {
 			return err

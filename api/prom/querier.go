@@ -74,7 +74,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 		req.Limit, req.SkipChunks = int64(hints.Limit), hints.Func == "series"
 	}
 	ctx = q.untilClosed(ctx)
-	if !q.scope.all {
+	if !q.scope.addsTenantLabel() {
 		req.Matchers = read.EncodeMatchers(ms)
 		tenants := q.tenants(nil)
 		if len(tenants) == 0 {
@@ -152,7 +152,7 @@ func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.
 	w := &stringSet{}
 	var chosen []*labels.Matcher
 	label := ""
-	if q.scope.all {
+	if q.scope.addsTenantLabel() {
 		label = q.state.Settings().GetTenantLabel()
 		ms, chosen = splitTenant(ms, label)
 	}

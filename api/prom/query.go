@@ -25,17 +25,6 @@ import (
 	"github.com/muster-metrics/muster/tsdb/dedup"
 )
 
-// scope determines which tenants' series a query can see.
-type scope struct {
-	tenant   string
-	all      bool // whether the query covers all tenants, with the tenant label added to each series
-	operator bool // whether the request comes from an operator instead of the tenant
-	// membersOnly keeps the query from reading the bucket.
-	membersOnly bool
-	// forRule is true if the caller has passed its own concurrency limit and obtained a read point.
-	forRule bool
-}
-
 // query holds the state of one attempt to answer a request; a retry gets a new query. It bases all
 // decisions on one snapshot of the control state, and records which members responded. It implements
 // storage.Queryable for that attempt only.
@@ -184,20 +173,7 @@ func (q *query) tenants(ms []*labels.Matcher) []*clusterpb.Tenant {
 	q.mu.Lock()
 	q.readTenants = true
 	q.mu.Unlock()
-	if !q.scope.all {
-		if t := q.state.Tenant(q.scope.tenant); t != nil {
-			return []*clusterpb.Tenant{t}
-		}
-		return nil
-	}
-	var out []*clusterpb.Tenant
-	q.state.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		if matchesAll(ms, t.GetId()) {
-			out = append(out, t)
-		}
-		return true
-	})
-	return out
+	return slices.DeleteFunc(q.scope.tenants(q.state), func(t *clusterpb.Tenant) bool { return !matchesAll(ms, t.GetId()) })
 }
 
 // completeness is the result of checking whether a query result is complete.
@@ -309,7 +285,9 @@ func (q *query) hasNewTenants(st *state.State) bool {
 		})
 		return created
 	}
-	return st.Tenant(q.scope.tenant).GetIncarnation() != q.state.Tenant(q.scope.tenant).GetIncarnation()
+	return !slices.EqualFunc(q.scope.tenants(st), q.scope.tenants(q.state), func(a, b *clusterpb.Tenant) bool {
+		return a.GetId() == b.GetId() && a.GetIncarnation() == b.GetIncarnation()
+	})
 }
 
 // waitForRevision returns the control state once it has reached the given revision, or the latest

@@ -24,6 +24,7 @@ type querySender struct {
 	operator    bool
 	tenant      string
 	incarnation uint64
+	token       string // see Caller.Token
 }
 
 type recordKey struct {

@@ -98,6 +98,7 @@ func (r RecentQueries) trimmed() RecentQueries {
 // the queries of a deleted tenant with the same ID.
 func (a *API) recent(who Caller) RecentQueries {
 	own := a.senderOf(scope{tenant: who.Tenant})
+	own.token = who.Token
 	return a.record.list(a.cfg.Now(), func(from querySender, q FinishedQuery) bool {
 		return who.Operator || who.Tenant != "" && from == own && q.Tenant == who.Tenant
 	}).trimmed()
@@ -108,7 +109,7 @@ func (a *API) senderOf(s scope) querySender {
 		return querySender{operator: true}
 	}
 	t := a.cfg.State().Tenant(s.tenant)
-	return querySender{tenant: t.GetId(), incarnation: t.GetIncarnation()}
+	return querySender{tenant: t.GetId(), incarnation: t.GetIncarnation(), token: s.sharedToken()}
 }
 
 // finish records a query that was expensive or has failed, and logs it if it was slow.

@@ -40,7 +40,7 @@ func (a *API) listRules(ctx context.Context, q *query, filter rules.Filter) (rul
 	if a.Rules == nil {
 		return rules.Listing{Groups: []*rules.Group{}}, nil
 	}
-	filter.Tenant = q.scope.tenant
+	filter.Tenant = q.scope.primary()
 	found, err := a.Rules.List(ctx, filter, q.account)
 	switch {
 	case errors.Is(err, rules.ErrUnknownToken):

@@ -51,10 +51,13 @@ type Caller struct {
 	Operator bool   `json:"operator"`
 	Tenant   string `json:"tenant"`
 	Name     string `json:"name"` // caller's name, shown in the error that the client of a canceled query receives
+	// Token is the ID of the caller's token, if that covers several tenants. Only that token sees its queries, whose
+	// errors can contain series of all these tenants.
+	Token string `json:"token,omitempty"`
 }
 
 func (c Caller) sees(q *runningQuery) bool {
-	return c.Operator || c.Tenant != "" && !q.sender.operator && q.info.Tenant == c.Tenant
+	return c.Operator || (c.Tenant != "" && !q.sender.operator && q.info.Tenant == c.Tenant && q.sender.token == c.Token)
 }
 
 // runningQueries is the set of queries running on this node. The zero value is an empty set.

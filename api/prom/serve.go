@@ -40,9 +40,13 @@ func (a *API) Admit(w http.ResponseWriter, r *http.Request, tenant string, serve
 	name := strings.TrimPrefix(r.URL.Path, "/api/v1/")
 	ctx, cancel, _ := a.withDeadline(r, false) // ignore the error: withDeadline cannot fail if its strict argument is false
 	defer cancel()
-	ctx, listed, done := a.track(ctx, r, scope{tenant: tenant, all: tenant == "", operator: tenant == ""}, name)
+	s := tenantScope(ctx, tenant)
+	if tenant == "" {
+		s = scope{all: true, operator: true}
+	}
+	ctx, listed, done := a.track(ctx, r, s, name)
 	defer done()
-	leave, err := a.gate.Start(ctx, tenant)
+	leave, err := a.gate.Start(ctx, s.tenant)
 	if err != nil {
 		a.writeError(w, r.URL.Path, fmt.Errorf("wait for other queries to finish: %w", err))
 		return
@@ -115,7 +119,7 @@ func (a *API) runAndSend(ctx context.Context, w http.ResponseWriter, r *http.Req
 	a.metrics.pieces.Add(float64(out.work.pieces))
 	if !s.operator {
 		w.Header().Del(tenancy.WarningHeader) // the response has its own warnings, which also cover a form in the body
-		out.warnings = append(out.warnings, tenancy.ParameterWarnings(r.Form, s.tenant)...)
+		out.warnings = append(out.warnings, tenancy.ParameterWarnings(r.Form, strings.Join(s.configured(a.cfg.State()), "|"))...)
 	}
 	warnings := v.warnings()
 	out.warnings = append(out.warnings, warnings...)

@@ -41,7 +41,7 @@ func (a *API) buildInfo(ctx context.Context, q *query, _ *http.Request) (*respon
 // tenants.
 func (a *API) configOf(s scope) state.TenantConfig {
 	st := a.cfg.State()
-	return st.TenantConfig(st.Tenant(s.tenant))
+	return st.TenantConfig(st.Tenant(s.primary()))
 }
 
 // promDuration formats a duration in milliseconds as Prometheus does, such as "15d".

@@ -56,6 +56,15 @@ func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time,
 		return identity{}, refuse(http.StatusUnauthorized, "the tenant token %s expired at %s", known.GetId(), time.UnixMilli(end).UTC().Format(time.RFC3339))
 	}
 	who := identity{tenant: tenant.GetId(), authenticated: true, token: known}
+	if state.CoversOthers(known) {
+		grant, refused := newGrant(st, tenant, known, t.tenantHeader(r), write)
+		if refused != nil {
+			return who, refused
+		}
+		who.grant = grant
+		who.tenant = grant.Primary()
+		return who, checkAccess(tenant.GetId(), known, write)
+	}
 	return who, cmp.Or(t.checkHeaders(r, tenant.GetId()), checkAccess(tenant.GetId(), known, write))
 }
 
@@ -138,13 +147,17 @@ func (t *Authenticator) namesTenant(r *http.Request) bool {
 // checkHeaders refuses a request whose tenant header names a different tenant than its credential.
 func (t *Authenticator) checkHeaders(r *http.Request, tenant string) *refusal {
 	if v := t.tenantHeader(r); v != "" && v != tenant {
-		hint := ""
-		if v == thanosDefaultTenant {
-			hint = "; " + nameTenantToFrontend
-		}
-		return refuse(http.StatusForbidden, "the tenant header names %s, but the credential belongs to tenant %s%s", state.Quote(v), state.Quote(tenant), hint)
+		return refuse(http.StatusForbidden, "the tenant header names %s, but the credential belongs to tenant %s%s", state.Quote(v), state.Quote(tenant), frontendHint(v))
 	}
 	return nil
+}
+
+// frontendHint returns the advice for a refused tenant header that a Thanos Query Frontend may have added.
+func frontendHint(header string) string {
+	if header == thanosDefaultTenant {
+		return "; " + nameTenantToFrontend
+	}
+	return ""
 }
 
 // tenantHeader returns the tenant named in the request's headers, or "" if there is none. As in
@@ -195,7 +208,7 @@ func (t *Authenticator) byCertificate(r *http.Request, field string) (string, *r
 	if cert == nil {
 		return "", refuse(http.StatusUnauthorized, "no verified client certificate").finalUnless(t.namesTenant(r))
 	}
-	value, ok := certificateField(cert, field)
+	value, ok := subjectOf(cert).field(field)
 	if !ok {
 		return "", refuse(http.StatusServiceUnavailable, "tenant_certificate_field %s is not supported by this version of muster", state.Quote(field))
 	}
@@ -211,28 +224,8 @@ func checkCertificate(r *http.Request, field, tenant string) *refusal {
 	if cert == nil {
 		return nil
 	}
-	if v, _ := certificateField(cert, field); v != "" && v != tenant {
+	if v, _ := subjectOf(cert).field(field); v != "" && v != tenant {
 		return refuse(http.StatusForbidden, "the client certificate names %s, but the token belongs to tenant %s", state.Quote(v), state.Quote(tenant))
 	}
 	return nil
-}
-
-// certificateField returns the first value of a certificate subject field. Field names are the same
-// as in Thanos.
-func certificateField(cert *x509.Certificate, field string) (value string, known bool) {
-	var values []string
-	switch field {
-	case "commonName", "":
-		values = []string{cert.Subject.CommonName}
-	case "organization":
-		values = cert.Subject.Organization
-	case "organizationalUnit":
-		values = cert.Subject.OrganizationalUnit
-	default:
-		return "", false
-	}
-	if len(values) == 0 {
-		return "", true
-	}
-	return values[0], true
 }

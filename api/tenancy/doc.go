@@ -12,6 +12,8 @@
 // ignored, because proxies forward them. A request is also refused if THANOS-TENANT and
 // X-Scope-OrgID differ, or if a tenant header is repeated with different values.
 //
+// A token may cover several tenants (grant.go). A tenant header then selects among them.
+//
 // A token may be read-only or write-only. Handlers that store samples are wrapped by Write or
 // WriteOTLP and all others by Query, which refuse a token without that access.
 //

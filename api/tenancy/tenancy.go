@@ -41,6 +41,9 @@ type Config struct {
 
 // Authenticator authenticates the tenant of each request against the committed control state.
 type Authenticator struct {
+	// Writers records the credentials of recent writes.
+	Writers WriterLog
+
 	now               func() time.Time
 	state             func() *state.State
 	header            string
@@ -103,7 +106,10 @@ func (t *Authenticator) guard(kind string, write bool, writeRefusal func(http.Re
 			return
 		}
 		if who.authenticated {
-			r = r.WithContext(context.WithValue(r.Context(), authenticatedKey{}, who.token))
+			r = r.WithContext(context.WithValue(r.Context(), authenticatedKey{}, who))
+		}
+		if write && r.Method == http.MethodPost {
+			t.Writers.Note(t.writerOf(r, who))
 		}
 		if r.URL != nil && r.URL.RawQuery != "" {
 			for _, warning := range ParameterWarnings(r.URL.Query(), who.tenant) {
@@ -121,19 +127,30 @@ type identity struct {
 	// tenant.
 	authenticated bool
 	token         *clusterpb.TenantToken // nil unless the credential is a token
+	grant         *Grant                 // nil unless the token covers several tenants
 }
 
-// authenticatedKey is the context key for identity.token, which is a typed nil for a certificate.
+// owner returns the tenant that the credential belongs to.
+func (i identity) owner() string {
+	if i.grant != nil {
+		return i.grant.Owner.GetId()
+	}
+	return i.tenant
+}
+
+// authenticatedKey is the context key for the identity of a request with a credential.
 type authenticatedKey struct{}
 
-// Token returns the token that identified the request's tenant, or nil if a header or a certificate did.
-func Token(ctx context.Context) *clusterpb.TenantToken {
-	token, _ := ctx.Value(authenticatedKey{}).(*clusterpb.TenantToken)
-	return token
+func identityOf(ctx context.Context) identity {
+	who, _ := ctx.Value(authenticatedKey{}).(identity)
+	return who
 }
 
+// Token returns the token that identified the request's tenant, or nil if a header or a certificate did.
+func Token(ctx context.Context) *clusterpb.TenantToken { return identityOf(ctx).token }
+
 // Authenticated reports whether a credential identified the request's tenant. Such a request may
-// not write to any other tenant.
+// write to other tenants only with a Grant.
 func Authenticated(ctx context.Context) bool { return ctx.Value(authenticatedKey{}) != nil }
 
 // resolve returns the tenant of a request, or the reason for refusing it. A request that this
@@ -206,7 +223,7 @@ func (t *Authenticator) identify(st *state.State, r *http.Request, write bool) (
 		if !hasTenantToken(r) {
 			who.tenant, refused = t.byCertificate(r, settings.GetTenantCertificateField())
 		} else if who, refused = t.byToken(st, r, now, write); refused == nil {
-			refused = checkCertificate(r, settings.GetTenantCertificateField(), who.tenant)
+			refused = checkCertificate(r, settings.GetTenantCertificateField(), who.owner())
 		}
 	default:
 		refused = refuse(http.StatusServiceUnavailable, "tenant_auth %s is not supported by this version of muster", auth)

@@ -196,11 +196,14 @@ func (g *storeAuth) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	return next(srv, ss)
 }
 
+// IdentifiesClients reports whether the clients of the store port have certificates from the cluster CA.
+func (s Store) IdentifiesClients() bool { return s.Mode != "off" && s.Cert == "" }
+
 // MayForward returns an error if a client of the store port may not write for a tenant. With
 // --grpc.tls=off or the operator's certificates, clients are not identified. They may then write
 // for any tenant, but only if tenants need no credentials.
 func (s Store) MayForward(ctx context.Context, st *state.State, tenant string) error {
-	if s.Mode != "off" && s.Cert == "" {
+	if s.IdentifiesClients() {
 		if bound, ok := CertificateTenant(ctx); ok && bound != tenant {
 			return fmt.Errorf("the certificate may write only for tenant %s, not for %q", bound, tenant)
 		}

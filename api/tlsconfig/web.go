@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -158,8 +159,25 @@ func OpenWeb(path string, log *slog.Logger) (*WebFile, error) {
 // WriteTLS returns the TLS configuration of the write port.
 func (f *WebFile) WriteTLS() *tls.Config { return f.tls(nil) }
 
-// OperatorTLS returns the TLS configuration of the operator port.
-func (f *WebFile) OperatorTLS() *tls.Config { return f.tls(forOperators) }
+// ClusterCAProtocol is the ALPN protocol with which a client asks the operator port for the certificate from the
+// cluster CA. It is never negotiated. Unlike a reserved server name, it passes proxies that route by that name.
+const ClusterCAProtocol = "muster-cluster-ca"
+
+// OperatorTLS returns the TLS configuration of the operator port. Clients that offer ClusterCAProtocol get the
+// cluster's certificate, even while the file is invalid.
+func (f *WebFile) OperatorTLS(cluster *tls.Config) *tls.Config {
+	conf := f.tls(forOperators)
+	fromFile := conf.GetConfigForClient
+	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if !slices.Contains(hello.SupportedProtos, ClusterCAProtocol) {
+			return fromFile(hello)
+		}
+		pinned := cluster.Clone()
+		pinned.MinVersion = tls.VersionTLS13 // at least as strict as any file
+		return pinned, nil
+	}
+	return conf
+}
 
 // OTLPTLS returns the TLS configuration of the OTLP port.
 func (f *WebFile) OTLPTLS() *tls.Config { return f.tls(forGRPC) }

@@ -113,6 +113,16 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }}: the node's certificate expires in {{ $value | humanizeDuration }}: muster cert renew"}
+      - alert: MusterServedCertificateExpires
+        expr: (muster_served_certificate_expires_timestamp_seconds > 0) - time() < 7 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }}: the certificate of --{{ $labels.flag }} expires in {{ $value | humanizeDuration }}: replace its files"}
+      - alert: MusterTLSFails
+        expr: sum by (job, door) (increase(muster_door_tls_failures_total[5m])) > 4
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.job }}: clients of the {{ $labels.door }} port fail because of TLS: muster cluster status"}
       - alert: MusterCAExpires
         expr: min by (job) (muster_cluster_ca_expires_timestamp_seconds > 0) - time() < 90 * 86400
         for: 1h

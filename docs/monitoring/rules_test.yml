@@ -25,6 +25,9 @@ tests:
       - {series: 'muster_cluster_disk_free_bytes{job="muster", instance="n1"}', values: 5000000000x300}
       - {series: 'muster_cluster_clock_offset_seconds{job="muster", instance="n1"}', values: -0.5x300}
       - {series: 'muster_cluster_certificate_expires_timestamp_seconds{job="muster", instance="n1"}', values: 2592000x300}
+      - {series: 'muster_served_certificate_expires_timestamp_seconds{job="muster", instance="n1", flag="web.config.file"}', values: 2592000x300}
+      - {series: 'muster_served_certificate_expires_timestamp_seconds{job="muster", instance="n1", flag="grpc.tls-cert"}', values: 0x300}
+      - {series: 'muster_door_tls_failures_total{job="muster", instance="n1", door="write"}', values: 0+0.1x300}
       - {series: 'muster_cluster_ca_expires_timestamp_seconds{job="muster", instance="n1"}', values: 315360000x300}
       - {series: 'muster_cluster_certificate_expires_timestamp_seconds{job="muster", instance="in-no-cluster"}', values: 0x300}
       - {series: 'muster_cluster_ca_expires_timestamp_seconds{job="muster", instance="in-no-cluster"}', values: 0x300}
@@ -93,6 +96,8 @@ tests:
       - {series: 'muster_cluster_disk_free_bytes{job="muster", instance="n1"}', values: 1073741824x600}
       - {series: 'muster_cluster_clock_offset_seconds{job="muster", instance="n1"}', values: -20x600}
       - {series: 'muster_cluster_certificate_expires_timestamp_seconds{job="muster", instance="n1"}', values: 90000x600}
+      - {series: 'muster_served_certificate_expires_timestamp_seconds{job="muster", instance="n1", flag="web.config.file"}', values: 90000x600}
+      - {series: 'muster_door_tls_failures_total{job="muster", instance="n1", door="write"}', values: 0+12x600}
       - {series: 'muster_cluster_ca_expires_timestamp_seconds{job="muster", instance="n1"}', values: 2592000x600}
       - {series: 'muster_ship_oldest_pending_timestamp_seconds{job="muster", instance="n1"}', values: 3600x600}
       - {series: 'muster_tsdb_cut_failures_total{job="muster", instance="n1"}', values: 0+1x600}
@@ -143,6 +148,8 @@ tests:
           - {labels: '{alertname="MusterDiskNearlyFull"}', value: 1}
           - {labels: '{alertname="MusterClockOff"}', value: 1}
           - {labels: '{alertname="MusterCertificateExpires"}', value: 1}
+          - {labels: '{alertname="MusterServedCertificateExpires"}', value: 1}
+          - {labels: '{alertname="MusterTLSFails"}', value: 1}
           - {labels: '{alertname="MusterCAExpires"}', value: 1}
           - {labels: '{alertname="MusterNodeLacksSamples"}', value: 1}
           - {labels: '{alertname="MusterBackfillStuck"}', value: 1}

@@ -81,6 +81,11 @@ func (a *Account) Relabeled(tenant string, dropped int, keptAny bool) {
 	}
 }
 
+// TLSFailed counts a connection or a request that failed because of TLS. The number of distinct reasons must be small.
+func (a *Account) TLSFailed(reason string) {
+	a.activity.lose("", clusterpb.TenantLoss_TLS_FAILURES, reason, 1)
+}
+
 // Losses returns the tenants that lost the most data in the current and the previous minute,
 // through refused requests, rate limits or relabelling. It returns at most the given number of
 // entries for each of these causes.

@@ -11,11 +11,16 @@ import (
 
 // Key has all that determines the value of a query at a step, apart from the samples.
 type Key struct {
+	// Tenant is charged for the entry.
 	Tenant tsdb.Key
-	// Deletions is the revision of the tenant's deletions, and Settings is the version of the cluster's settings.
-	Deletions, Settings uint64
-	Expression          string
-	Lookback            time.Duration
+	// Sources has the ID, the incarnation and the revision of the deletions of each tenant that the query reads.
+	Sources string
+	// TenantLabel is true if the series have the tenant label.
+	TenantLabel bool
+	// Settings is the version of the cluster's settings.
+	Settings   uint64
+	Expression string
+	Lookback   time.Duration
 	// Interval is the time between steps, and Phase is the start modulo the interval, in milliseconds.
 	Interval, Phase int64
 }
@@ -70,7 +75,7 @@ func (c *Cache) Get(key Key) *Entry {
 
 // Put replaces the entry of a key, unless the new entry is too large.
 func (c *Cache) Put(key Key, e *Entry) {
-	bytes := itemBytes + int64(len(key.Expression)) + e.ResultBytes
+	bytes := itemBytes + int64(len(key.Expression)+len(key.Sources)) + e.ResultBytes
 	for _, input := range e.Inputs {
 		bytes += StampBytes * int64(cap(input.stamps))
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
@@ -125,6 +126,7 @@ func trustTokenCA(conf *tls.Config, text string) error {
 	if err != nil {
 		return fmt.Errorf("parse the token: %w", err)
 	}
+	conf.NextProtos = []string{"http/1.1", tlsconfig.ClusterCAProtocol}
 	conf.InsecureSkipVerify = true // the VerifyConnection callback verifies the certificate chain against the CA pinned by the token instead
 	conf.VerifyConnection = func(cs tls.ConnectionState) error {
 		for _, cert := range cs.PeerCertificates {

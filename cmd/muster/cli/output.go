@@ -90,25 +90,31 @@ const retryAfter429 = "      queue_config: {retry_on_http_429: true}\n"
 func (s stdio) senderHint(c *cli.Context, tenant string) {
 	if settings, _ := fetch[map[string]any](c, settingsPath); settings["tenant_auth"] == "header" {
 		s.notef("Next, configure Prometheus:\n")
-		s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      headers: {THANOS-TENANT: %q}\n%s", writeAddress(c), tenant, retryAfter429)
+		s.notef("  remote_write:\n    - %s      headers: {THANOS-TENANT: %q}\n%s", writeTarget(c), tenant, retryAfter429)
 		return
 	}
 	file := shell.Word(tenant + ".token")
 	s.notef("Next, create a token and configure Prometheus:\n")
 	s.notef("  %s > %s\n", onSameNode(c, "muster tenant token create "+tenant), file)
-	s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      authorization: {credentials_file: %s}\n%s", writeAddress(c), file, retryAfter429)
+	s.notef("  remote_write:\n    - %s      authorization: {credentials_file: %s}\n%s", writeTarget(c), file, retryAfter429)
 }
 
-// writeAddress returns the remote write address of an active member, or a placeholder if none can
-// be fetched.
-func writeAddress(c *cli.Context) string {
+// writeTarget returns the lines of a remote_write entry that connect to an active member, or to a placeholder if
+// none can be fetched.
+func writeTarget(c *cli.Context) string {
 	a, _ := fetch[struct{ Members []admin.Member }](c, membersPath)
+	var reported, address string // older releases report no URL
 	for _, m := range a.Members {
-		if m.State == "active" && m.WriteAddress != "" {
-			return m.WriteAddress
+		if m.State == "active" {
+			reported = cmp.Or(reported, m.RemoteWriteURL)
+			address = cmp.Or(address, m.WriteAddress)
 		}
 	}
-	return "HOST:19291"
+	lines := "url: " + cmp.Or(reported, "http://"+cmp.Or(address, "HOST:19291")+"/api/v1/receive") + "\n"
+	if strings.HasPrefix(reported, "https:") {
+		lines += "      # with a private CA: tls_config: {ca_file: ca.crt}\n"
+	}
+	return lines
 }
 
 // tenantHint suggests the command that creates the first tenant, unless a tenant already exists.

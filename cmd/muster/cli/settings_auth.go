@@ -84,13 +84,12 @@ func tenantAuthNotes(auth, defaultTenant string, withToken, all []string) []stri
 	return nil
 }
 
-// splitLabelNote returns a warning if split_tenant_label is set but cannot route series to other
-// tenants, because the authentication mode ties each request to the tenant of its credential.
+// splitLabelNote explains which credentials split_tenant_label needs, unless requests need none.
 func splitLabelNote(auth, label string) string {
 	if label == "" || auth == "header" {
 		return ""
 	}
-	return fmt.Sprintf("split_tenant_label needs tenant_auth=header: with tenant_auth=%s, a series is refused if its label %s names a tenant other than the sender\n", auth, label)
+	return fmt.Sprintf("with tenant_auth=%s, a series is refused if its label %s names a tenant other than the sender, unless the token has that tenant in --also\n", auth, label)
 }
 
 // firstNames lists the first 20 names, followed by the number of omitted names.

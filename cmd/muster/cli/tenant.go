@@ -128,7 +128,11 @@ func tenantToken(std stdio) *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", Usage: "create a tenant token and show it once", ArgsUsage: "ID",
-				Flags:  changeFlags(ttlFlag("no limit"), &cli.StringSliceFlag{Name: "access", Usage: "read, write, read-write, or rules to read and to change rules", DefaultText: "read-write"}),
+				Flags: changeFlags(
+					ttlFlag("no limit"),
+					&cli.StringSliceFlag{Name: "access", Usage: "read, write, read-write, or rules to read and to change rules", DefaultText: "read-write"},
+					&cli.StringSliceFlag{Name: "also", Usage: "other tenants that the token covers; series without the split_tenant_label go to ID"},
+				),
 				Action: func(c *cli.Context) error { return createTenantToken(c, std) },
 			},
 			{

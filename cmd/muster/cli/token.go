@@ -64,6 +64,13 @@ func ttlFlag(byDefault string) cli.Flag {
 
 func createTenantToken(c *cli.Context, std stdio) error {
 	body := map[string]any{}
+	if c.IsSet("also") {
+		also := listOf(c, "also")
+		if len(also) == 0 {
+			return usageError(errors.New("--also is empty: name the other tenants, or omit it"))
+		}
+		body["also"] = also
+	}
 	kinds := listOf(c, "access")
 	access := strings.Join(kinds, ",")
 	if len(kinds) > 1 && !slices.ContainsFunc(kinds, func(k string) bool { return k != "read" && k != "write" && k != "read-write" }) {
@@ -83,18 +90,23 @@ func createTenantToken(c *cli.Context, std stdio) error {
 	return nil
 }
 
+type createdToken struct {
+	ID, Token, Access, Expires string
+	Also                       []string
+}
+
 // createToken creates a token and prints only the token to stdout, so that a script can store it.
 func createToken(c *cli.Context, std stdio, path string, body map[string]any) error {
 	if ttl := c.String("ttl"); ttl != "" {
 		body["expires"] = ttl
 	}
 	r := withChangeFlags(c, request{method: http.MethodPost, path: path, body: body})
-	return sendAndPrint(c, std, r, func(t struct{ ID, Token, Access, Expires string }) {
+	return sendAndPrint(c, std, r, func(t createdToken) {
 		if r.dryRun {
 			std.changed("created a token", admin.Outcome{DryRun: true})
 			return
 		}
-		std.notef("token %s%s, shown only once", t.ID, accessSuffix(t.Access))
+		std.notef("token %s%s, shown only once", t.ID, accessSuffix(t.Access)+alsoSuffix(t.Also))
 		if t.Expires != "" {
 			std.notef(", valid until %s", t.Expires)
 		}
@@ -112,6 +124,14 @@ func accessSuffix(access string) string {
 		return ", reads and changes rules"
 	}
 	return ""
+}
+
+// alsoSuffix names the tenants that a token covers besides its owner.
+func alsoSuffix(tenants []string) string {
+	if len(tenants) == 0 {
+		return ""
+	}
+	return ", also for " + firstNames(tenants)
 }
 
 func revokeToken(c *cli.Context, std stdio, path, id string) error {
@@ -139,7 +159,7 @@ func listTokens(c *cli.Context, std stdio, path, create string) error {
 				state += fmt.Sprintf("; %d of %d uses left", *t.UsesLeft, t.Uses)
 			}
 			if t.Tenant != "" {
-				role = "tenant" + accessSuffix(t.Access)
+				role = "tenant" + accessSuffix(t.Access) + alsoSuffix(t.Also)
 			}
 			rows = append(rows, []string{t.ID, role, state, t.Created, dash(t.By), cmp.Or(t.Expires, "never")})
 		}

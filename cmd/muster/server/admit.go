@@ -16,17 +16,30 @@ import (
 // `id`; the two may be the same. ErrTenantRefused makes the sender drop its samples, so it is
 // returned only after a leader has confirmed that this node's control state is current.
 func (n *Node) admit(ctx context.Context, from, id string) error {
-	if from != id && hasTenantCredential(ctx) {
+	grant := tenancy.GrantOf(ctx)
+	if from != id && grant == nil && hasTenantCredential(ctx) {
 		return errOtherTenant(from)
 	}
-	err := checkTenant(n.Cluster.State(), from, id)
+	err := checkTenant(n.Cluster.State(), grant, from, id)
+	if err == nil && from != id {
+		n.tenancy.Writers.Note(tenancy.SplitWriter(ctx, from, id))
+	}
 	if !errors.Is(err, ingest.ErrTenantRefused) {
 		return err
 	}
 	if stale := n.tenancy.Confirm(ctx); stale != nil {
 		return fmt.Errorf("%s, but %w", err.Error(), stale) // this error does not wrap ErrTenantRefused, so the sender retries
 	}
-	return checkTenant(n.Cluster.State(), from, id)
+	return checkTenant(n.Cluster.State(), grant, from, id)
+}
+
+// authorizeRouter returns an error if a client of the store port may not write for a tenant.
+func (n *Node) authorizeRouter(ctx context.Context, tenant string) error {
+	err := n.cfg.StoreTLS.MayForward(ctx, n.Cluster.State(), tenant)
+	if err == nil && state.ValidTenantID(tenant) {
+		n.tenancy.Writers.Note(tenancy.Writer{Tenant: tenant, Header: true, Router: n.cfg.StoreTLS.IdentifiesClients()})
+	}
+	return err
 }
 
 // hasTenantCredential reports whether the request carries a token or certificate that is bound to
@@ -40,9 +53,13 @@ func errOtherTenant(tenant string) error {
 	return fmt.Errorf("%w: the credential belongs to tenant %s and cannot write for other tenants", ingest.ErrTenantRefused, tenant)
 }
 
-// checkTenant authorizes a write against one snapshot of the control state.
-func checkTenant(st *state.State, from, id string) error {
-	if from != id && st.Settings().GetTenantAuth() != clusterpb.TenantAuth_AUTH_HEADER {
+// checkTenant authorizes a write against one snapshot of the control state. The grant may be nil.
+func checkTenant(st *state.State, grant *tenancy.Grant, from, id string) error {
+	if grant != nil && !grant.Covers(st.Tenant(id)) {
+		return fmt.Errorf("%w: token %s of tenant %s does not cover tenant %s; create a token that has it in --also",
+			ingest.ErrTenantRefused, grant.Token.GetId(), grant.Owner.GetId(), state.Quote(id))
+	}
+	if grant == nil && from != id && st.Settings().GetTenantAuth() != clusterpb.TenantAuth_AUTH_HEADER {
 		return errOtherTenant(from)
 	}
 	if err := tenancy.Admit(st, id); err != nil {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"time"
 
 	"google.golang.org/grpc"
@@ -58,6 +57,7 @@ func (n *Node) attachServices() {
 		Members:      n.newMemberServer(),
 		NewStore:     n.newStoreServer,
 		Uncompressed: ingest.WithDecodedBody,
+		TLSFailed:    n.ingest.Account.TLSFailed,
 	})
 }
 
@@ -87,8 +87,6 @@ func (n *Node) newStoreServer(opts []grpc.ServerOption) *grpc.Server {
 		grpc.MaxRecvMsgSize(int(limits.MaxDecodedBytes)), grpc.InTapHandle(n.ingest.TapWrites))
 	s := store.NewServer(append(store.CallMetrics(n.Reg), opts...)...)
 	n.store.Register(s)
-	n.ingest.RegisterThanosStore(s, func(ctx context.Context, tenant string) error {
-		return n.cfg.StoreTLS.MayForward(ctx, n.Cluster.State(), tenant)
-	})
+	n.ingest.RegisterThanosStore(s, n.authorizeRouter)
 	return s
 }

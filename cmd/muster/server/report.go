@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/history"
+	"github.com/muster-metrics/muster/api/ports"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/decommission"
 	"github.com/muster-metrics/muster/cluster/repair"
@@ -34,6 +35,7 @@ import (
 type localReport struct {
 	state       func() *state.State
 	ready       *readiness
+	ports       *ports.Ports
 	ingest      *ingest.Ingester
 	tokens      *rate.Pool
 	bucketReads *history.Client // may be nil
@@ -70,6 +72,7 @@ func (n *Node) connectReport() {
 	*n.report = localReport{
 		state:       n.Cluster.State,
 		ready:       n.Ready,
+		ports:       n.ports,
 		ingest:      n.ingest,
 		tokens:      &rate.Pool{},
 		bucketReads: n.bucketReads,
@@ -152,6 +155,7 @@ func (r *localReport) Report(out *clusterpb.Report) {
 		out.OtherBackups = *names
 	}
 	out.Ruler = r.ruler()
+	out.ServedCertificates = r.ports.Certificates()
 	out.DoubledMetrics = r.recorded.Report()
 	out.RecentDrops = r.dropper.Recent(maxReportedTenants)
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"path"
+	"strings"
 
 	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -28,6 +29,7 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 	write := n.tenancy.Write(n.ingest.ServeWrite)
 	for _, path := range []string{"/api/v1/receive", "/api/v1/write", "/api/v1/push"} {
 		mux.Handle("POST "+path, write)
+		mux.HandleFunc("GET "+path, n.serveVectorCheck)
 	}
 	export := n.tenancy.WriteOTLP(n.ingest.ServeOTLP)
 	for _, path := range []string{"/api/v1/otlp/v1/metrics", "/api/v1/otlp"} {
@@ -70,6 +72,17 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 	}
 	// The console has no pattern, so that a sender that posts to / is told the right path.
 	return toleratePathSlashes(&mux.ServeMux, console.ForTenants(ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf)))
+}
+
+// serveVectorCheck responds to the GET with which Vector checks its remote write URL and credentials. Other clients
+// get 405: a redirect turns a write into a GET, and its sender would take a 2xx status for an acknowledgement.
+func (n *Node) serveVectorCheck(w http.ResponseWriter, r *http.Request) {
+	if !strings.HasPrefix(strings.ToLower(r.UserAgent()), "vector/") || r.ContentLength != 0 {
+		w.Header().Set("Allow", http.MethodPost)
+		http.Error(w, "send samples with POST, and health checks to /-/ready", http.StatusMethodNotAllowed)
+		return
+	}
+	n.tenancy.Write(func(w http.ResponseWriter, r *http.Request, _ string) { n.Ready.serveTenants(w, r) }).ServeHTTP(w, r)
 }
 
 // toleratePathSlashes wraps mux so that it also serves paths with redundant slashes. Requests for
@@ -126,6 +139,7 @@ func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
 		RuleGroups:       n.prom.Rules.Summaries,
 		DoubledMetrics:   n.report.recorded.InFiles,
 		GuessesNames:     n.guessesNames,
+		SenderWarnings:   reports.NewWriters(n.members, &n.tenancy.Writers, n.prom.RecentLabelValues).Warnings,
 		StoppedTenants:   n.arrivals.Stopped,
 		MaxRequestBytes:  n.cfg.MaxRequestBytes,
 		ReadTimeout:      t.Wait,

@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"cmp"
+	"net"
+	"net/url"
+	"time"
+
+	"github.com/muster-metrics/muster/api/tlsconfig"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// servedCertificateNotice is how long before its expiry the status warns of a certificate from the operator's files.
+const servedCertificateNotice = 7 * 24 * time.Hour
+
+// servedCertificateFault returns why clients cannot connect with a certificate, or "".
+func servedCertificateFault(c *clusterpb.ServedCertificate, now time.Time) string {
+	subject := "the TLS certificate of --" + c.GetFlag()
+	switch {
+	case c.GetUnreadable():
+		return subject + " cannot be loaded"
+	case now.UnixMilli() >= c.GetNotAfterMs():
+		return subject + " expired at " + timeText(c.GetNotAfterMs())
+	case now.UnixMilli() < c.GetNotBeforeMs():
+		return subject + " is not valid before " + timeText(c.GetNotBeforeMs())
+	}
+	return ""
+}
+
+// addServedCertificates reports the certificates from the operator's files that are invalid or expire soon.
+func (o *Status) addServedCertificates(healths []*clusterpb.Health, now time.Time) {
+	for _, h := range healths {
+		if !alive(h) {
+			continue
+		}
+		node := h.GetReport().GetNode()
+		for _, c := range h.GetReport().GetServedCertificates() {
+			left := time.UnixMilli(c.GetNotAfterMs()).Sub(now)
+			next := []Step{{When: "replace the files, which needs no restart, and check them", Command: "muster cluster verify"}}
+			if c.GetUnreadable() {
+				next = readLog(node)
+			}
+			if fault := servedCertificateFault(c, now); fault != "" {
+				o.problem(problemCertificate, next, "%s: %s, so clients cannot connect", node, fault)
+			} else if left < servedCertificateNotice {
+				o.warn(next, "%s: the TLS certificate of --%s expires in %s", node, c.GetFlag(), daysText(left))
+			}
+		}
+	}
+}
+
+// servedCertificateFaults returns the faults of all responding nodes.
+func (s clusterView) servedCertificateFaults() (texts []string) {
+	for _, h := range s.healths {
+		for _, c := range h.GetReport().GetServedCertificates() {
+			if fault := servedCertificateFault(c, s.now); fault != "" && alive(h) {
+				texts = append(texts, h.GetReport().GetNode()+": "+fault)
+			}
+		}
+	}
+	return texts
+}
+
+// firstExpiry returns the earliest expiry of all certificates that a node serves, in Unix milliseconds, or 0.
+func firstExpiry(r *clusterpb.Report) int64 {
+	first := r.GetGuards().GetCertificateExpiresMs()
+	for _, c := range r.GetServedCertificates() {
+		if !c.GetUnreadable() {
+			first = min(first, c.GetNotAfterMs())
+		}
+	}
+	return first
+}
+
+// remoteWriteURL returns the URL at which a member accepts remote write, or "" if its address is unknown.
+func remoteWriteURL(m *clusterpb.Member, r *clusterpb.Report) string {
+	host, port, err := net.SplitHostPort(m.GetWriteAddress())
+	if err != nil || r.GetVersion() == "" { // without a report, the scheme is unknown
+		return ""
+	}
+	u := url.URL{Scheme: "http", Host: m.GetWriteAddress(), Path: "/api/v1/receive"}
+	if c := tlsconfig.ServedBy(r.GetServedCertificates(), tlsconfig.WebFlag); c != nil {
+		u.Scheme = "https"
+		u.Host = net.JoinHostPort(cmp.Or(c.GetOtherHost(), host), port)
+	}
+	return u.String()
+}

@@ -1,0 +1,76 @@
+package prom
+
+import (
+	"context"
+
+	"github.com/muster-metrics/muster/api/tenancy"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// scope determines which tenants' series a query can see.
+type scope struct {
+	// tenant is charged for the query. It is also the only tenant that is read, unless all or grant is set.
+	tenant   string
+	all      bool           // whether the query covers all tenants
+	grant    *tenancy.Grant // nil unless the request's token covers several tenants
+	operator bool           // whether the request comes from an operator instead of the tenant
+	// membersOnly keeps the query from reading the bucket.
+	membersOnly bool
+	// forRule is true if the caller has passed its own concurrency limit and obtained a read point.
+	forRule bool
+}
+
+// tenantScope returns the scope of a request on the write port.
+func tenantScope(ctx context.Context, tenant string) scope {
+	if g := tenancy.GrantOf(ctx); g != nil {
+		return scope{tenant: g.Owner.GetId(), grant: g}
+	}
+	return scope{tenant: tenant}
+}
+
+// addsTenantLabel reports whether the query can read several tenants, so that each series gets the tenant label.
+func (s scope) addsTenantLabel() bool { return s.all || s.grant != nil }
+
+// tenants returns the existing tenants in the scope, sorted by ID.
+func (s scope) tenants(st *state.State) (out []*clusterpb.Tenant) {
+	switch t := st.Tenant(s.tenant); {
+	case s.grant != nil:
+		return s.grant.Tenants(st)
+	case s.all:
+		st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+			out = append(out, t)
+			return true
+		})
+	case t != nil:
+		out = append(out, t)
+	}
+	return out
+}
+
+// primary returns the tenant whose rules and settings the request sees, or "" for all tenants.
+func (s scope) primary() string {
+	if s.grant != nil {
+		return s.grant.Primary()
+	}
+	return s.tenant
+}
+
+// configured returns the IDs of the tenants whose settings apply to the query. The ID "" stands for the defaults.
+func (s scope) configured(st *state.State) (ids []string) {
+	if s.grant == nil {
+		return []string{s.tenant}
+	}
+	for _, t := range s.tenants(st) {
+		ids = append(ids, t.GetId())
+	}
+	return ids
+}
+
+// sharedToken returns the ID of the request's token if that covers several tenants, or else "".
+func (s scope) sharedToken() string {
+	if s.grant == nil {
+		return ""
+	}
+	return s.grant.Token.GetId()
+}

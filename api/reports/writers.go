@@ -1,0 +1,157 @@
+package reports
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/muster-metrics/muster/api/tenancy"
+	"github.com/muster-metrics/muster/cluster/fanout"
+	"github.com/muster-metrics/muster/cluster/state"
+)
+
+const (
+	// maxLabelLookups is the number of tenants whose label values are read concurrently.
+	maxLabelLookups = 8
+	// maxNamedWriters limits the tenants that one warning names, and the number of warnings.
+	maxNamedWriters = 50
+)
+
+// LabelValues returns the values of a label in a tenant's series since a time.
+type LabelValues func(ctx context.Context, tenant, label string, since time.Duration) ([]string, error)
+
+// Writers predicts the effect of a change of settings on the cluster's current senders.
+type Writers struct {
+	current fanout.Call[struct{}, memberWriters]
+	values  LabelValues
+}
+
+type memberWriters struct {
+	Writers  []tenancy.CurrentWriter `json:"writers"`
+	Complete bool                    `json:"complete"`
+}
+
+// NewWriters registers the handler through which other members request this node's writers.
+func NewWriters(group *fanout.Group, log *tenancy.WriterLog, values LabelValues) *Writers {
+	own := func(context.Context, struct{}) (out memberWriters, _ error) {
+		out.Writers, out.Complete = log.Current()
+		return out, nil
+	}
+	return &Writers{current: fanout.Handle(group, "writers", own), values: values}
+}
+
+// Warnings names the tenants whose senders are refused, or write to another tenant, after a change from st to next.
+func (r *Writers) Warnings(ctx context.Context, st, next *state.State) []string {
+	was, is := st.Settings(), next.Settings()
+	label := is.GetSplitTenantLabel()
+	relabels := label != was.GetSplitTenantLabel()
+	if !relabels && is.GetTenantAuth() == was.GetTenantAuth() && is.GetTenantCertificateField() == was.GetTenantCertificateField() {
+		return nil
+	}
+	writers, warnings := r.collect(ctx, st)
+	var values map[string][]string
+	if relabels && label != "" {
+		var unread []string
+		values, unread = r.labelValues(ctx, writers, label)
+		if len(unread) > 0 {
+			warnings = append(warnings, fmt.Sprintf("the values of the label %s were not checked in %s, whose senders may be refused", label, state.ShortList(unread)))
+		}
+	}
+	found := effects{}
+	for _, w := range writers {
+		home, refusal := w.RequestTenant(next)
+		if refusal != "" {
+			found.add(w, "are refused and drop their samples, because "+refusal)
+			continue
+		}
+		if home != w.Tenant && (w.From == "" || relabels) {
+			found.add(w, "write to tenant "+home+" instead")
+		}
+		refused := slices.DeleteFunc(slices.Clone(values[w.Tenant]), func(to string) bool { return to == home || w.MaySplit(next, to) })
+		for i, value := range refused {
+			refused[i] = state.Quote(value)
+		}
+		if len(refused) > 0 {
+			found.add(w, fmt.Sprintf("drop any series whose label %s is %s, because they may not write for such a tenant", label, state.ShortList(refused)))
+		}
+	}
+	return append(found.texts(), warnings...)
+}
+
+// collect returns all members' writers, except for writers that st already refuses.
+func (r *Writers) collect(ctx context.Context, st *state.State) (all []tenancy.CurrentWriter, warnings []string) {
+	answers, unchecked := r.current.DoAll(ctx, struct{}{})
+	for _, a := range answers {
+		all = append(all, a.Body.Writers...)
+		if !a.Body.Complete {
+			unchecked = append(unchecked, a.Node)
+		}
+	}
+	if len(unchecked) > 0 {
+		warnings = []string{"not all senders of " + state.ShortList(unchecked) + " could be checked against the new settings"}
+	}
+	return slices.DeleteFunc(all, func(w tenancy.CurrentWriter) bool {
+		_, refusal := w.RequestTenant(st)
+		return refusal != "" || (w.Token != "" && state.TenantToken(st.Tenant(w.Owner), w.Token) == nil)
+	}), warnings
+}
+
+// labelValues returns the values of a label in each writer's tenant, and the tenants that could not be read.
+func (r *Writers) labelValues(ctx context.Context, writers []tenancy.CurrentWriter, label string) (values map[string][]string, unread []string) {
+	values = map[string][]string{}
+	for _, w := range writers {
+		values[w.Tenant] = nil
+	}
+	var mu sync.Mutex
+	var g errgroup.Group
+	g.SetLimit(maxLabelLookups)
+	for _, tenant := range slices.Collect(maps.Keys(values)) {
+		g.Go(func() error {
+			found, err := r.values(ctx, tenant, label, tenancy.WriterAge)
+			mu.Lock()
+			defer mu.Unlock()
+			values[tenant] = found
+			if err != nil {
+				unread = append(unread, tenant)
+			}
+			return nil
+		})
+	}
+	_ = g.Wait()
+	slices.Sort(unread)
+	return values, unread
+}
+
+// effects maps the description of an effect to the affected tenants, each with the age of its last affected write.
+type effects map[string]map[string]time.Duration
+
+func (e effects) add(w tenancy.CurrentWriter, effect string) {
+	if e[effect] == nil {
+		e[effect] = map[string]time.Duration{}
+	}
+	if age, known := e[effect][w.Tenant]; !known || w.Age < age {
+		e[effect][w.Tenant] = w.Age
+	}
+}
+
+func (e effects) texts() (out []string) {
+	for _, effect := range slices.Sorted(maps.Keys(e)) {
+		tenants := strings.Join(firstItems(slices.Sorted(maps.Keys(e[effect]))), ", ")
+		age := slices.Min(slices.Collect(maps.Values(e[effect])))
+		out = append(out, fmt.Sprintf("with this change, senders of %s %s; their last write was %s ago", tenants, effect, age.Round(time.Second)))
+	}
+	return firstItems(out)
+}
+
+func firstItems(all []string) []string {
+	if more := len(all) - maxNamedWriters; more > 0 {
+		return append(all[:maxNamedWriters], fmt.Sprintf("and %d more", more))
+	}
+	return all
+}
