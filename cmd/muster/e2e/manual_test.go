@@ -201,7 +201,7 @@ func (m manual) use(page, language, text string) {
 		// install_test.go or scripts/packages.
 	case page == "docs/long-term-storage.md": // this page is tested by TestLongTermStorageAsTheManualSetsItUp
 	case page == rulesPage: // this page is tested by TestRulesAsTheManualSetsThemUp
-	case language == "nginx", language == "haproxy": // load balancer configurations are tested in story_loadbalancer_test.go
+	case page == "docs/secure.md", page == "docs/load-balancers.md": // these pages are tested by TestTheManualInSequenceLosesNoSample
 	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
 	case begins("# shop.yml"): // this example is tested by TestMovingRulesAsTheManualSays
 	case begins("curl "):

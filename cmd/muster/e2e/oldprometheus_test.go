@@ -46,8 +46,13 @@ type oldPrometheus struct {
 
 // startPrometheus starts a Prometheus with the given global and remote_write sections.
 func (m *move) startPrometheus(global, remoteWrite string) *oldPrometheus {
+	return m.startScraping(fmt.Sprintf("{targets: [%q]}", m.shop), global, remoteWrite)
+}
+
+// startScraping is like startPrometheus, with the given items of static_configs.
+func (m *move) startScraping(targets, global, remoteWrite string) *oldPrometheus {
 	p := &oldPrometheus{move: m, home: m.t.TempDir(), address: m.newAddress()}
-	p.config = fmt.Sprintf("scrape_configs: [{job_name: shop, scrape_interval: 1s, static_configs: [{targets: [%q]}]}]\n%s\n", m.shop, global)
+	p.config = fmt.Sprintf("scrape_configs: [{job_name: shop, scrape_interval: 1s, static_configs: [%s]}]\n%s\n", targets, global)
 	p.writeConfig(remoteWrite)
 	p.cmd = startProgram(m.t, p.home, "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.enable-admin-api", "--web.listen-address="+p.address)
 	return p

@@ -33,7 +33,7 @@ var balancerArgs = map[string][]string{
 }
 
 // balancerConfigs holds load balancer configurations with the settings that the test needs. EXAMPLE
-// is a placeholder for the example from docs/send.md. Each response gets a header that lists the
+// is a placeholder for the example from docs/load-balancers.md. Each response gets a header that lists the
 // nodes that the balancer tried.
 var balancerConfigs = map[string]string{
 	"haproxy": `EXAMPLE
@@ -100,6 +100,15 @@ func TestOneTenantsErrorsTakeNoNodeFromALoadBalancer(t *testing.T) {
 	b.stop(2)
 	b.write(0, "team-a", of("a"))
 	refusedThrice(http.MethodGet, "/api/v1/query?query=of_a", "fragile", nil)
+
+	b.start(2)
+	b.stop(1) // nginx now gets a refused connection before or after n1's 503
+	for range 4 {
+		code, text := b.callerOf("http://"+balancers[1].address, "").send(http.MethodPost, "/api/v1/query", []byte("query=of_a"),
+			"THANOS-TENANT", "fragile", "Content-Type", "application/x-www-form-urlencoded")
+		require.Equal(t, http.StatusServiceUnavailable, code, text)
+		require.Contains(t, text, `"errorType":"unavailable"`)
+	}
 }
 
 // TestLoadBalancersLoseNoWrite runs the documented load balancer examples while a node stops, then
@@ -141,28 +150,42 @@ type balancer struct {
 	metric  string // name of the series that gets one sample per write
 	since   int64  // time of the first sample
 	written int
+	kill    func()
 }
 
-// balancedBy starts a load balancer with the example from docs/send.md, replacing only addresses
+// balancedBy starts a load balancer with the example from docs/load-balancers.md, replacing only addresses
 // and ports.
 func (b *bed) balancedBy(program string) *balancer {
 	b.t.Helper()
-	text, err := os.ReadFile("../../../docs/send.md")
-	require.NoError(b.t, err)
-	example := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindSubmatch(text)
-	require.NotNil(b.t, example)
-	address := freeAddress(b.t, b.net+".100")
+	return b.startBalancer(program, balancerExamples(b.t, program)[0], freeAddress(b.t, b.net+".100"))
+}
 
-	conf := strings.Replace(balancerConfigs[program], "EXAMPLE", b.readdressed(string(example[1]), address), 1)
+// balancerExamples returns the manual's configuration of a program, and its lines for TLS.
+func balancerExamples(t *testing.T, program string) (examples []string) {
+	for _, block := range fencedBlock.FindAllStringSubmatch(readDoc(t, "docs/load-balancers.md"), -1) {
+		if block[1] == program {
+			examples = append(examples, block[2])
+		}
+	}
+	require.Len(t, examples, 2)
+	return examples
+}
+
+func (b *bed) startBalancer(program, example, address string) *balancer {
+	b.t.Helper()
+	conf := strings.Replace(balancerConfigs[program], "EXAMPLE", b.readdressed(example, address), 1)
 	cmd := exec.Command(program, balancerArgs[program]...)
 	cmd.Dir = b.t.TempDir()
 	require.NoError(b.t, os.WriteFile(filepath.Join(cmd.Dir, "conf"), []byte(conf), 0o600))
 	var log bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &log, &log
 	require.NoError(b.t, cmd.Start())
-	b.t.Cleanup(func() {
+	kill := func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
+	}
+	b.t.Cleanup(func() {
+		kill()
 		if b.t.Failed() {
 			b.t.Logf("%s with\n%s\nsays:\n%s", program, conf, log.String())
 		}
@@ -175,7 +198,7 @@ func (b *bed) balancedBy(program string) *balancer {
 		return err
 	})
 	return &balancer{
-		bed: b, address: address, metric: program + address[strings.LastIndexByte(address, ':'):], since: time.Now().Add(-time.Minute).UnixMilli(),
+		bed: b, kill: kill, address: address, metric: program + address[strings.LastIndexByte(address, ':'):], since: time.Now().Add(-time.Minute).UnixMilli(),
 	}
 }
 

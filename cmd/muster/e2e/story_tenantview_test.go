@@ -113,7 +113,7 @@ func (c tokenCaller) asksForVictim(route string, header ...string) (int, string)
 	now := time.Now()
 	params := url.Values{
 		"tenant": {"victim"}, "tenant_id": {"victim"}, "query": {`{job=~".+"}`}, "match[]": {`{job=~".+"}`},
-		"start": {fmt.Sprint(now.Unix() - 600)}, "end": {fmt.Sprint(now.Unix())}, "step": {"60"},
+		"start": {fmt.Sprint(now.Unix()/10*10 - 3*3600)}, "end": {fmt.Sprint(now.Unix())}, "step": {"10"}, // long enough for the result cache
 	}
 	var raw []byte
 	var err error
@@ -168,7 +168,23 @@ func keepsTenantsApart(t *testing.T, auth string, nodes int) {
 	b.cli(0, "tenant", "create", "bystander")
 	b.cli(0, "tenant", "create", "other", "--self-service")
 	tokens := []string{b.newTenantToken("other"), b.newTenantToken("other", "--access", "rules")}
+	b.write(0, "common", batch("public", 1, time.Now().Add(-time.Minute).UnixMilli())...)
+	tokens = append(tokens, b.newTenantToken("other", "--also", "common"))
 	b.cli(0, "settings", "set", "tenant_auth="+auth)
+
+	// Wider tokens of the same tenants fill the result cache and the lists of failed queries.
+	for _, token := range []string{victim.token, b.newTenantToken("other", "--also", "common,victim"), b.newTenantToken("common", "--also", "victim")} {
+		wide := b.callerOf(victim.base, token)
+		wide.gets("/api/v1/query?query=classified(", http.StatusBadRequest, "parse error")
+		hits := b.cachedSteps(1)
+		for range 2 {
+			_, text := wide.asksForVictim("GET /api/v1/query_range")
+			require.Regexp(t, victimMarker, text)
+		}
+		require.Greater(t, b.cachedSteps(1), hits)
+	}
+	_, shared := b.callerOf(victim.base, tokens[2]).asksForVictim("GET /api/v1/query_range")
+	require.Contains(t, shared, `"tenant_id":"common"`)
 	cluster := `zone-|bystander|"ring"|` + regexp.QuoteMeta(b.dir)
 	members := `\bn\d\b|` + regexp.QuoteMeta(b.net)
 	// Released responses of these routes name the node that runs a query.
@@ -185,7 +201,7 @@ func keepsTenantsApart(t *testing.T, auth string, nodes int) {
 	for _, token := range tokens {
 		write, operator := b.callerOf(victim.base, token), b.callerOf("https://"+b.nodes[1].cfg.HTTP, token)
 		for _, route := range routes {
-			for _, header := range [][]string{nil, {"THANOS-TENANT", "victim"}, {"X-Scope-OrgID", "victim"}} {
+			for _, header := range [][]string{nil, {"THANOS-TENANT", "victim"}, {"X-Scope-OrgID", "victim"}, {"X-Scope-OrgID", "other|victim"}, {"X-Scope-OrgID", "|"}, {"X-Scope-OrgID", "common"}} {
 				_, text := write.asksForVictim(route, header...)
 				require.NotRegexp(t, victimMarker+"|"+cluster, text, route)
 				if !slices.Contains(namesNode, route) {
