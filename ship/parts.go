@@ -73,6 +73,7 @@ func (e Entry) waitsWithin(w Window, b blockdir.Block) bool {
 
 // newlyLost returns the windows of a block that have a loss which its entry does not reflect.
 func (s *Shipper) newlyLost(c *catalogue.Catalogue, src Source, b blockdir.Block, e Entry) (lost Parts) {
+	e = e.withoutFutureUploads(s.cfg.Now())
 	appliedMs := e.LossMs
 	if appliedMs > s.cfg.Now().UnixMilli() && appliedMs != lastLoss(c, src, b) { // a clock was wrong
 		appliedMs = 0
@@ -87,6 +88,16 @@ func (s *Shipper) newlyLost(c *catalogue.Catalogue, src Source, b blockdir.Block
 		}
 	}
 	return lost.within(b.MinTime, b.MaxTime)
+}
+
+// withoutFutureUploads omits the upload times that were recorded while the clock was ahead, because those uploads may
+// have preceded any loss. Resetting the times to now would still hide the losses until now, again after each restart.
+func (e Entry) withoutFutureUploads(now time.Time) Entry {
+	if e.Uploaded.After(now) {
+		e.Uploaded = time.Time{}
+	}
+	e.Repeated = slices.DeleteFunc(slices.Clone(e.Repeated), func(r RepeatedPart) bool { return r.UploadedMs > now.UnixMilli() })
+	return e
 }
 
 // RepeatedPart is a part that another member has uploaded again before this node learned of its loss.
