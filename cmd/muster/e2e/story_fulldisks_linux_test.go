@@ -80,7 +80,8 @@ func TestAFullDiskAcceptsAShorterRetention(t *testing.T) {
 func TestANodeStartsOnAFullDiskAndDropsUploadedBlocks(t *testing.T) {
 	t.Parallel()
 	disk, bucket := t.TempDir(), t.TempDir()
-	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=500m,mode=0700"); err != nil {
+	// The disk is large until the node stops. With less than 512 MiB free, the node would drop the block before that.
+	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=2g,mode=0700"); err != nil {
 		testkit.Missing(t, "the right to mount a tmpfs: "+err.Error())
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
@@ -100,6 +101,7 @@ func TestANodeStartsOnAFullDiskAndDropsUploadedBlocks(t *testing.T) {
 		return nil
 	})
 	b.stop(0)
+	require.NoError(t, syscall.Mount("tmpfs", disk, "tmpfs", syscall.MS_REMOUNT, "size=500m"))
 	filler, err := os.Create(filepath.Join(archived[0], "filler"))
 	require.NoError(t, err)
 	free, err := consensus.FreeBytes(disk)
