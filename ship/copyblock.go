@@ -19,8 +19,8 @@ type blockCopy struct {
 	from, to string // directories
 	id       ulid.ULID
 	samples  uint64 // number of samples that the original must have; 0 if unknown
-	// relabel changes the series before the filter applies. It may be nil.
-	relabel func(context.Context, storage.ChunkSeriesSet) storage.ChunkSeriesSet
+	// read returns the series to which the filter applies. If it is nil, these are all series.
+	read    func(context.Context, *blockdir.Reader) storage.ChunkSeriesSet
 	filter  deletionFilter
 	omitted tombstones.Intervals // from all series
 }
@@ -43,9 +43,11 @@ func copyBlock(ctx context.Context, c blockCopy) (merge.Result, merge.Options, e
 	}
 	defer block.Close()
 	o.SegmentBytes = min(block.Size()+minSegmentBytes, maxSegmentBytes)
-	in := merge.Input{Series: block.AllSeries(ctx), Samples: c.samples}
-	if c.relabel != nil {
-		in.Series = c.relabel(ctx, in.Series)
+	in := merge.Input{Samples: c.samples}
+	if c.read != nil {
+		in.Series = c.read(ctx, block)
+	} else {
+		in.Series = block.AllSeries(ctx)
 	}
 	out, err := merge.Write(ctx, c.to, c.id, []merge.Input{in}, o)
 	return out, o, err

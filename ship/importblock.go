@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -51,6 +52,9 @@ type ImportBlock struct {
 	unsorted    bool                 // set by Verify
 	limited     *tombstones.Interval // nil for the whole block
 	rangeKey    string               // "" for the whole block
+	share       *share               // set by Selection.Add
+	seriesKey   string               // "" for all series
+	splitKey    string               // "" if no series loses its split label
 }
 
 // A Thinner removes samples that the tenant gets from elsewhere. That source may be removed later, so a thinned block
@@ -88,17 +92,22 @@ func FindImports(dir string, to ImportTarget, given map[string]string) (found []
 
 // key identifies the block, or with a suffix one of its parts.
 func (b ImportBlock) key(suffix string) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), b.rangeKey+suffix))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %d %s %q%s", b.target.Cluster, b.target.Tenant, b.target.Incarnation, b.ULID, b.Added.Map(), b.splitKey+b.seriesKey+b.rangeKey+suffix))
 	return hex.EncodeToString(sum[:importKeyBytes])
 }
 
-// IsIn reports whether a result of Importer.Present has the block, within its limits or whole.
+// IsIn reports whether a result of Importer.Present has the block, within its limits or whole, and with the selected
+// series or all.
 func (b ImportBlock) IsIn(present map[string][2]int64) bool {
-	whole := b
+	allTimes := b
+	allTimes.rangeKey = ""
+	allSeries := b
+	allSeries.seriesKey = ""
+	whole := allSeries
 	whole.rangeKey = ""
 	former := whole
 	former.Added = b.formerAdded
-	return slices.ContainsFunc([]ImportBlock{b, whole, former}, func(b ImportBlock) bool {
+	return slices.ContainsFunc([]ImportBlock{b, allTimes, allSeries, whole, former}, func(b ImportBlock) bool {
 		return b.hasKey(present, b.key("")) && !b.hasLostPart(present)
 	})
 }
@@ -168,7 +177,7 @@ func (b ImportBlock) sendPart(out merge.Part, key string, send func(io.Reader) e
 // rewrite copies the block to dir with its new labels and without deleted samples, and verifies the copy.
 func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, error) {
 	names := exported.NamesOf(b.target.Source().Labels)
-	c := blockCopy{from: b.Dir, to: dir, id: b.ULID, relabel: b.relabel, filter: deletionFilter{records: b.Deleted, names: names, form: b.relabelledForm()}}
+	c := blockCopy{from: b.Dir, to: dir, id: b.ULID, read: b.relabel, filter: deletionFilter{records: b.Deleted, names: names, form: b.relabelledForm()}}
 	c.omitted = b.OmittedTimes()
 	if b.Stats.NumTombstones == 0 && b.Thin == nil {
 		c.samples = b.Stats.NumSamples
@@ -184,17 +193,18 @@ func (b ImportBlock) rewrite(ctx context.Context, dir string) ([]merge.Part, err
 	return merge.Split(ctx, whole, names, o)
 }
 
-// relabel adds and renames labels, and sorts the series again.
-func (b ImportBlock) relabel(ctx context.Context, set storage.ChunkSeriesSet) storage.ChunkSeriesSet {
+// relabel reads the selected series, changes their labels, and sorts them again.
+func (b ImportBlock) relabel(ctx context.Context, block *blockdir.Reader) storage.ChunkSeriesSet {
 	names, write := exported.NamesOf(b.target.Source().Labels), b.writtenLabels()
 	from := model.MetricNameLabel + "\x00" // buffer one metric at a time
-	if b.unsorted || names.Least(exported.NamesOf(b.Added)...) < from {
+	if b.unsorted || names.Least(exported.NamesOf(b.Added)...) < from || (b.splitKey != "" && b.RemovedLabel() < from) {
 		from = ""
 	}
 	rename := names.Rename
 	if b.relabelledForm() == exported.Marked {
 		rename = names.RenameExactly
 	}
+	set := b.series(ctx, block, tombstones.Interval{Mint: math.MinInt64, Maxt: math.MaxInt64})
 	set = classicChunks{set}
 	if b.Thin != nil {
 		set = b.Thin.Apply(set)

@@ -56,7 +56,7 @@ func (b ImportBlock) isClusterLabel(name string) bool {
 
 // IsInternal reports whether an import omits an external label by default.
 func (b ImportBlock) IsInternal(name string) bool {
-	return b.isClusterLabel(name) || slices.Contains(cortexLabels, name) || slices.Contains(b.ignored, name)
+	return b.isClusterLabel(name) || slices.Contains(cortexLabels, name) || slices.Contains(b.ignored, name) || name == b.RemovedLabel()
 }
 
 // SourceTenant returns the tenant in the block's external labels, or "".
@@ -77,6 +77,16 @@ func (b ImportBlock) Shown() func(labels.Labels) labels.Labels {
 
 // writtenLabels is like Shown, but its function returns a builder that is valid until the next call.
 func (b ImportBlock) writtenLabels() func(labels.Labels) *labels.Builder {
+	write := b.sentLabels()
+	removed := b.RemovedLabel()
+	if removed == "" {
+		return write
+	}
+	return func(ls labels.Labels) *labels.Builder { return write(ls).Del(removed) }
+}
+
+// sentLabels is like writtenLabels, but keeps a series' own split label.
+func (b ImportBlock) sentLabels() func(labels.Labels) *labels.Builder {
 	names, builder := exported.NamesOf(b.target.Source().Labels), labels.NewBuilder(labels.EmptyLabels())
 	form := exported.Plain
 	if b.relabelledForm() == exported.Marked {
@@ -104,15 +114,39 @@ func sortLabels(ls labels.Labels) (_ labels.Labels, changed bool) {
 }
 
 // Verify checks all checksums, and notes whether Send must sort the whole block. It passes the sorted labels of each
-// series within Times to visit.
+// selected series within Times to visit.
 func (b *ImportBlock) Verify(ctx context.Context, visit func(labels.Labels)) error {
-	times := b.Times()
+	if b.share == nil {
+		return b.checkEach(ctx, func(ls labels.Labels, metas []chunks.Meta) {
+			if b.isInRange(metas) {
+				visit(ls)
+			}
+		})
+	}
+	block, err := blockdir.Open(b.Dir) // Selection.Add has checked it
+	if err != nil {
+		return err
+	}
+	defer block.Close()
+	set := b.series(ctx, block, b.Times())
+	for ctx.Err() == nil && set.Next() {
+		ls, _ := sortLabels(set.At().Labels())
+		visit(ls)
+	}
+	return cmp.Or(ctx.Err(), set.Err())
+}
+
+// checkEach is like Verify, but visits all series.
+func (b *ImportBlock) checkEach(ctx context.Context, visit func(labels.Labels, []chunks.Meta)) error {
 	_, err := blockdir.CheckEach(ctx, b.Dir, b.ULID, func(ls labels.Labels, metas []chunks.Meta) {
 		ls, changed := sortLabels(ls)
 		b.unsorted = b.unsorted || changed
-		if slices.ContainsFunc(metas, func(m chunks.Meta) bool { return m.OverlapsClosedInterval(times.Mint, times.Maxt) }) {
-			visit(ls)
-		}
+		visit(ls, metas)
 	})
 	return err
+}
+
+func (b *ImportBlock) isInRange(metas []chunks.Meta) bool {
+	times := b.Times()
+	return slices.ContainsFunc(metas, func(m chunks.Meta) bool { return m.OverlapsClosedInterval(times.Mint, times.Maxt) })
 }

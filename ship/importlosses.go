@@ -87,7 +87,7 @@ func (b ImportBlock) MatchingDeletions(ctx context.Context, all Deletions) (ids 
 	}
 	defer block.Close()
 	filter := deletionFilter{names: exported.NamesOf(b.target.Source().Labels), form: b.relabelledForm()}
-	set, write := block.AllSeries(ctx), b.writtenLabels()
+	set, write := b.series(ctx, block, b.Times()), b.writtenLabels()
 	for len(open) > 0 && ctx.Err() == nil && set.Next() {
 		series := set.At()
 		builder := write(series.Labels())

@@ -44,6 +44,7 @@ func (c *Check) Add(ctx context.Context, b *ship.ImportBlock) error {
 	if err != nil {
 		return err
 	}
+	delete(s.names, b.RemovedLabel())
 	one := &comparison{Check: c, block: b, survey: s, doubles: map[string]*double{}}
 	err = one.run(ctx)
 	if err != nil {
@@ -93,7 +94,7 @@ func (c *comparison) others() (found []*ship.ImportBlock) {
 
 func (c *comparison) run(ctx context.Context) error {
 	others, tenant := c.others(), newTenantSource(ctx, c.Tenant, c.block.Times())
-	if len(others)+len(tenant.metrics)+len(c.addedAndStored()) == 0 {
+	if len(others)+len(tenant.metrics)+len(c.addedAndStored()) == 0 && !c.block.MayMerge() {
 		return nil
 	}
 	blocks, err := open(append(others, c.block)...)

@@ -50,6 +50,10 @@ func (c *comparison) judgeWithin(p *probe, m match) {
 	if len(names) > 0 {
 		c.count(p, Merged, m, "some series already have an added label: omit it with "+labelFlags(names, labels.EmptyLabels()))
 	}
+	if c.block.MayMerge() {
+		name := c.block.RemovedLabel()
+		c.count(p, Merged, m, "series with and without the label "+name+" go to this tenant: import only the former with --match "+shell.Word("{"+name+`!=""}`))
+	}
 }
 
 // judgeSame reports a series that another source has with the same labels.
@@ -200,6 +204,9 @@ func (c *comparison) reportDoubles() {
 func (c *comparison) doubleAdvice(d *double) string {
 	want := labels.NewBuilder(d.example.labels)
 	for _, name := range d.names {
+		if name == c.block.RemovedLabel() {
+			return "" // the import would remove the label again
+		}
 		if d.example.block != nil && d.example.block.Added.Has(name) {
 			want.Del(name)
 		}

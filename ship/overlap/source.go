@@ -103,6 +103,7 @@ func (b *openBlock) read(ctx context.Context, selectors []selector, within span,
 		}
 		// Prometheus' trimming panics for some tombstones.
 		set := promtsdb.NewBlockChunkSeriesSet(b.ULID, b.index, b.chunks, b.tombstones, postings, max(within.Mint, own.Mint), min(within.Maxt, own.Maxt), true)
+		set = b.Selected(set)
 		for ctx.Err() == nil && set.Next() {
 			series := set.At()
 			ls := show(series.Labels())

@@ -93,6 +93,7 @@ type givenFlag struct {
 // type may not accept a word.
 func resolveFlags(path string, given []givenFlag) (globals, flags []string, typed typedFlags) {
 	typed.path = path
+	typed.given = given
 	for i, g := range given {
 		name := g.flag.Names()[0]
 		same := func(other givenFlag) bool { return other.flag == g.flag }

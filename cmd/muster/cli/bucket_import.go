@@ -8,8 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -31,7 +29,9 @@ func bucketCommand(std stdio) *cli.Command {
 			"and uploaded through the node. Repeating the command imports only the blocks that are missing.",
 		ArgsUsage: "DIR",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant that receives the samples"},
+			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant that receives the samples; with --split, those of series without the label"},
+			&cli.StringSliceFlag{Name: "match", Usage: "import only the series that match this selector, with their added labels; repeat the flag for each further selector"},
+			&cli.BoolFlag{Name: "split", Usage: "import each series into the tenant in its split_tenant_label, and remove that label, as writes do"},
 			&cli.StringSliceFlag{Name: "label", KeepSpace: true, Usage: "add NAME=VALUE to series without that label, like external_labels; NAME= omits a block's external label"},
 			&cli.StringFlag{Name: "source-tenant", Usage: "import only the blocks whose external tenant label has this value"},
 			&cli.StringFlag{Name: "start", Usage: "time of the first sample to import: " + timeForms, DefaultText: "the oldest sample"},
@@ -46,16 +46,21 @@ func bucketCommand(std stdio) *cli.Command {
 	}, bucketImportsCommand(std), bucketUndoImportCommand(std), bucketEraseCommand(std), bucketTakeOverCommand(std)}}
 }
 
-// importRun is one import. Its exported fields are the JSON output.
+// importRun is the import into one tenant. Its exported fields are the JSON output.
 type importRun struct {
 	c   *cli.Context
 	std stdio
 	cl  *client
+	// prefix names the tenant in the messages of a split import.
+	prefix string
 
-	times   [2]int64 // --start and --end
-	reader  importTenant
-	pair    overlap.Pair
-	present []ship.ImportBlock
+	times     [2]int64 // --start and --end
+	reader    importTenant
+	pair      overlap.Pair
+	present   []ship.ImportBlock
+	missing   []ship.ImportBlock
+	listing   admin.ImportListing // the latest
+	selection ship.Selection
 
 	Tenant   string `json:"tenant"`
 	DryRun   bool   `json:"dry_run"`
@@ -85,50 +90,85 @@ func (im *importRun) run(dir string) error {
 	if err != nil {
 		return err
 	}
+	im.selection = ship.Selection{Home: im.Tenant, Split: im.c.Bool("split")}
+	im.selection.Match, err = importSelectors(im.c)
+	if err != nil {
+		return err
+	}
 	if im.cl, err = newClient(im.c); err != nil {
 		return err
 	}
 	defer im.cl.http.CloseIdleConnections()
-	var listing admin.ImportListing
-	if err := im.cl.do(im.c.Context, request{method: http.MethodPost, path: im.path(), dryRun: true}, &listing); err != nil {
+	if err := im.list(); err != nil {
 		return err
 	}
-	blocks, err := ship.FindImports(dir, listing.Target, added)
+	blocks, err := ship.FindImports(dir, im.listing.Target, added)
 	if err == nil {
-		err = im.omitIgnored(blocks, added)
+		err = im.applySettings(blocks, added)
 	}
 	if err != nil {
 		return err
 	}
-	if blocks, err = im.choose(dir, blocks, listing); err != nil {
-		return err
-	}
-	im.preparePair(blocks, added)
-	if err := im.verify(blocks); err != nil {
-		return err
-	}
-	final, err := listing.Deletions.Final()
+	runs, err := im.plan(dir, blocks)
 	if err != nil {
 		return err
 	}
-	im.prepareRecord(listing, slices.Concat(blocks, im.present))
-	for i, b := range blocks {
-		b.Deleted, b.Present = final, listing.Present
-		if err := im.upload(b, fmt.Sprintf("%d/%d", i+1, len(blocks))); err != nil {
+	if err := importAll(runs, added); err != nil {
+		return err
+	}
+	if im.selection.Split {
+		return im.printSplit(runs)
+	}
+	return im.print()
+}
+
+// list reads the tenant's imported blocks and deletions.
+func (im *importRun) list() error {
+	return im.cl.do(im.c.Context, request{method: http.MethodPost, path: im.path(), dryRun: true}, &im.listing)
+}
+
+// importAll checks the blocks of all tenants before the first upload, and uploads all before it waits.
+func importAll(runs []*importRun, added map[string]string) error {
+	for _, im := range runs {
+		im.preparePair(im.missing, added)
+		if err := im.verify(im.missing); err != nil {
+			return err
+		}
+	}
+	for _, im := range runs {
+		if err := im.uploadMissing(); err != nil {
+			return err
+		}
+	}
+	for _, im := range runs {
+		if err := im.await(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (im *importRun) uploadMissing() error {
+	final, err := im.listing.Deletions.Final()
+	if err != nil {
+		return err
+	}
+	im.prepareRecord(im.listing, slices.Concat(im.missing, im.present))
+	for i, b := range im.missing {
+		b.Deleted, b.Present = final, im.listing.Present
+		if err := im.upload(b, fmt.Sprintf("%d/%d", i+1, len(im.missing))); err != nil {
 			f := &failure{Code: exitFailed, Text: err.Error(), cause: err}
 			errors.As(err, &f)
-			f.Text, f.Next = fmt.Sprintf("import block %s: %s", b.Dir, f.Text), cmp.Or(f.Next, "repeat the command to import the remaining blocks")
-			f.Next += im.undoAdvice()
+			f.Text = fmt.Sprintf("%simport block %s: %s", im.prefix, b.Dir, f.Text)
+			f.Next = cmp.Or(f.Next, "repeat the command to import the remaining blocks") + im.undoAdvice()
 			return f
 		}
 	}
 	im.warnOfUnread()
-	if !im.DryRun {
-		if err := im.finish(listing.Target); err != nil {
-			return err
-		}
+	if im.DryRun {
+		return nil
 	}
-	return im.print()
+	return im.publish()
 }
 
 // preparePair reads the tenant's ha settings, and orders the blocks for them.
@@ -136,7 +176,7 @@ func (im *importRun) preparePair(blocks []ship.ImportBlock, added map[string]str
 	im.reader = importTenant{cl: im.cl, id: im.Tenant}
 	ha, err := im.reader.ha(im.c.Context)
 	if err != nil {
-		warn(im.c, "the tenant's ha settings are not applied, because they could not be read: "+err.Error())
+		im.warn("the tenant's ha settings are not applied, because they could not be read: " + err.Error())
 	}
 	value, given := added[ha.ReplicaLabel]
 	ha.Omitted = given && value == ""
@@ -146,7 +186,13 @@ func (im *importRun) preparePair(blocks []ship.ImportBlock, added map[string]str
 
 func (im *importRun) notef(format string, args ...any) {
 	if !wantsJSON(im.c) { // stderr then has only a JSON error
-		im.std.notef(format, args...)
+		im.std.notef("%s%s", im.prefix, fmt.Sprintf(format, args...))
+	}
+}
+
+func (im *importRun) warn(lines ...string) {
+	for _, line := range lines {
+		warn(im.c, im.prefix+line)
 	}
 }
 
@@ -155,93 +201,33 @@ func (im *importRun) skip(b ship.ImportBlock, reason string) {
 	im.notef("skipping %s: %s\n", b.ULID, reason)
 }
 
-// endOfTomorrow is the default end of an import, because a deletion cannot remove samples of the future. It changes
-// only once a day, and with it the key of a block that it cuts.
-func endOfTomorrow(nowMs int64) int64 {
-	const day = 24 * time.Hour
-	return time.UnixMilli(nowMs).Truncate(day).Add(2*day).UnixMilli() - 1
-}
-
-// omitIgnored applies the setting ignored_external_labels to the names that --label does not have.
-func (im *importRun) omitIgnored(blocks []ship.ImportBlock, given map[string]string) error {
-	var settings struct {
-		Names []string `json:"ignored_external_labels"`
-	}
-	err := im.cl.do(im.c.Context, getRequest(settingsPath), &settings)
-	names := without(settings.Names, sortedKeys(given))
-	for i := range blocks {
-		blocks[i].Ignore(names)
-	}
-	return err
-}
-
-// choose returns the blocks that the tenant lacks.
-func (im *importRun) choose(dir string, all []ship.ImportBlock, listing admin.ImportListing) (chosen []ship.ImportBlock, _ error) {
-	im.Skipped = map[string]string{}
-	tenants := map[string]bool{}
-	sources := map[string]bool{} // also those of Cortex
-	future := 0
-	for _, b := range all {
-		tenant := b.Thanos.Labels[listing.Target.Labels.Tenant]
-		b.Limit(im.times[0], im.times[1])
-		hasFuture := !im.c.IsSet("end") && b.Limit(im.times[0], endOfTomorrow(listing.ListedMs))
-		isOutside := b.Times().Mint > b.Times().Maxt
-		switch {
-		case im.c.IsSet("source-tenant") && !slices.Contains([]string{tenant, b.SourceTenant()}, im.c.String("source-tenant")):
-			continue
-		case b.Marked:
-			im.skip(b, "it has a deletion-mark.json")
-			continue
-		case b.Thanos.Downsample.Resolution > 0:
-			im.skip(b, "it is downsampled")
-		case listing.ExpiredMs > 0 && b.MaxTime <= listing.ExpiredMs:
-			im.skip(b, "it is older than the tenant's bucket_retention")
-		case b.IsIn(listing.Present):
-			im.Present++
-			im.present = append(im.present, b)
-		case isOutside && hasFuture:
-			future++
-			im.skip(b, "it starts in the future, at "+time.UnixMilli(b.MinTime).UTC().Format(time.RFC3339))
-		case isOutside && b.MinTime < b.MaxTime:
-			im.skip(b, "it is outside of --start and --end")
-		default:
-			if hasFuture {
-				future++
-				im.notef("skipping the part of %s that is in the future\n", b.ULID)
-			}
-			chosen = append(chosen, b)
-		}
-		tenants[tenant] = true
-		sources[b.SourceTenant()] = true
-	}
-	delete(sources, "")
-	if len(tenants) == 1 && len(sources) > 1 {
-		warn(im.c, fmt.Sprintf("%s has blocks of several tenants, which the import mixes: %q; select one with --source-tenant", dir, sortedKeys(sources)))
-	}
-	if future > 0 {
-		warn(im.c, fmt.Sprintf("samples more than a day in the future are not imported (blocks: %d); check the unit of their timestamps, which is seconds in OpenMetrics, or include them with --end", future))
-	}
-	if wal, _ := os.ReadDir(filepath.Join(dir, "wal")); len(wal) > 0 {
-		warn(im.c, "samples that are only in "+filepath.Join(dir, "wal")+", usually the last two to three hours, are not imported; a Prometheus snapshot includes them")
-	}
-	switch {
-	case len(tenants) > 1:
-		return nil, &failure{Code: exitUsage, Text: fmt.Sprintf("%s has blocks of several tenants: %q", dir, sortedKeys(tenants)), Next: "select one with --source-tenant"}
-	case len(all) == 0:
-		return nil, &failure{Code: exitFailed, Text: dir + " has no blocks", Next: "pass the directory that contains the blocks, such as Prometheus' data directory or one tenant's directory of Thanos Receive"}
-	case len(chosen)+im.Present+future == 0:
-		return nil, &failure{Code: exitFailed, Text: "all blocks in " + dir + " were skipped", Next: "check --source-tenant, --start, --end, the tenant's bucket_retention and the blocks' deletion marks"}
-	}
-	return chosen, nil
-}
-
 // verify checks all checksums, names every damaged block, and warns of overlaps that change the results of queries.
 func (im *importRun) verify(blocks []ship.ImportBlock) error {
-	var damaged []string
 	check := overlap.Check{TenantID: im.Tenant, Tenant: &im.reader, HA: im.pair.HA}
-	for i, b := range overlap.LargestFirst(blocks) {
-		im.notef("verifying %d/%d %s\n", i+1, len(blocks), b.ULID)
-		err := check.Add(im.c.Context, b)
+	err := im.verifyEach(overlap.LargestFirst(blocks), "verifying", func(b *ship.ImportBlock) error { return check.Add(im.c.Context, b) })
+	if err != nil {
+		return err
+	}
+	im.Comparison = check.Report()
+	if im.Comparison.Sampled {
+		im.notef("compared a sample: %d of %d series, so the counts are lower bounds\n", im.Comparison.Compared, im.Comparison.Series)
+	}
+	for _, f := range im.Comparison.Findings {
+		im.warn(f.String())
+	}
+	if im.Comparison.NotCompared != "" {
+		im.warn(im.Comparison.NotCompared)
+	}
+	im.warnOfUnread()
+	return nil
+}
+
+// verifyEach calls a function that verifies a block, and names every damaged block.
+func (im *importRun) verifyEach(blocks []*ship.ImportBlock, verb string, verify func(*ship.ImportBlock) error) error {
+	var damaged []string
+	for i, b := range blocks {
+		im.notef("%s %d/%d %s\n", verb, i+1, len(blocks), b.ULID)
+		err := verify(b)
 		if errors.Is(err, blockdir.ErrDamaged) {
 			damaged = append(damaged, fmt.Sprintf("block %s is %v", b.Dir, err))
 		} else if err != nil {
@@ -251,17 +237,6 @@ func (im *importRun) verify(blocks []ship.ImportBlock) error {
 	if len(damaged) > 0 {
 		return &failure{Code: exitFailed, Text: "nothing was imported: " + strings.Join(damaged, "; "), Next: "restore each damaged block or move it out of the directory, and repeat the command"}
 	}
-	im.Comparison = check.Report()
-	if im.Comparison.Sampled {
-		im.notef("compared a sample: %d of %d series, so the counts are lower bounds\n", im.Comparison.Compared, im.Comparison.Series)
-	}
-	for _, f := range im.Comparison.Findings {
-		warn(im.c, f.String())
-	}
-	if im.Comparison.NotCompared != "" {
-		warn(im.c, im.Comparison.NotCompared)
-	}
-	im.warnOfUnread()
 	return nil
 }
 
@@ -277,7 +252,7 @@ func (im *importRun) warnOfUnread() {
 	text += ": " + im.reader.unread.Error()
 	if text != im.Comparison.NotCompared {
 		im.Comparison.NotCompared = text
-		warn(im.c, text)
+		im.warn(text)
 	}
 }
 
@@ -315,17 +290,23 @@ func (im *importRun) upload(b ship.ImportBlock, position string) error {
 // maxImportPause limits the backoff between polls, for each of which every member asks its gateways.
 const maxImportPause = 8 * time.Second
 
-// finish adds the blocks to the catalogue, and waits until the members can query them.
-func (im *importRun) finish(to ship.ImportTarget) error {
+// publish adds the blocks to the catalogue.
+func (im *importRun) publish() error {
 	var listing admin.ImportListing
 	switch err := im.cl.do(im.c.Context, request{method: http.MethodPost, path: im.path()}, &listing); {
 	case err != nil:
 		return err
-	case listing.Target.Incarnation != to.Incarnation:
-		return &failure{Code: exitConflict, Text: "the tenant was replaced during the import", Next: "repeat the command"}
+	case listing.Target.Incarnation != im.listing.Target.Incarnation:
+		return &failure{Code: exitConflict, Text: im.prefix + "the tenant was replaced during the import", Next: "repeat the command"}
 	}
 	im.findDeletions(listing.Deletions)
-	if im.c.Bool("no-wait") {
+	im.listing = listing
+	return nil
+}
+
+// await waits until the members can query the blocks.
+func (im *importRun) await() error {
+	if im.DryRun || im.c.Bool("no-wait") {
 		return nil
 	}
 	began := time.Now()
@@ -335,14 +316,14 @@ func (im *importRun) finish(to ship.ImportTarget) error {
 		case <-ctx.Done():
 		}
 		var p admin.ImportProgress
-		if err := im.cl.do(ctx, getRequest(fmt.Sprintf("%s?listed_ms=%d", im.path(), listing.ListedMs)), &p); err != nil || p.Waiting != "" {
+		if err := im.cl.do(ctx, getRequest(fmt.Sprintf("%s?listed_ms=%d", im.path(), im.listing.ListedMs)), &p); err != nil || p.Waiting != "" {
 			return progress{text: "waiting: " + p.Waiting}, err
 		}
-		warn(im.c, p.Warnings...)
+		im.warn(p.Warnings...)
 		im.Queryable = len(p.Warnings) == 0
 		return progress{done: true}, nil
 	}, func(last string) *failure {
-		return &failure{Text: "the blocks are in the bucket, but cannot be queried yet: " + strings.TrimPrefix(last, "waiting: "), Next: "repeat the command to wait longer"}
+		return &failure{Text: im.prefix + "the blocks are in the bucket, but cannot be queried yet: " + strings.TrimPrefix(last, "waiting: "), Next: "repeat the command to wait longer"}
 	})
 }
 
@@ -351,6 +332,11 @@ func (im *importRun) print() error {
 	if wantsJSON(im.c) {
 		return im.std.json(im)
 	}
+	im.printText()
+	return nil
+}
+
+func (im *importRun) printText() {
 	if im.DryRun {
 		im.std.printf("dry run, nothing was changed; the command would have ")
 	}
@@ -362,5 +348,4 @@ func (im *importRun) print() error {
 	if im.Queryable && (im.Imported+im.Present > 0 || im.LeftOut > 0) {
 		im.std.printf("the samples can be queried\n")
 	}
-	return nil
 }

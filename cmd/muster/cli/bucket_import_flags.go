@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/ship"
@@ -67,4 +69,30 @@ func importRange(c *cli.Context) ([2]int64, error) {
 		return times, usageError(errors.New("--start is after --end"))
 	}
 	return times, nil
+}
+
+// matchFlags returns the values of --match as they were typed, because the flag splits them at commas.
+func matchFlags(c *cli.Context) (texts []string) {
+	typed, _ := c.App.Metadata[typedFlagsKey].(typedFlags)
+	for _, g := range typed.given {
+		if g.flag.Names()[0] == "match" {
+			texts = append(texts, g.value)
+		}
+	}
+	return texts
+}
+
+// importSelectors parses --match.
+func importSelectors(c *cli.Context) (all [][]*labels.Matcher, _ error) {
+	for _, text := range matchFlags(c) {
+		selector, err := parser.NewParser(parser.Options{}).ParseMetricSelector(text)
+		if err == nil && len(selector) == 0 {
+			err = errors.New("it has no matcher")
+		}
+		if err != nil {
+			return nil, usageError(fmt.Errorf(`--match %#q: want one series selector such as '{job="shop"}': %w`, text, err))
+		}
+		all = append(all, selector)
+	}
+	return all, nil
 }

@@ -81,11 +81,11 @@ func (im *importRun) reportDeletions() {
 		}
 		r.Deletions = append(r.Deletions, d.ID)
 		im.Queryable = false
-		warn(im.c, im.deletionWarning(d))
+		im.warn(im.deletionWarning(d))
 	}
 	if r.unsearched != nil {
 		im.Queryable = false
-		warn(im.c, fmt.Sprintf("a deletion may hide samples of these blocks, because not all could be searched: %v; see `muster series deletions`", r.unsearched))
+		im.warn(fmt.Sprintf("a deletion may hide samples of these blocks, because not all could be searched: %v; see `muster series deletions`", r.unsearched))
 	}
 }
 
@@ -117,6 +117,9 @@ func (im *importRun) printUndo() {
 
 // undoAdvice continues the next step after a failed upload.
 func (im *importRun) undoAdvice() string {
+	if im.c.Bool("split") && im.undoable && !im.DryRun {
+		return fmt.Sprintf("; `%s` lists each tenant's import, to undo it", onSameNode(im.c, "muster bucket imports"))
+	}
 	if im.Number == 0 {
 		return ""
 	}

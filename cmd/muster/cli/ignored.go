@@ -17,6 +17,7 @@ import (
 // typedFlags records the facts about a command line that urfave/cli discards. sortArgs stores it in
 // the app.
 type typedFlags struct {
+	given    []givenFlag
 	path     string   // the command, such as "muster tenant set"
 	repeated []string // flags with a single value that were given more than once
 	reset    []string // flags of tenant fields that have the value "default"
