@@ -16,7 +16,9 @@ import (
 )
 
 // cachedSteps returns the number of steps that node i has served from its result cache.
-func (b *bed) cachedSteps(i int) float64 { return b.scrape(b.t, i)[`muster_query_cache_steps_total{result="hit"}`] }
+func (b *bed) cachedSteps(i int) float64 {
+	return b.scrape(b.t, i)[`muster_query_cache_steps_total{result="hit"}`]
+}
 
 // teamSamples returns a current sample for each value of the label team. The value "" omits the label.
 func teamSamples(teams ...string) (out []sample) {
@@ -163,16 +165,18 @@ func TestAChangeOfSettingsNamesTheSendersThatItRefuses(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := teamsBed(t, 3)
 		b.cli(0, "settings", "set", "tenant_auth=header", "split_tenant_label=")
-		dryRun := func(setting string) string { return b.messagesOf(0, "settings", "set", setting, "--dry-run") }
+		dryRun := func(setting string) string {
+			return b.messagesOf(0, strings.Fields("settings set --dry-run "+setting)...)
+		}
 		token := b.newTenantToken("shared", "--also", "a")
 		b.writesTeams(token, "", 204, "", "a")
-		require.NotContains(t, dryRun("tenant_auth=token")+dryRun("tenant_auth=certificate")+dryRun("split_tenant_label=team"), "warning")
+		require.NotContains(t, dryRun("tenant_auth=token")+dryRun("tenant_auth=certificate tenant_certificate_field=commonName")+dryRun("split_tenant_label=team"), "warning")
 
 		b.newTenantToken("b") // its sender does not use it
 		b.write(1, "b", teamSamples("c", "not valid")...)
 		b.writesTeams(token, "", 204, "c")
 		require.Contains(t, dryRun("tenant_auth=token"), "senders of b are refused and drop their samples, because they send no token")
-		require.Contains(t, dryRun("tenant_auth=certificate"), "senders of b are refused")
+		require.Contains(t, dryRun("tenant_auth=certificate tenant_certificate_field=commonName"), "senders of b are refused")
 		messages := b.messagesOf(0, "settings", "set", "split_tenant_label=team")
 		require.Contains(t, messages, `senders of shared drop any series whose label team is "c", because`)
 		require.Contains(t, messages, `senders of b drop any series whose label team is "not valid", because`)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	manualPage      = "docs/send.md"
+	manualPage      = "docs/load-balancers.md"
 	balancerName    = "haproxy"
 	balancerHost    = hosts.Prefix + ".100"
 	balancerAddress = balancerHost + ":19291"
