@@ -73,7 +73,7 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 		}
 	}
 	running.Wait()
-	return i.splitResult(split, parts, b), nil
+	return i.splitResult(split, parts, b, by.view.SplitLabel != ""), nil
 }
 
 func releaseParts(parts []*tenantPart) {
@@ -133,8 +133,8 @@ func (i *Ingester) createTenants(ctx context.Context, parts []*tenantPart) {
 // splitResult combines the per-tenant results of a split request. It also records them in the write
 // statistics, unless the request must be retried only because HA deduplication is holding back a
 // standby sender's samples.
-func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *batch) *account.Result {
-	home := account.Source{Tenant: parts[0].Tenant, From: b.from}
+func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *batch, splitsByLabel bool) *account.Result {
+	home := account.Source{Tenant: parts[0].Tenant, From: b.from, Split: splitsByLabel}
 	if parts[0].tenant.IsNew() {
 		home.Tenant = ""
 	}

@@ -67,6 +67,10 @@ func (s *Selection) Add(ctx context.Context, b ImportBlock) (added int, _ error)
 	}
 	external := b.Added.Get(s.Label)
 	if s.Split {
+		external = b.formerAdded.Get(s.Label) // also has the ignored labels
+		if b.isClusterLabel(s.Label) {
+			external = cmp.Or(external, b.Thanos.Labels[s.Label])
+		}
 		b.Added = labels.NewBuilder(b.Added).Del(s.Label).Labels()
 		b.formerAdded = labels.NewBuilder(b.formerAdded).Del(s.Label).Labels()
 	}

@@ -18,6 +18,8 @@ type Refusal struct {
 	Series  string    `json:"series"`  // one of the refused series, truncated
 	Detail  string    `json:"detail"`  // the problem and the suggested fix
 	From    string    `json:"from"`
+	// Split is true if the series may belong to another tenant, according to split_tenant_label.
+	Split bool `json:"split,omitempty"`
 }
 
 // Senders lists the clients that have written in the last hour, highest sample rate first.

@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
+
+	"github.com/prometheus/common/model"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -42,6 +45,9 @@ func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*respons
 			q.fetchMetadata(ctx, t, r.FormValue("metric"), &merged)
 		}
 	})
+	if err == nil && q.scope.grant != nil {
+		err = q.dropForeignMetadata(ctx, &merged)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +58,26 @@ func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*respons
 	return &response{data: out}, nil
 }
 
-// FetchMetadata requests a tenant's metric metadata from the members and merges the responses. It
+// seriesSuffixes turn the name of a metric family into the names of its series.
+var seriesSuffixes = []string{"", "_total", "_count", "_sum", "_bucket", "_info"}
+
+// dropForeignMetadata removes the families without a recent series in the query's scope. The tenant of a split request
+// stores all of its metadata, also for series that went to other tenants.
+func (q *query) dropForeignMetadata(ctx context.Context, merged *metadataMerger) error {
+	now := q.api.cfg.Now()
+	recent := &querier{query: q, mint: now.Add(-time.Hour).UnixMilli(), maxt: now.UnixMilli()}
+	defer recent.Close()
+	names, _, err := recent.LabelValues(ctx, model.MetricNameLabel, nil)
+	maps.DeleteFunc(merged.families, func(family string, _ []metadataObject) bool {
+		return !slices.ContainsFunc(seriesSuffixes, func(suffix string) bool {
+			_, found := slices.BinarySearch(names, family+suffix)
+			return found
+		})
+	})
+	return err
+}
+
+// fetchMetadata requests a tenant's metric metadata from the members and merges the responses. It
 // contacts the members that currently hold the tenant, regardless of when the metadata was written.
 func (q *query) fetchMetadata(ctx context.Context, t *clusterpb.Tenant, family string, into *metadataMerger) {
 	now := q.api.cfg.Now().UnixMilli()

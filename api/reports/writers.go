@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/cluster/fanout"
@@ -73,12 +74,8 @@ func (r *Writers) Warnings(ctx context.Context, st, next *state.State) []string 
 		if home != w.Tenant && (w.From == "" || relabels) {
 			found.add(w, "write to tenant "+home+" instead")
 		}
-		refused := slices.DeleteFunc(slices.Clone(values[w.Tenant]), func(to string) bool { return to == home || w.MaySplit(next, to) })
-		for i, value := range refused {
-			refused[i] = state.Quote(value)
-		}
-		if len(refused) > 0 {
-			found.add(w, fmt.Sprintf("drop any series whose label %s is %s, because they may not write for such a tenant", label, state.ShortList(refused)))
+		if values != nil {
+			found.addSplit(next, w, slices.DeleteFunc(slices.Clone(values[w.Tenant]), func(to string) bool { return to == home }))
 		}
 	}
 	return append(found.texts(), warnings...)
@@ -137,6 +134,39 @@ func (e effects) add(w tenancy.CurrentWriter, effect string) {
 	}
 	if age, known := e[effect][w.Tenant]; !known || w.Age < age {
 		e[effect][w.Tenant] = w.Age
+	}
+}
+
+// addSplit adds the effects of a new split_tenant_label, which sends some of a writer's series to the given tenants.
+func (e effects) addSplit(next *state.State, w tenancy.CurrentWriter, targets []string) {
+	label := next.Settings().GetSplitTenantLabel()
+	own := next.Tenant(w.Tenant)
+	room := next.Settings().GetMaxTenants() - int64(next.TenantCount())
+	var refused, otherHA []string
+	for _, to := range targets {
+		t := next.Tenant(to)
+		if !w.MaySplit(next, to) || (t == nil && room <= 0) {
+			refused = append(refused, state.Quote(to))
+			continue
+		}
+		if t == nil {
+			room--
+		}
+		if !proto.Equal(own.GetSpec().GetHa(), t.GetSpec().GetHa()) {
+			otherHA = append(otherHA, to)
+		}
+	}
+	if len(refused) > 0 {
+		e.add(w, fmt.Sprintf("drop any series whose label %s is %s, because they may not write for such a tenant", label, state.ShortList(refused)))
+	}
+	if len(otherHA) > 0 {
+		e.add(w, "write to "+state.ShortList(otherHA)+" with other ha settings, so a pair's samples may count twice")
+	}
+	if len(next.TenantConfig(own).Relabel.GetRules()) > 0 {
+		e.add(w, "get the relabel rules of the tenant in the label "+label+" instead, and values that the current rules remove were not checked")
+	}
+	if len(targets) > 0 && len(next.RuleFiles(w.Tenant)) > 0 {
+		e.add(w, "write series to other tenants, where their tenant's recording and alerting rules cannot read them")
 	}
 }
 

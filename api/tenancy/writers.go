@@ -32,6 +32,7 @@ type Writer struct {
 	Subject Subject `json:"subject,omitzero"`
 	// Router is true for a Thanos router with a certificate from the cluster CA.
 	Router bool `json:"router,omitempty"`
+	Bound  bool `json:"bound,omitempty"` // whether that certificate is bound to the tenant
 }
 
 // Subject holds the fields of a client certificate that can name a tenant.
@@ -117,9 +118,9 @@ func (w Writer) RequestTenant(st *state.State) (tenant, refusal string) {
 
 // MaySplit predicts whether split_tenant_label may send the writer's series to another tenant than the request's.
 func (w Writer) MaySplit(st *state.State, to string) bool {
-	allowed := st.Settings().GetTenantAuth() == clusterpb.TenantAuth_AUTH_HEADER
+	allowed := !w.Bound && st.Settings().GetTenantAuth() == clusterpb.TenantAuth_AUTH_HEADER
 	if w.Token != "" {
-		allowed = to == w.Owner || state.AlsoCovers(state.TenantToken(st.Tenant(w.Owner), w.Token), st.Tenant(to))
+		allowed = cmp.Or(w.From, w.Tenant) == w.Owner && state.AlsoCovers(state.TenantToken(st.Tenant(w.Owner), w.Token), st.Tenant(to))
 	}
 	return allowed && Admit(st, to) == nil
 }

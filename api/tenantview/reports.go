@@ -7,9 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-metrics/muster/api/tenancy"
 	"github.com/muster-metrics/muster/api/usage"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -70,8 +68,6 @@ var fixedDetails = map[string]string{
 func (a API) refusalsOf(ctx context.Context, t *clusterpb.Tenant) any {
 	all := a.Refusals(ctx, t.GetId())
 	out := refusalReport{Refusals: []refusal{}, Partial: len(all.Missing) > 0}
-	// Samples that are refused before a request is split count for the tenant of the request.
-	hideExamples := sendsForOthers(ctx, t)
 	for _, r := range all.Refusals {
 		if r.Time.UnixMilli() < t.GetCreatedMs() { // it belongs to a deleted tenant with the same ID
 			continue
@@ -81,7 +77,7 @@ func (a API) refusalsOf(ctx context.Context, t *clusterpb.Tenant) any {
 			out.Refusals[same].Samples += r.Samples
 			continue
 		}
-		if hideExamples {
+		if r.Split {
 			r.Series = ""
 			r.Detail = "the example may belong to another tenant of the same sender: see the sender's log"
 		}
@@ -90,16 +86,6 @@ func (a API) refusalsOf(ctx context.Context, t *clusterpb.Tenant) any {
 		})
 	}
 	return out
-}
-
-// sendsForOthers reports whether the tenant's requests may contain series that the caller must not see.
-func sendsForOthers(ctx context.Context, t *clusterpb.Tenant) bool {
-	if g := tenancy.GrantOf(ctx); g != nil && g.Owner.GetId() != t.GetId() {
-		return true
-	}
-	return slices.ContainsFunc(t.GetTokens(), func(token *clusterpb.TenantToken) bool {
-		return state.CoversOthers(token) && state.TokenAllows(token, true)
-	})
 }
 
 // ruleGroup is a rules.GroupSummary without its owner, and with fixed texts.

@@ -103,7 +103,7 @@ func (a *Account) refusedWhole(q *Request, status int, text string) {
 		a.activity.lose(tenant, clusterpb.TenantLoss_REFUSED_REQUESTS, reason, 1)
 	}
 	if tenant != "" && status < http.StatusInternalServerError { // a 5xx status is not the sender's fault, so it is left out of the tenant's refusal history
-		a.log.history.add(tenant, Refusal{Time: time.Now(), Reason: kind, Samples: q.Samples, Detail: text, From: q.From})
+		a.log.history.add(tenant, Refusal{Time: time.Now(), Reason: kind, Samples: q.Samples, Detail: text, From: q.From, Split: q.Split})
 	}
 }
 
@@ -159,7 +159,7 @@ func (a *Account) Refuse(who Source, reasons []Reason) {
 		a.activity.refuse(who.Tenant, r.Kind, r.Count)
 		a.log.add(who.Tenant, r.Kind, http.StatusBadRequest, r.Count, Excerpt(r.Series))
 		if who.Tenant != "" {
-			a.log.history.add(who.Tenant, Refusal{Time: time.Now(), Reason: r.Kind, Samples: r.Count, Series: metricFirst(r.Series), Detail: r.Detail, From: who.From})
+			a.log.history.add(who.Tenant, Refusal{Time: time.Now(), Reason: r.Kind, Samples: r.Count, Series: metricFirst(r.Series), Detail: r.Detail, From: who.From, Split: who.Split})
 		}
 	}
 }

@@ -30,6 +30,7 @@ type Refusal struct {
 	Series  string // an example series, truncated; "" if the whole request was refused
 	Detail  string // description of the problem and advice on how to fix it
 	From    string // the sender's address
+	Split   bool   // see Source.Split
 
 	since time.Time
 }

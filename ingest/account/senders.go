@@ -39,7 +39,11 @@ type Sender struct {
 }
 
 // Source identifies the sender of a request by tenant, address and User-Agent.
-type Source struct{ Tenant, From, Client string }
+type Source struct {
+	Tenant, From, Client string
+	// Split is true if a label assigns the series to tenants, so that they may belong to others.
+	Split bool
+}
 
 // senderTable tracks the senders that write to this node. It is updated once per request, not per
 // sample, and evicts the least active senders when it is full.
@@ -88,7 +92,7 @@ func (s *senderShard) open(who Source, now time.Time) *senderStats {
 		s.forgetQuietest(now)
 	}
 	one := &senderStats{first: now}
-	s.senders[Source{strings.Clone(who.Tenant), strings.Clone(who.From), strings.Clone(who.Client)}] = one
+	s.senders[Source{Tenant: strings.Clone(who.Tenant), From: strings.Clone(who.From), Client: strings.Clone(who.Client)}] = one
 	return one
 }
 
@@ -136,7 +140,7 @@ func (a *Account) Senders(tenant string, limit int) (top []Sender, total int) {
 // SourceOf returns the sender of an HTTP request. It uses the address of the connection, because a
 // sender could forge an address in a header.
 func SourceOf(r *http.Request, tenant string) Source {
-	return Source{tenant, hostOf(r.RemoteAddr), r.UserAgent()}
+	return Source{Tenant: tenant, From: hostOf(r.RemoteAddr), Client: r.UserAgent()}
 }
 
 // RouterOf returns the Source of a gRPC request from a Thanos router.

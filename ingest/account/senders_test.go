@@ -42,7 +42,7 @@ func TestTheQuietestSendersAreForgotten(t *testing.T) {
 	busy := Source{Tenant: "busy"}
 	a.senders.add(busy, "", 1000, 0)
 	for i := range 3 * senderShards * shardSenders {
-		a.senders.add(Source{"a", fmt.Sprint(i), ""}, "", 1, 0)
+		a.senders.add(Source{Tenant: "a", From: fmt.Sprint(i)}, "", 1, 0)
 	}
 	top, total := a.Senders("", 1)
 	require.Equal(t, "busy", top[0].Tenant)

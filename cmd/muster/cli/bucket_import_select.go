@@ -50,6 +50,9 @@ func (im *importRun) plan(dir string, all []ship.ImportBlock) ([]*importRun, err
 		}
 	}
 	if s.Split {
+		if len(im.listing.Deletions) > 0 {
+			im.warn("the deletions of tenant " + im.Tenant + " do not apply to the series that other tenants get; exclude deleted series with --match, or delete them there too")
+		}
 		return im.splitRuns(dir)
 	}
 	im.take(s.Blocks[im.Tenant])

@@ -43,6 +43,14 @@ func warnOfHeaderAuth(c *cli.Context, std stdio) {
 	}
 }
 
+// noteSplitNeedsAlso explains the limit of a token for one tenant, if the cluster splits writes by a label.
+func noteSplitNeedsAlso(c *cli.Context, std stdio) {
+	settings, _ := fetch[map[string]any](c, settingsPath)
+	if label, _ := settings["split_tenant_label"].(string); label != "" {
+		std.notef("with this token, series whose label %s names another tenant are refused; a token with --also covers them\n", label)
+	}
+}
+
 // without removes the IDs in the sorted list `drop` from ids, in place.
 func without(ids, drop []string) []string {
 	return slices.DeleteFunc(ids, func(id string) bool {

@@ -83,10 +83,15 @@ func createTenantToken(c *cli.Context, std stdio) error {
 	if restricted { // older releases refuse the field
 		body["access"] = access
 	}
-	if err := createToken(c, std, tenantPath(c.Args().First())+"/tokens", body); err != nil || !restricted {
+	if err := createToken(c, std, tenantPath(c.Args().First())+"/tokens", body); err != nil {
 		return err
 	}
-	warnOfHeaderAuth(c, std)
+	if restricted {
+		warnOfHeaderAuth(c, std)
+	}
+	if (!restricted || access == "write") && !c.IsSet("also") {
+		noteSplitNeedsAlso(c, std)
+	}
 	return nil
 }
 

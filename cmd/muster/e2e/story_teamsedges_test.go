@@ -68,7 +68,7 @@ func TestTeamsRefusalsShowNoSeriesOfAnotherTenant(t *testing.T) {
 	}
 }
 
-func TestTeamsMetadataOfASeriesGoesToItsTenant(t *testing.T) {
+func TestTeamsSeeOnlyTheMetadataOfTheirSeries(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := teamsBed(t, 1)
 		token := b.newTenantToken("shared", "--also", "c")
@@ -77,16 +77,19 @@ func TestTeamsMetadataOfASeriesGoesToItsTenant(t *testing.T) {
 		require.Equal(t, 200, code, text)
 		time.Sleep(5 * time.Second)
 		require.NotContains(t, b.tenantCaller(b.newTenantToken("a", "--also", "shared")).gets("/api/v1/metadata", 200, ""), "secret_of_c")
+		b.tenantCaller(b.newTenantToken("c", "--also", "shared")).gets("/api/v1/metadata", 200, "help of c")
 	})
 }
 
-func TestTeamsSuspendingTheHeadersTenantKeepsOthersSamples(t *testing.T) {
+// Only the token's owner is protected from suspension, so no other tenant's requests may carry the teams' series.
+func TestTeamsDoNotDependOnTheTenantInAHeader(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := teamsBed(t, 1)
 		token := b.newTenantToken("shared", "--also", "a,b")
-		b.writesTeams(token, "b", 204, "", "a")
-		t.Log(b.try(0, "tenant", "set", "b", "--state", "suspended")) // may be refused
-		b.writesTeams(token, "b", 204, "a")
+		require.Contains(t, b.writesTeams(token, "b", 403, "a"), "remove the header")
+		b.cli(0, "tenant", "set", "b", "--state", "suspended")
+		b.writesTeams(token, "", 400, "a", "b")
+		require.Len(t, b.query(0, "-t", "a", "m"), 1)
 	})
 }
 
@@ -153,7 +156,7 @@ func TestTeamsSecuringASplitClusterLosesNoSample(t *testing.T) {
 		b.write(0, "shared", teamSamples("", "a")...)
 		token, messages, code := b.try(0, "tenant", "token", "create", "shared", "--access", "write")
 		require.Zero(t, code, messages)
-		if !strings.Contains(messages+readDoc(t, "docs/secure.md"), "--also") {
+		if !strings.Contains(messages, "--also") {
 			b.writesTeams(strings.TrimSpace(token), "", 204, "", "a")
 		}
 	})

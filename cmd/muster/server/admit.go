@@ -37,7 +37,7 @@ func (n *Node) admit(ctx context.Context, from, id string) error {
 func (n *Node) authorizeRouter(ctx context.Context, tenant string) error {
 	err := n.cfg.StoreTLS.MayForward(ctx, n.Cluster.State(), tenant)
 	if err == nil && state.ValidTenantID(tenant) {
-		n.tenancy.Writers.Note(tenancy.Writer{Tenant: tenant, Header: true, Router: n.cfg.StoreTLS.IdentifiesClients()})
+		n.tenancy.Writers.Note(tenancy.Writer{Tenant: tenant, Header: true, Router: n.cfg.StoreTLS.IdentifiesClients(), Bound: hasTenantCredential(ctx)})
 	}
 	return err
 }
@@ -58,6 +58,9 @@ func checkTenant(st *state.State, grant *tenancy.Grant, from, id string) error {
 	if grant != nil && !grant.Covers(st.Tenant(id)) {
 		return fmt.Errorf("%w: token %s of tenant %s does not cover tenant %s; create a token that has it in --also",
 			ingest.ErrTenantRefused, grant.Token.GetId(), grant.Owner.GetId(), state.Quote(id))
+	}
+	if grant != nil && from != id && from != grant.Owner.GetId() {
+		return fmt.Errorf("%w: the tenant header restricts the request to tenant %s; remove the header", ingest.ErrTenantRefused, from)
 	}
 	if grant == nil && from != id && st.Settings().GetTenantAuth() != clusterpb.TenantAuth_AUTH_HEADER {
 		return errOtherTenant(from)

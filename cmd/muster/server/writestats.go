@@ -44,7 +44,7 @@ func (w writeStats) Senders(tenant string, limit int) (out []admin.Sender, total
 // Refusals implements reports.Writes.
 func (w writeStats) Refusals(tenant string) (out []admin.Refusal) {
 	for _, r := range w.account.Refusals(tenant) {
-		out = append(out, admin.Refusal{Time: r.Time, Reason: r.Reason, Samples: r.Samples, Series: r.Series, Detail: r.Detail, From: r.From})
+		out = append(out, admin.Refusal{Time: r.Time, Reason: r.Reason, Samples: r.Samples, Series: r.Series, Detail: r.Detail, From: r.From, Split: r.Split})
 	}
 	return out
 }
