@@ -119,6 +119,10 @@ func (e *NoLeaderError) Next() string {
 	}
 }
 
+// WhyNoLeader explains, without a request to another node, why this node knows no leader. On a member, the
+// error is a *NoLeaderError.
+func (n *Node) WhyNoLeader() error { return n.noLeader() }
+
 // noLeader builds the error for a request that needs a leader while there is none.
 func (n *Node) noLeader() error {
 	e, outside := n.proposals.member()

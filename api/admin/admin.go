@@ -35,6 +35,8 @@ type Node interface {
 	// Servers compares the Raft configuration with the cluster's member list.
 	Servers() cluster.Servers
 	Leader() (string, bool)
+	// WhyNoLeader explains from local knowledge why Leader returns false.
+	WhyNoLeader() error
 	Init(ctx context.Context, r entry.InitRequest) (*entry.InitResult, error)
 	Join(ctx context.Context, r entry.JoinRequest) error
 	// Promise returns the node that this node has agreed will create the cluster, or nil if there

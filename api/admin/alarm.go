@@ -1,6 +1,9 @@
 package admin
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Alarm is a problem or warning in the cluster status, with the steps that resolve it.
 type Alarm struct {
@@ -8,12 +11,14 @@ type Alarm struct {
 	Problem bool   `json:"problem"`
 	Text    string `json:"text"`
 	Next    []Step `json:"next"`
+
+	failedNode bool
 }
 
 // Step is a command that resolves an alarm or shows its cause.
 type Step struct {
 	When    string `json:"text,omitempty"` // when or why to run the command
-	On      string `json:"on,omitempty"`   // node on which to run the command; "" means any node
+	On      string `json:"on,omitempty"`   // node, or list of nodes, on which to run the command; "" means any node
 	Command string `json:"command"`
 }
 
@@ -22,7 +27,27 @@ func (o *Status) problem(kind problemKind, next []Step, format string, args ...a
 	o.problemCounts[kind]++
 	text := fmt.Sprintf(format, args...)
 	o.Problems = append(o.Problems, text)
-	o.Alarms = append(o.Alarms, Alarm{true, text, append([]Step{}, next...)})
+	failedNode := kind == problemNodeDown || kind == problemNodeImpaired
+	o.Alarms = append(o.Alarms, Alarm{Problem: true, Text: text, Next: append([]Step{}, next...), failedNode: failedNode})
+}
+
+// putFailedNodesFirst orders the alarms and the problems: failed nodes, then other problems, then warnings.
+func (o *Status) putFailedNodesFirst() {
+	slices.SortStableFunc(o.Alarms, func(a, b Alarm) int { return a.rank() - b.rank() })
+	for i := range o.Problems {
+		o.Problems[i] = o.Alarms[i].Text
+	}
+}
+
+func (a Alarm) rank() int {
+	switch {
+	case a.failedNode:
+		return 0
+	case a.Problem:
+		return 1
+	default:
+		return 2
+	}
 }
 
 // problemOf returns a function like warn that adds problems of one kind.
@@ -34,7 +59,7 @@ func (o *Status) problemOf(kind problemKind) func(next []Step, format string, ar
 func (o *Status) warn(next []Step, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	o.Warnings = append(o.Warnings, text)
-	o.Alarms = append(o.Alarms, Alarm{false, text, append([]Step{}, next...)})
+	o.Alarms = append(o.Alarms, Alarm{Text: text, Next: append([]Step{}, next...)})
 }
 
 // onNode returns the advice to run a command on the given node, for use in a status alarm.

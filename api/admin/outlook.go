@@ -16,7 +16,11 @@ import (
 // already count as failed, which is the conservative assumption until they respond again.
 func markLateAsFailed(healths []*clusterpb.Health) []*clusterpb.Health {
 	out := slices.Clone(healths)
+	led := slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return h.GetRole() == state.RoleLeader })
 	for i, h := range out {
+		if !led && h.GetRole() == state.RoleNonVoter {
+			continue // without a leader, non-voters contact each other only after a few seconds of silence
+		}
 		if h.GetLastContactMs() > health.RecentContact(h).Milliseconds() && alive(h) {
 			out[i] = proto.CloneOf(h)
 			out[i].LastContactMs = health.ContactTimeout(h).Milliseconds() + 1
@@ -28,23 +32,18 @@ func markLateAsFailed(healths []*clusterpb.Health) []*clusterpb.Health {
 // outlookOf describes what currently does not work or, if everything works, what the next node
 // failure would break. The health reports must already count briefly silent members as failed
 // (markLateAsFailed).
-func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health, now int64) string {
-	var slots, unwritable, unreadable int
-	for _, r := range st.Rings() {
-		one := health.AvailabilityOf(st, r, healths)
-		slots, unwritable, unreadable = slots+one.Slots, unwritable+one.Unwritable, unreadable+one.Unreadable
-	}
+func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health, harm impact) string {
 	var failing []string
-	if raft := votersOf(healths); o.Leader == "" || raft.Heard < raft.Needed {
+	if harm.leaderless {
 		failing = append(failing, "nothing can be changed")
 	}
 	switch {
-	case unwritable > 0 && unwritable == slots:
+	case harm.Unwritable > 0 && harm.Unwritable == harm.Slots:
 		failing = append(failing, "no samples are written")
-	case unwritable > 0:
-		failing = append(failing, fmt.Sprintf("writes to %d of %d slots get 503", unwritable, slots))
+	case harm.Unwritable > 0:
+		failing = append(failing, fmt.Sprintf("writes to %d of %d slots get 503", harm.Unwritable, harm.Slots))
 	}
-	if unreadable > 0 || len(health.CoverageOf(st, healths, now).Of(health.Unavailable, health.Lost)) > 0 {
+	if harm.readsFail() || harm.lost {
 		failing = append(failing, "some queries get incomplete results")
 	}
 	if len(failing) > 0 {

@@ -36,7 +36,7 @@ func uploads(t *testing.T, text string, namespaces ...string) string {
 func (d *document) rules(b *testNode) {
 	const all, one = "/tenants/{id}/rules", "/tenants/{id}/rules/{namespace}"
 	defer b.swap(b.swap(New(b.node, Config{RuleGroups: func(_ context.Context, tenant string) []rules.GroupSummary {
-		return []rules.GroupSummary{{Tenant: tenant, Owner: "n1", Late: true, LastEvaluation: time.Now(), Delay: "d", Error: "e", Warning: "w"}}
+		return []rules.GroupSummary{{Tenant: tenant, Owner: "n1", Names: []string{"A"}, Late: true, LastEvaluation: time.Now(), Delay: "d", Error: "e", Warning: "w"}}
 	}})))
 	d.call(b, "PUT", "/tenants/{id}", "/tenants/r", `{"limits":{"rules":5},"rules":{"external_labels":{"a":"b"},"self_service":true}}`, 200)
 	d.call(b, "POST", "/tenants/{id}/tokens", "/tenants/r/tokens", `{"access":"rules"}`, 200)

@@ -39,7 +39,9 @@ type Status struct {
 	Revision uint64       `json:"revision"`
 	Rings    []RingStatus `json:"rings"`
 	Nodes    []NodeStatus `json:"nodes"`
-	// Problems are the reasons why the cluster is unhealthy, one per line.
+	// Incident is set while failed nodes or the lack of a leader make the cluster unhealthy.
+	Incident *Incident `json:"incident,omitempty"`
+	// Problems are the reasons why the cluster is unhealthy, one per line. Failed nodes come first.
 	Problems []string `json:"problems,omitempty"`
 	// Warnings need attention but do not make the cluster unhealthy.
 	Warnings []string `json:"warnings,omitempty"`
@@ -147,6 +149,9 @@ func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	leader, _ := a.node.Leader()
+	if local && leader == "" {
+		stale = a.node.WhyNoLeader()
+	}
 	a.stamp(w, r, st)
 	status := statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r), a.node.Time())
 	if a.cfg.StoppedTenants != nil {
@@ -192,7 +197,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 		}
 	case leader == "":
 		o.Local = true
-		o.problem(problemLeader, []Step{{When: "if the voters do not come back", Command: "muster cluster recover --plan"}}, "no leader is known")
+		o.problem(problemLeader, nil, "no leader is known")
 	}
 	for _, r := range st.Rings() {
 		o.addRing(st, r, healths, plan)
@@ -233,12 +238,17 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
 		o.problem(problemLeader, nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
 	}
-	o.Outlook = o.outlookOf(st, sure, now)
+	harm := o.impactOf(st, sure, now)
+	o.Outlook = o.outlookOf(st, sure, harm)
 	o.ToleranceAdvice = o.adviseOnTolerance(st, sure)
 	if alone != nil && alone.LedPeer != "" && o.ToleranceAdvice != nil {
 		o.ToleranceAdvice.Next = missingVoters(alone)
 	}
 	o.Healthy = len(o.Problems) == 0
+	o.Incident = o.incidentOf(st, sure, stale, harm)
+	if stale == nil || o.Incident != nil { // otherwise, the first problem is the cause
+		o.putFailedNodesFirst()
+	}
 	return o
 }
 

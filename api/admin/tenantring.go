@@ -23,6 +23,8 @@ type TenantRing struct {
 	Version uint64      `json:"version"`
 	// Placement is set only in the response to a GET. Older releases omit it.
 	Placement *Placement `json:"placement,omitempty"`
+	// Disruption is set only in the response to a GET, while nodes have failed.
+	Disruption *Disruption `json:"disruption,omitempty"`
 }
 
 // Placement describes the slots and nodes that receive a tenant's new samples.
@@ -72,6 +74,7 @@ func (a *tenantAPI) tenantRing(r *http.Request, st *state.State) (object, error)
 	o, err := showTenantRing(r.PathValue("id"))(st)
 	if t, found := o.body.(TenantRing); found {
 		t.Placement = a.placementOf(st, st.Tenant(t.ID))
+		t.Disruption = DisruptionOf(a.node, st, st.Tenant(t.ID), a.node.Health())
 		o.body = t
 	}
 	return o, err

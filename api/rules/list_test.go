@@ -56,6 +56,7 @@ func TestRulesAndAlertsHavePrometheusFormatWithoutALeader(t *testing.T) {
 		require.Contains(t, b.expect(200, "b", "GET /api/v1/rules?tenant=a", ""), `{"groups":[]}`)
 		require.Contains(t, b.expect(200, "b", "GET /api/v1/alerts?tenant=a", ""), `{"alerts":[]}`)
 		want := rules.GroupSummary{Tenant: "a", Namespace: "f", Group: "g", Owner: "n2", Rules: 2, IntervalSeconds: 60, LastEvaluation: evaluatedAt, Pending: 1}
+		want.Names = []string{"A", "r"}
 		require.Equal(t, []rules.GroupSummary{want}, b.api.Summaries(t.Context(), ""))
 	})
 }

@@ -19,6 +19,8 @@ type GroupSummary struct {
 	Owner           string  `json:"owner"`
 	Rules           int     `json:"rules"`
 	IntervalSeconds float64 `json:"interval_seconds"`
+	// Names has the sorted, distinct names of the group's alerts and recorded metrics.
+	Names []string `json:"names,omitempty"`
 	// LagSeconds is how long the oldest unfinished evaluation has been due.
 	LagSeconds     float64   `json:"lag_seconds"`
 	Late           bool      `json:"late"`
@@ -47,10 +49,18 @@ func (a *API) Summaries(ctx context.Context, tenant string) []GroupSummary {
 		out[i] = GroupSummary{
 			Tenant: d.Tenant, Namespace: d.Namespace, Group: d.Group, Owner: d.Owner, Rules: len(d.Spec.Rules), IntervalSeconds: d.Interval().Seconds(),
 			LagSeconds: s.Lag.Seconds(), Late: s.Late, LastEvaluation: s.LastEvaluation, Firing: s.Firing, Pending: s.Pending,
-			Delay: s.Delay, Error: s.Error, Warning: s.Warning,
+			Delay: s.Delay, Error: s.Error, Warning: s.Warning, Names: g.ruleNames(),
 		}
 	}
 	return out
+}
+
+func (g *Group) ruleNames() (names []string) {
+	for _, spec := range g.definition.Spec.Rules {
+		names = append(names, spec.Alert+spec.Record)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // LackingAlertmanager returns the name of a tenant's Alertmanager, and the sorted live nodes whose configuration lacks

@@ -29,6 +29,7 @@ type API struct {
 	Usage      func(context.Context, *state.State, *clusterpb.Tenant) usage.OneTenant
 	Refusals   func(ctx context.Context, tenant string) admin.Refusals
 	RuleGroups func(ctx context.Context, tenant string) []rules.GroupSummary
+	Disruption func(*state.State, *clusterpb.Tenant) *admin.Disruption
 }
 
 // Routes returns the handlers by http.ServeMux pattern. They must run behind tenancy.Authenticator.Query.
@@ -50,6 +51,10 @@ type identity struct {
 	Limits        *clusterpb.Limits `json:"limits,omitempty"`
 	// CreatedMS distinguishes the tenant from a deleted one with the same ID.
 	CreatedMS int64 `json:"created_ms,omitempty"`
+	// Tenants has the sorted IDs that the credential covers. It is omitted for a credential of one tenant.
+	Tenants []string `json:"tenants,omitempty"`
+	// Disruption is omitted while all nodes work.
+	Disruption *admin.Disruption `json:"disruption,omitempty"`
 }
 
 // serveIdentity asks no other node, so a tenant can sign in while its queries are queued.
@@ -60,6 +65,7 @@ func (a API) serveIdentity(w http.ResponseWriter, r *http.Request, tenant string
 		out.State = state.TenantStateText(t.GetState())
 		out.CreatedMS = t.GetCreatedMs()
 		out.Limits = admin.EffectiveLimits(st, t)
+		out.Disruption = a.Disruption(st, t)
 	}
 	send(w, http.StatusOK, out)
 }

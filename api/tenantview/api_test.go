@@ -62,6 +62,7 @@ func TestReportsAreAdmittedLikeQueries(t *testing.T) {
 		require.Equal(t, "a", tenant)
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}}
+	a.Disruption = func(*state.State, *clusterpb.Tenant) *admin.Disruption { return nil }
 	for pattern, serve := range a.Routes() {
 		w := httptest.NewRecorder()
 		serve(w, httptest.NewRequest(http.MethodGet, "/", nil), "a")

@@ -93,6 +93,7 @@ type ruleGroup struct {
 	Namespace       string    `json:"namespace"`
 	Group           string    `json:"group"`
 	Rules           int       `json:"rules"`
+	Names           []string  `json:"names,omitempty"`
 	IntervalSeconds float64   `json:"interval_seconds"`
 	LagSeconds      float64   `json:"lag_seconds"`
 	Late            bool      `json:"late"`
@@ -108,7 +109,7 @@ func (a API) ruleGroupsOf(ctx context.Context, t *clusterpb.Tenant) any {
 	groups := []ruleGroup{}
 	for _, g := range a.RuleGroups(ctx, t.GetId()) {
 		groups = append(groups, ruleGroup{
-			Namespace: g.Namespace, Group: g.Group, Rules: g.Rules, IntervalSeconds: g.IntervalSeconds,
+			Namespace: g.Namespace, Group: g.Group, Rules: g.Rules, Names: g.Names, IntervalSeconds: g.IntervalSeconds,
 			LagSeconds: g.LagSeconds, Late: g.Late, LastEvaluation: g.LastEvaluation, Firing: g.Firing, Pending: g.Pending,
 			Delay:   delayForTenant(g.Delay),
 			Error:   replaced(g.Error, "a rule has failed: the list of rules shows its error"),

@@ -44,7 +44,7 @@ func printHealth[T any](c *cli.Context, std stdio, path string, print func(T)) e
 	return nil
 }
 
-// status prints a table of the nodes, followed by problems, warnings and operations in progress.
+// status prints a table of the nodes, followed by any incident, problems, warnings and operations in progress.
 func (s stdio) status(c *cli.Context, st admin.Status) {
 	health := "HEALTHY"
 	if !st.Healthy {
@@ -63,6 +63,7 @@ func (s stdio) status(c *cli.Context, st admin.Status) {
 	if st.Bucket != nil {
 		s.printf("%s\n", bucketLine(st.Bucket))
 	}
+	s.incident(c, st.Incident)
 	for _, p := range st.Problems {
 		s.printf("! %s\n", p)
 	}
@@ -84,8 +85,32 @@ func (s stdio) status(c *cli.Context, st admin.Status) {
 			s.printf("ring %s: %s %s\n", r.Name, display.Bar(r.Move.Percent, 20), r.Move.Text)
 		}
 	}
-	s.toleranceAdvice(c, st.ToleranceAdvice)
+	if st.Incident == nil || !st.Incident.Outage {
+		s.toleranceAdvice(c, st.ToleranceAdvice)
+	}
+	if st.Incident != nil && st.Incident.LastResort != nil {
+		s.printf("Last resort:\n")
+		s.suggestSteps(c, *st.Incident.LastResort)
+	}
 	s.senderGroups(st.SenderGroups)
+}
+
+// incident prints the cause of a failure, its harmless remedies and its consequences. It prints nothing for nil.
+func (s stdio) incident(c *cli.Context, in *admin.Incident) {
+	if in == nil {
+		return
+	}
+	title := "Tolerated failure"
+	if in.Outage {
+		title = "OUTAGE"
+	}
+	s.printf("\n%s: %s\n", title, in.Cause)
+	s.suggestSteps(c, in.Next...)
+	s.printf("Until then:\n")
+	for _, text := range in.Consequences {
+		s.printf("  %s\n", text)
+	}
+	s.printf("\n")
 }
 
 // toleranceAdvice prints why the failure tolerance is 0 and how to raise it. It prints nothing for nil.
@@ -94,7 +119,12 @@ func (s stdio) toleranceAdvice(c *cli.Context, advice *admin.ToleranceAdvice) {
 		return
 	}
 	s.printf("%s\n", advice.Text)
-	for _, step := range advice.Next {
+	s.suggestSteps(c, advice.Next...)
+}
+
+// suggestSteps prints a list of commands.
+func (s stdio) suggestSteps(c *cli.Context, steps ...admin.Step) {
+	for _, step := range steps {
 		where := ""
 		if step.On != "" {
 			where = " on " + step.On

@@ -20,7 +20,9 @@ import (
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/api/tenantview"
 	"github.com/muster-metrics/muster/api/usage"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ingest"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // writeRoutes returns the handler of the write port, which serves the tenants' writes, queries and console.
@@ -59,6 +61,9 @@ func (n *Node) writeRoutes(senders *reports.Senders) http.Handler {
 		Usage:      n.usage.ForTenant,
 		Refusals:   senders.Refusals,
 		RuleGroups: n.prom.Rules.Summaries,
+		Disruption: func(st *state.State, t *clusterpb.Tenant) *admin.Disruption {
+			return admin.DisruptionOf(n.Cluster, st, t, n.Cluster.ReportedHealth())
+		},
 	}
 	for pattern, serve := range view.Routes() {
 		mux.Handle(pattern, compressed(n.tenancy.Query(serve)))
