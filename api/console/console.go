@@ -1,5 +1,6 @@
 // Package console serves muster's web UI. The static files in web/ are embedded in the binary and
 // contain no cluster data: the page calls the admin API and the query API with the user's token.
+// All its URLs are relative, so that a proxy can serve it under any path prefix.
 package console
 
 import (
@@ -82,10 +83,18 @@ var files = sync.OnceValue(func() map[string]file {
 	return found
 })
 
-// tenantPage is the console's page, marked so that its scripts show the views of one tenant.
-var tenantPage = sync.OnceValue(func() file {
-	return newFile(".html", bytes.Replace(files()["/"].text, []byte("<html"), []byte(`<html data-audience="tenant"`), 1))
-})
+// The scripts show the views of a tenant on tenantPage, and ask for no token on localPage.
+var (
+	tenantPage = pageFor("tenant")
+	localPage  = pageFor("local")
+)
+
+// pageFor returns the console's page, marked with its audience.
+func pageFor(audience string) func() file {
+	return sync.OnceValue(func() file {
+		return newFile(".html", bytes.Replace(files()["/"].text, []byte("<html"), []byte(`<html data-audience="`+audience+`"`), 1))
+	})
+}
 
 func newFile(extension string, text []byte) file {
 	sum := sha256.Sum256(text)
@@ -129,6 +138,11 @@ func handler(page func() file, next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
+		if target := withoutTrailingSlashes(r); target != "" {
+			w.Header().Set("Location", target) // http.Redirect would make it absolute, and lose a proxy's prefix
+			w.WriteHeader(http.StatusFound)
+			return
+		}
 		f := files()[r.URL.Path]
 		if ServesPage(r) {
 			f = page()
@@ -146,6 +160,17 @@ func handler(page func() file, next http.Handler) http.Handler {
 		w.Header().Set("ETag", strconv.Quote(tag))
 		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(text))
 	})
+}
+
+// withoutTrailingSlashes returns the relative URL of /graph if the browser asked for /graph/, where the page's relative
+// URLs do not work. Otherwise it returns "". The write port has already cleaned r.URL.
+func withoutTrailingSlashes(r *http.Request) string {
+	asked, query, _ := strings.Cut(r.RequestURI, "?")
+	slashes := len(asked) - len(strings.TrimRight(asked, "/"))
+	if r.URL.Path != "/graph" || slashes == 0 {
+		return ""
+	}
+	return strings.Repeat("../", slashes) + "graph?" + query
 }
 
 func acceptsGzip(r *http.Request) bool {

@@ -46,7 +46,8 @@ type Local struct {
 // URL works once; after it is used, the callback is called with a new URL.
 func NewLocal(l net.Listener, node Node, show func(address string)) *Local {
 	s := &Local{
-		listener: l, address: l.Addr().String(), token: rand.Text(), once: rand.Text(), show: show, files: Handler(),
+		listener: l, address: l.Addr().String(), token: rand.Text(), once: rand.Text(), show: show,
+		files: handler(localPage, http.NotFoundHandler()),
 		node: &httputil.ReverseProxy{
 			Rewrite:   func(r *httputil.ProxyRequest) { node.rewrite(r) },
 			Transport: node.Transport,

@@ -206,6 +206,7 @@ func (c Cluster) members() any {
 	all := []object{}
 	for i := range c.Nodes {
 		all = append(all, object{"name": nodeName(i), "address": "10.0.0.1:19391", "http_address": "10.0.0.1:10902", "write_address": "10.0.0.1:19291", "zone": "a", "state": "active", "weight": 100, "version": 3})
+		all[i]["remote_write_url"] = "https://n1.example:19291/api/v1/receive"
 	}
 	return object{"members": all}
 }

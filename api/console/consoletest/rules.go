@@ -14,6 +14,7 @@ func (c Cluster) ruleGroups(r *http.Request) any {
 		g := object{
 			"tenant": fmt.Sprint("team-", i), "namespace": "nodes", "group": fmt.Sprint("disks-", i), "owner": nodeName(i % c.Nodes), "rules": 2,
 			"interval_seconds": 60, "lag_seconds": 0, "late": false, "last_evaluation": ago(20 * time.Second), "firing": 0, "pending": 0,
+			"names": []string{"DiskFull", "job:up:sum"},
 		}
 		switch i {
 		case 1:

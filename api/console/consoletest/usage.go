@@ -189,12 +189,14 @@ func (c Cluster) senders(tenant string) any {
 	return object{"senders": all, "total": len(all), "missing": []string{}, "sender_groups": groups, "sender_groups_total": len(groups)}
 }
 
+const bucketInfo = "samples up to 2026-09-21T14:00:00Z were also read from the bucket"
+
 func instant() any {
 	result := []object{}
 	for i := range 12 {
 		result = append(result, object{"metric": object{"__name__": "up", "job": "node", "instance": fmt.Sprintf("10.0.0.%d:9100", i)}, "value": []any{time.Now().Unix(), "1"}})
 	}
-	return object{"status": "success", "data": object{"resultType": "vector", "result": result}}
+	return object{"status": "success", "data": object{"resultType": "vector", "result": result}, "infos": []string{bucketInfo}}
 }
 
 func ranged(r *http.Request) any {

@@ -3,9 +3,13 @@
 // The token is kept in browser storage and sent as a header. A cookie would also be sent with
 // requests from other sites, and to every other server on this machine.
 
-import { errorText, forTenant, namedTenant, tenantWarnings, unavailable } from './audience.js'
+import { allCovered, covered, errorText, forTenant, namedTenant, tenantWarnings, unavailable } from './audience.js'
 
-const tokenKey = 'muster-token'
+/** The path under which a proxy serves the console, such as /muster, or ''. */
+export const prefix = new URL('..', import.meta.url).pathname.replace(/\/+/g, '/').slice(0, -1)
+
+// Consoles under different prefixes share the browser's storage, but may belong to different ports or clusters.
+const tokenKey = 'muster-token' + prefix
 
 export class Problem extends Error {
   constructor(status, body) {
@@ -24,7 +28,7 @@ const tried = new Set() // other tabs' tokens, which may have been revoked
 
 /**
  * Channel to the console's other tabs. A tab without a valid token posts null to request their
- * token and its tenant, and '' announces a sign-out.
+ * token and its tenants, and '' announces a sign-out.
  */
 const tabs = new BroadcastChannel(tokenKey)
 tabs.onmessage = ({ data }) => {
@@ -34,8 +38,8 @@ tabs.onmessage = ({ data }) => {
     forget()
     dispatchEvent(new CustomEvent('muster-signed-out', { detail: new Problem(401, { error: 'you have signed out in another tab' }) }))
   } else {
-    const [offered, tenant] = data.split(' ')
-    if (accepted || offered === token || tried.has(offered) || (namedTenant && tenant !== namedTenant)) return
+    const [offered, ...tenants] = data.split(' ')
+    if (accepted || offered === token || tried.has(offered) || (namedTenant && !tenants.includes(namedTenant))) return
     tried.add(offered)
     token = offered
     sessionStorage.setItem(tokenKey, token)
@@ -68,36 +72,46 @@ export function share(works, tenant) {
   owner = tenant
   accepted = works
   if (!works) tabs.postMessage(null)
-  else if (token) tabs.postMessage(forTenant ? `${token} ${tenant}` : token)
+  else if (token) tabs.postMessage(forTenant ? [token, tenant, ...covered].join(' ') : token)
 }
 
 export const hasToken = () => token !== ''
 
 /** Returns the headers that identify the user. Muster-Console turns off the challenge for basic authentication. */
-export const authorized = () => ({
+const authorized = (tenant) => ({
   ...(token && { Authorization: 'Bearer ' + token }),
   ...(forTenant && { 'Muster-Console': 'true' }),
-  ...(namedTenant && { 'THANOS-TENANT': encodeURI(namedTenant) }),
+  ...(tenant && tenant !== allCovered && { 'THANOS-TENANT': encodeURI(tenant) }),
 })
+
+/** Returns the URL and the headers of a request. On the write port, the parameter `tenant` becomes a header. */
+export function addressOf(path, tenant) {
+  const url = new URL(prefix + path, location.origin)
+  if (tenant) url.searchParams.set('tenant', tenant)
+  if (!forTenant) return [url, authorized()]
+  const headers = authorized(url.searchParams.get('tenant') || namedTenant)
+  url.searchParams.delete('tenant')
+  return [url, headers]
+}
 
 /** Exchanges the one-time secret in the URL from `muster console` for a token. */
 export async function useAddress() {
   const once = /^#once=([\w-]+)$/.exec(location.hash)?.[1]
   if (!once || forTenant) return
   history.replaceState(null, '', location.pathname)
-  const answer = await fetch('/console/session', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ once }) })
+  const answer = await fetch(prefix + '/console/session', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ once }) })
   if (answer.ok) signIn((await answer.json()).token, true) // the token expires when `muster console` exits
 }
 
 /** Sends a request under /api/v1 and returns the decoded response and its headers. */
-export async function request(path, { method = 'GET', body, form, signal, timeout = 15000, ifVersion } = {}) {
-  const headers = authorized()
+export async function request(path, { method = 'GET', tenant, body, form, signal, timeout = 15000, ifVersion } = {}) {
+  const [url, headers] = addressOf('/api/v1' + path, tenant)
   if (body !== undefined) headers['Content-Type'] = 'application/json'
   if (ifVersion) headers['If-Match'] = `"${ifVersion}"`
   const signals = [AbortSignal.timeout(timeout), ...(signal ? [signal] : [])]
   let answer, text
   try {
-    answer = await fetch('/api/v1' + path, {
+    answer = await fetch(url, {
       method, headers, signal: AbortSignal.any(signals), cache: 'no-store',
       body: form ? new URLSearchParams(form) : body === undefined ? undefined : JSON.stringify(body),
     })

@@ -2,13 +2,13 @@
 
 import { html, render, useEffect, useRef, useState } from './lib/ui.js'
 import { get, hasToken, Problem, share, signOut, useAddress } from './api.js'
-import { forTenant, namedTenant } from './audience.js'
+import { allCovered, covered, forTenant, namedTenant, setCovered } from './audience.js'
 import { followLink, openedByLink } from './graphlink.js'
 import { prepareStatus, useLive, useStatus } from './live.js'
 import { Icon, Mark, markAsIcon } from './icons.js'
-import { Notice, Tag } from './parts.js'
+import { Disruption, Notice, Tag } from './parts.js'
 import { isUTC, plural, showUTC, zoneName } from './format.js'
-import { useRoute } from './route.js'
+import { to, useRoute } from './route.js'
 import { Overview } from './views/overview.js'
 import { noToken, SignIn } from './views/signin.js'
 
@@ -48,10 +48,19 @@ function hueOf(id) {
   return hues[hash % hues.length]
 }
 
+/** Returns the route with the covered tenant that its view shows. Only queries can read all covered tenants. */
+function withTenant(route, me) {
+  if (covered.length === 0) return route
+  let tenant = route.query.tenant || namedTenant || allCovered
+  if (tenant === allCovered && route.path[0] !== 'query') tenant = covered.includes(me.id) ? me.id : covered[0]
+  return { ...route, query: { ...route.query, tenant } }
+}
+
 function Frame({ me, onSwitch }) {
-  const route = useRoute(), status = useStatus(), [open, setOpen] = useState(false)
+  const asked = useRoute(), route = withTenant(asked, me), [open, setOpen] = useState(false)
+  const chosen = covered.find((id) => id === route.query.tenant), status = useStatus(chosen)
   const queries = useLive(!forTenant && '/queries', 10000)
-  const name = me.id ?? status.data?.cluster ?? me.cluster
+  const name = chosen ?? me.id ?? status.data?.cluster ?? me.cluster
   const here = route.path[0] || ''
   const current = views.find((v) => v.length > 1 && v[0] === here) || views[1]
   const first = useRef(true)
@@ -71,7 +80,7 @@ function Frame({ me, onSwitch }) {
     const state = !forTenant && status.data && !status.data.healthy ? '⚠ ' : ''
     document.title = `${state}${name || 'muster'}: ${current[1]}`
   }, [name, current, status.data?.healthy])
-  const tenantState = forTenant && (status.data ?? me).state
+  const tenantState = forTenant && route.query.tenant !== allCovered && (status.data ?? me).state
   const guessed = forTenant && openedByLink && here === 'query' && !me.authenticated && !namedTenant
   const counts = { moves: status.data?.rings?.filter((r) => r.moving > 0).length, queries: queries.data?.queries.length }
   return html`
@@ -89,12 +98,13 @@ function Frame({ me, onSwitch }) {
       </header>
       <nav class="side" aria-label="views">
         ${views.map(([path, title, icon]) => (title === undefined ? html`<h2>${path}</h2>` : html`
-          <a href=${'#/' + path} aria-current=${path === current[0] ? 'page' : undefined}><${Icon} name=${icon} />${title}
+          <a href=${to(path, { tenant: forTenant && asked.query.tenant })} aria-current=${path === current[0] ? 'page' : undefined}><${Icon} name=${icon} />${title}
             ${counts[path] > 0 && html`<span class="tag own count num">${counts[path]}</span>`}</a>`))}
       </nav>
       <main id="main" tabindex="-1" class=${status.error && 'outdated'}>
-        ${tenantState === 'unknown' ? html`<${Notice} kind="bad" data-test="unknown-tenant">Tenant <b>${me.id}</b> does not exist. Switch to another tenant, or wait for its first samples.<//>` : html`
+        ${tenantState === 'unknown' ? html`<${Notice} kind="bad" data-test="unknown-tenant">Tenant <b>${name}</b> does not exist. Switch to another tenant, or wait for its first samples.<//>` : html`
           <${View} key=${route.path.join('/')} load=${(route.path[1] && current[4]) || current[3]} me=${me} route=${route}>
+            ${forTenant && !status.error && html`<${Disruption} of=${status.data?.disruption} tenant=${name} />`}
             ${tenantState === 'suspended' && html`<${Notice} kind="warn" data-test="suspended">This tenant is suspended: its writes are refused, and its rules are not evaluated.<//>`}
             ${guessed && html`<${Notice} data-test="guessed-tenant">The link names no tenant, so this page queries <b>${me.id}</b>. If the alert is another tenant's, switch to that tenant.<//>`}
           <//>`}
@@ -106,7 +116,7 @@ function Health({ status }) {
   if (status.error) return html`<${Tag} kind="warn" icon="warn">${status.error.status ? 'out of date' : 'no response'}<//>`
   if (!status.data || forTenant) return null
   const problems = status.data.problems?.length || 0, warnings = status.data.warnings?.length || 0
-  const [kind, text] = problems ? ['bad', plural(problems, 'problem')] : warnings ? ['warn', plural(warnings, 'warning')] : ['good', 'healthy']
+  const [kind, text] = problems ? ['bad', status.data.incident?.outage ? 'outage' : plural(problems, 'problem')] : warnings ? ['warn', plural(warnings, 'warning')] : ['good', 'healthy']
   return html`<a href="#/" data-test="health"><${Tag} kind=${kind} icon=${kind}>${text}<//></a>`
 }
 
@@ -153,6 +163,7 @@ function App() {
     (who) => {
       tenant.current ??= who.id
       if (tenant.current !== who.id) return location.reload() // discards the former tenant's responses
+      setCovered(who.tenants)
       share(Boolean(hasToken() || who.authenticated || namedTenant), who.id) // another tab's token takes precedence over the default tenant
       setMe({ ...who, can: (role) => roles.indexOf(who.role) >= roles.indexOf(role) })
     },

@@ -5,6 +5,16 @@ export const forTenant = document.documentElement.dataset.audience === 'tenant'
 /** The tenant in a URL such as /?tenant=team-a. It is sent as a header, which the node checks against any credential. */
 export const namedTenant = (forTenant && new URLSearchParams(location.search).get('tenant')) || ''
 
+/** Whether `muster console` serves the page. */
+export const isLocal = document.documentElement.dataset.audience === 'local'
+
+/** The tenants of a token that covers several, once the node has identified the user. */
+export let covered = []
+export const setCovered = (tenants = []) => { covered = tenants }
+
+/** Selects all covered tenants. */
+export const allCovered = '*'
+
 export const unavailable = 'some data is unavailable, or the service is busy: try again, or ask an operator'
 
 // The query API explains outages in terms of nodes and rings, on which a tenant cannot act. The functions below

@@ -1,11 +1,11 @@
 // Opens the links of Prometheus' query page, such as an alert's /graph?g0.expr=up&g0.tab=1.
 
 import { namedTenant } from './audience.js'
-import { withQuery } from './api.js'
+import { prefix, withQuery } from './api.js'
 import { parseDuration } from './format.js'
 import { to } from './route.js'
 
-export const openedByLink = /^\/+graph\/*$/.test(location.pathname)
+export const openedByLink = location.pathname.endsWith('/graph')
 
 /** Replaces the link with the URL of the query view. All queries get the times and the tab of the first. */
 export function followLink() {
@@ -14,7 +14,7 @@ export function followLink() {
   const option = (name) => link.get(`g${panels[0]}.${name}`) || ''
   const graph = ['0', 'graph'].includes(option('tab'))
   const end = ((!graph && option('moment_input')) || option('end_input')).replace(' ', 'T')
-  history.replaceState(null, '', withQuery('/', { tenant: namedTenant }) + to('query', {
+  history.replaceState(null, '', withQuery(prefix + '/', { tenant: namedTenant }) + to('query', {
     tenant: link.get('tenant'),
     ...Object.fromEntries(panels.map((n, i) => [i ? `expr${i + 1}` : 'expr', link.get(`g${n}.expr`)])),
     show: !graph && 'table',

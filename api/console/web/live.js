@@ -48,7 +48,7 @@ class Resource {
  * Returns the request timeout in milliseconds. A node serves the status from local state, so if
  * that takes seconds, the node is hung and the page is out of date.
  */
-const timeoutFor = (path) => (path === statusPath ? 4000 : path.startsWith('/cluster/') ? 15000 : 65000)
+const timeoutFor = (path) => (path === statusPath || path.startsWith(statusPath + '?') ? 4000 : path.startsWith('/cluster/') ? 15000 : 65000)
 
 document.addEventListener('visibilitychange', () => {
   if (!document.hidden) for (const resource of kept.values()) if (resource.watchers.size) resource.load()
@@ -65,8 +65,8 @@ export function useLive(path, every = 5000) {
 
 const statusPath = forTenant ? '/tenant' : '/cluster/status?consistency=local'
 
-/** Polls the status of the cluster or of the signed-in tenant, which all views share. */
-export const useStatus = () => useLive(statusPath, forTenant ? 5000 : 2000)
+/** Polls the status of the cluster or of a tenant, which all views share. */
+export const useStatus = (tenant) => useLive(withQuery(statusPath, { tenant }), forTenant ? 5000 : 2000)
 
 /** Prefetches the cluster status. */
 export function prepareStatus() {

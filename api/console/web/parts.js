@@ -105,6 +105,22 @@ export const Missing = ({ nodes, partial = nodes?.length > 0 }) => partial && (f
   <${Notice} kind="warn">Part of the service did not respond, so these statistics may be incomplete.<//>` : html`
   <${Notice} kind="warn"><b>${nodes.slice(0, 5).join(', ')}${nodes.length > 5 ? ` and ${nodes.length - 5} more` : ''}</b> did not respond, so these statistics cover only the other nodes.<//>`)
 
+const alertTexts = { stopped: 'No new alerts are sent.', unreliable: 'Alerts may be late or missing.' }
+
+/** Explains whether failed nodes are an outage for a tenant. */
+export function Disruption({ of, tenant }) {
+  if (!of) return null
+  const cause = !forTenant && html`<a class="link" href="#/">See the cause and the remedy.</a>`
+  if (!of.writes_fail && !of.queries_fail) {
+    return html`<${Notice} data-test="disruption"><b>A failure is tolerated.</b> Part of the service is down, but the writes and queries of ${tenant} continue. ${cause}<//>`
+  }
+  return html`
+    <${Notice} kind="bad" data-test="disruption"><b>An outage affects ${tenant}.</b> ${cause || 'An operator can see the cause.'}<ul class="consequences">
+      <li>${of.writes_fail ? 'Writes are failing. Senders retry them, and lose no samples while their buffers last.' : 'Writes continue.'}</li>
+      <li>${of.queries_fail ? 'Queries are failing, unless they allow partial results.' : 'Queries continue.'}</li>
+      ${of.alerts && html`<li>${alertTexts[of.alerts]}</li>`}</ul><//>`
+}
+
 /** A modal dialog that opens when it is mounted. */
 export function Dialog({ title, onClose, children }) {
   const ref = useRef()

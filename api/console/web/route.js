@@ -1,10 +1,10 @@
 // Routing by URL fragment, such as #/tenants/team-a?sort=series.
 
 import { useLayoutEffect, useState } from './lib/ui.js'
-import { forTenant } from './audience.js'
+import { allCovered, covered, forTenant } from './audience.js'
 
-/** Reports whether a parameter applies. A tenant's views cannot select another tenant. */
-const applies = ([name]) => !forTenant || name !== 'tenant'
+/** Reports whether a parameter applies. A tenant's views can select only the tenants that its token covers. */
+const applies = ([name, value]) => !forTenant || name !== 'tenant' || covered.includes(value) || (covered.length > 0 && value === allCovered)
 
 function read() {
   const [path, query = ''] = location.hash.replace(/^#\/?/, '').split('?')

@@ -31,7 +31,8 @@ type browser struct {
 	t      *testing.T
 	window context.Context
 	host   string
-	open   bool // whether the page has been loaded
+	prefix string // the path under which a proxy serves the console
+	open   bool   // whether the page has been loaded
 
 	mu    sync.Mutex
 	wrong []string
@@ -107,9 +108,17 @@ func (b *browser) explain() {
 	defer cancel()
 	text, err := chromedp.Run(ctx, chromedp.Evaluate[string](`location.href + "\n" + document.body.innerText`))
 	b.t.Logf("the page: %s %v", text, err)
+	b.screenshot(b.t.Name())
+}
+
+// screenshot saves an image of the page if MUSTER_SCREENSHOTS names a folder.
+func (b *browser) screenshot(name string) {
+	ctx, cancel := context.WithTimeout(b.window, 10*time.Second)
+	defer cancel()
 	if folder := testOptions["MUSTER_SCREENSHOTS"]; folder != "" {
+		_, _ = chromedp.Run(ctx, chromedp.Evaluate[bool](`document.querySelector('.view')?.getAnimations().forEach((a) => a.finish()), true`))
 		if image, err := chromedp.Run(ctx, chromedp.CaptureScreenshot()); err == nil {
-			_ = os.WriteFile(filepath.Join(folder, b.t.Name()+".png"), image, 0o600)
+			_ = os.WriteFile(filepath.Join(folder, name+".png"), image, 0o600)
 		}
 	}
 }
@@ -137,7 +146,7 @@ func (b *browser) write(name, text string) {
 // goTo navigates to a view of the console.
 func (b *browser) goTo(view string) {
 	b.t.Helper()
-	b.do(chromedp.Navigate("http://" + b.host + "/#/" + view))
+	b.do(chromedp.Navigate("http://" + b.host + b.prefix + "/#/" + view))
 }
 
 // tab opens another tab of the same browser.

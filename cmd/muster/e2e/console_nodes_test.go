@@ -58,3 +58,19 @@ func TestConsoleShowsADeadNodeAmongHealthyOnes(t *testing.T) {
 		assert.Greater(t, evaluate[float64](b, nearestWarning), 0.14, "a node has the colour of trouble in the %s theme", theme)
 	}
 }
+
+func TestSenderExamplesUseTheURLOfAMember(t *testing.T) {
+	t.Parallel()
+	b := browse(t, serveFakeConsole(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, nil)+"/#once=made-up")
+	b.sees("cluster", "made-up")
+	const api = "https://n1.example:19291/api/v1/"
+	for sender, want := range map[string]string{
+		"prometheus": "url: " + api + "receive\n",
+		"otlp":       "endpoint: " + api + "otlp/v1/metrics\n",
+		"vmagent":    "url=" + api + "receive ",
+		"alloy":      `"` + api + `receive"`,
+	} {
+		b.goTo("senders?with=" + sender)
+		b.sees("snippet", want)
+	}
+}

@@ -120,7 +120,7 @@ func refreshSurvivesFailures(b *browser) {
 
 // refreshSurvivesAHangingRequest expects a refreshing query. Its requests hang until the page aborts them.
 func refreshSurvivesAHangingRequest(b *browser) {
-	evaluate[bool](b, `window.fetch = (url, options) => !String(url).endsWith('/query_range') ? realFetch(url, options) :
+	evaluate[bool](b, `window.fetch = (url, options) => !String(url).includes('/query_range') ? realFetch(url, options) :
 		new Promise((_, reject) => options.signal.addEventListener('abort', () => reject(options.signal.reason))), true`)
 	b.sees("panel", "still waiting for a response")
 	b.sees("answer", "out of date")
@@ -195,4 +195,16 @@ func metricsAreListedWithHelp(b *browser, view string) {
 	b.sees("answer", `path="<img src=x`)
 	b.seesInTooltip(`path="<img src=x`)
 	require.Zero(b.t, evaluate[int](b, `document.querySelectorAll('main img[src], main script').length`))
+}
+
+func TestAReadOfTheBucketIsNoWarning(t *testing.T) {
+	t.Parallel()
+	b := browse(t, serveFakeConsole(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, nil)+"/#once=made-up")
+	b.sees("cluster", "made-up")
+	b.goTo("query?expr=up&show=table")
+	b.sees("info", "also read from the bucket")
+	require.Zero(t, evaluate[int](b, `document.querySelectorAll('main .warn').length`))
+	b.screenshot("bucket-read")
+	b.goTo("query?expr=up")
+	b.sees("warning", "cannot be read completely")
 }

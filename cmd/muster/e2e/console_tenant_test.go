@@ -79,6 +79,8 @@ func TestATenantFollowsAnAlertIntoItsConsole(t *testing.T) {
 	n.stop(2)
 	b.goTo("query?expr=requests_total")
 	b.tenantSees("incomplete", "some data is unavailable")
+	b.tenantSees("disruption", "No new alerts are sent") // the notice moves the button
+	b.tenantSees("disruption", "Writes are failing")
 	b.click("partial")
 	b.tenantSees("warning", "may be incomplete")
 	b.goTo("")

@@ -12,11 +12,12 @@ const mostLines = 100
 const truncated = 'results truncated due to limit'
 
 export function Answer({ answer, show, from, to, step, complete, seconds, received, outdated, onSelect }) {
-  const { resultType, result } = answer.data, warnings = [...(answer.warnings || []), ...(answer.infos || [])].filter((w) => w !== truncated)
+  const { resultType, result } = answer.data, warnings = (answer.warnings || []).filter((w) => w !== truncated)
   const cut = answer.warnings?.includes(truncated)
   const series = Array.isArray(result) && resultType !== 'scalar' && resultType !== 'string' ? result : [{ metric: {}, value: result }]
   return html`
     ${warnings.map((w) => html`<${Notice} kind="warn" data-test="warning">${w}<//>`)}
+    ${answer.infos?.map((text) => html`<${Notice} data-test="info">${text}<//>`)}
     <${Card} title=${cut ? `The first ${exact(series.length)} results` : plural(series.length, 'result')} about=${duration(seconds)} name="answer"
       tools=${outdated ? html`<${Tag} kind="warn" icon="warn">out of date: ${!complete && 'partial '}result from ${timeOfDay(received)}<//>`
         : !complete ? html`<${Tag} kind="warn" icon="warn">incomplete<//>` : cut ? html`<${Tag} kind="warn" icon="warn">truncated: narrow it with topk()<//>` : html`<${Tag} kind="good" icon="good">complete<//>`}>

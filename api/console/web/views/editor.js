@@ -1,7 +1,7 @@
 // The PromQL editor. It is larger than the rest of the console, so it loads only with the query view.
 
 import { html, useEffect, useLayoutEffect, useRef } from '../lib/ui.js'
-import { authorized } from '../api.js'
+import { addressOf } from '../api.js'
 import * as cm from '../lib/promql.js'
 
 const t = cm.tags
@@ -31,9 +31,8 @@ const look = cm.EditorView.theme({
 /** Returns PromQL support that completes the selected tenant's metric names, labels and values. */
 function promql(tenant) {
   const fetchFn = (url, options = {}) => {
-    const address = new URL(url, location.origin)
-    if (tenant) address.searchParams.set('tenant', tenant)
-    return fetch(address, { ...options, headers: { ...options.headers, ...authorized() } })
+    const [address, headers] = addressOf(url, tenant)
+    return fetch(address, { ...options, headers: { ...options.headers, ...headers } })
   }
   return new cm.PromQLExtension().setComplete({ remote: { url: '', fetchFn, httpMethod: 'GET', cache: { maxAge: 60000 } } }).asExtension()
 }

@@ -23,6 +23,7 @@ const silentOf = (now) => now.nodes.filter((n) => isSilent(n) && n.state !== 'dr
 /** Returns the severity, headline and explanation of the cluster's health. `of` is the polled status resource. */
 function verdictOf(now, of, me) {
   if (of.error) return ['warn', `${me.node} is not responding`, `This status was last updated ${ago(of.at)}. Open another node's console for the current status.`]
+  if (now.incident?.outage) return ['bad', 'Outage: ' + now.incident.cause]
   const silent = silentOf(now)
   if (now.local || !now.leader) return ['bad', 'There is no leader', now.outlook]
   const kind = now.problems?.length ? 'bad' : 'warn'
@@ -39,18 +40,33 @@ function Verdict({ now, of, me }) {
   return html`
     <section class=${'card verdict ' + kind} data-test="verdict">
       <div class="sign"><${Icon} name=${kind} size=${30} /></div>
-      <div><h1>${title}</h1><p class="soft">${text}</p></div>
+      <div><h1>${title}</h1>${text && html`<p class="soft">${text}</p>`}</div>
       <${Tolerance} now=${now} />
-      ${alarms.length > 0 && html`<ul class="alarms">${alarms.slice(0, 12).map((a, i) => html`<${Alarm} key=${a.text.replace(/\d+/g, '#') + i} of=${a} open=${i < 3} />`)}</ul>`}
-      ${alarms.length > 12 && html`<p class="small soft more">and ${alarms.length - 12} more: <code>muster cluster status</code> lists them all</p>`}
-      ${now.tolerance_advice && html`<ul class="alarms"><${Alarm} of=${now.tolerance_advice} open kind="info" /></ul>`}
+      ${now.incident?.outage ? html`<${Outage} of=${now.incident} alarms=${alarms} />` : html`
+        <${Alarms} all=${alarms} opened=${3} />
+        ${now.tolerance_advice && html`<ul class="alarms"><${Alarm} of=${now.tolerance_advice} open kind="info" /></ul>`}`}
     </section>`
 }
 
+/** Shows an outage's harmless remedies and its consequences. The findings and the last resort are folded. */
+const Outage = ({ of, alarms }) => html`
+  <div class="outage stack">
+    ${of.next?.map((step) => html`<${Step} of=${step} />`)}
+    <div><b>Until then</b><ul class="consequences">${of.consequences.map((text) => html`<li>${text}</li>`)}</ul></div>
+    <details><summary data-test="findings">${plural(alarms.length, 'finding')}</summary><${Alarms} all=${alarms} opened=${0} /></details>
+    ${of.last_resort && html`<details><summary data-test="last-resort">Last resort</summary><${Step} of=${of.last_resort} /></details>`}
+  </div>`
+
+const Alarms = ({ all, opened }) => html`
+  ${all.length > 0 && html`<ul class="alarms">${all.slice(0, 12).map((a, i) => html`<${Alarm} key=${a.text.replace(/\d+/g, '#') + i} of=${a} open=${i < opened} />`)}</ul>`}
+  ${all.length > 12 && html`<p class="small soft more">and ${all.length - 12} more: <code>muster cluster status</code> lists them all</p>`}`
+
 const Alarm = ({ of, open, kind = of.problem ? 'bad' : 'warn' }) => html`
   <li data-test="alarm" data-kind=${kind}><${Icon} name=${kind} /><details open=${open}><summary>${of.text}</summary><div class="stack">
-    ${(of.next || []).map((step) => html`<div class="step">${step.text && html`<span class="small soft">${step.text}</span>`}<${Command} text=${step.command} on=${step.on} /></div>`)}
+    ${of.next?.map((step) => html`<${Step} of=${step} />`)}
   </div></details></li>`
+
+const Step = ({ of }) => html`<div class="step">${of.text && html`<span class="small soft">${of.text}</span>`}<${Command} text=${of.command} on=${of.on} /></div>`
 
 /** Shows the failure tolerance, the reachable voters and the leader. */
 const Tolerance = ({ now }) => html`

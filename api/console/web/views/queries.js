@@ -2,20 +2,23 @@
 
 import { html, useState } from '../lib/ui.js'
 import { useLive } from '../live.js'
-import { request } from '../api.js'
+import { request, withQuery } from '../api.js'
 import { errorText, forTenant } from '../audience.js'
 import { ago, bytes, duration, exact } from '../format.js'
 import { Bar, Card, Failure, Head, Icon, Loaded, Missing, None, Switch, Tag } from '../parts.js'
-import { to } from '../route.js'
+import { TenantChoice } from './tenantchoice.js'
+import { setQuery, to } from '../route.js'
 
-export function Queries({ me }) {
-  const queries = useLive('/queries', 2000)
+export function Queries({ me, route }) {
+  const tenant = forTenant && route.query.tenant
+  const queries = useLive(withQuery('/queries', { tenant }), 2000)
   return html`
-    <${Head} title="Query activity" about=${`Running and recent queries ${forTenant ? 'of this tenant' : 'across all nodes'}.`} />
+    <${Head} title="Query activity" about=${`Running and recent queries ${forTenant ? 'of this tenant' : 'across all nodes'}.`}>
+      ${forTenant && html`<${TenantChoice} value=${tenant} onChange=${(t) => setQuery({ tenant: t })} />`}<//>
     <${Loaded} of=${queries}>${({ queries: all, missing, recent }) => html`
       <${Missing} nodes=${missing} />
       <${Card} title="Running" about="Longest first." flush>${all.length === 0 ? html`<${None} title="No running queries">Very short queries may finish before they appear here.<//>` : html`
-        <ul class="queries">${all.map((q) => html`<${Query} key=${q.id} q=${q} most=${Math.max(...all.map((o) => o.memory_bytes))} me=${me} refresh=${queries.refresh} />`)}</ul>`}<//>
+        <ul class="queries">${all.map((q) => html`<${Query} key=${q.id} q=${q} most=${Math.max(...all.map((o) => o.memory_bytes))} me=${me} tenant=${tenant} refresh=${queries.refresh} />`)}</ul>`}<//>
       ${recent && html`<${Recent} lists=${recent} />`}`}<//>`
 }
 
@@ -53,12 +56,12 @@ const Origin = ({ q }) => html`
   ${q.range_seconds > 0 && html`<span>over ${duration(q.range_seconds)}${q.step_seconds > 0 && ', every ' + duration(q.step_seconds)}</span>`}
   <span>${q.client || 'unknown client'}${!forTenant && ` from ${q.from}, on ${q.node}`}</span>`
 
-function Query({ q, most, me, refresh }) {
+function Query({ q, most, me, tenant, refresh }) {
   const [state, setState] = useState({})
   const end = async () => {
     setState({ busy: true })
     try {
-      await request('/queries/' + encodeURIComponent(q.id), { method: 'DELETE' })
+      await request('/queries/' + encodeURIComponent(q.id), { method: 'DELETE', tenant })
       refresh()
     } catch (error) { setState(error.status === 404 ? {} : { error }) }
   }

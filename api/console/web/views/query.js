@@ -1,8 +1,8 @@
 // Query view: several PromQL queries over one tenant or all, and one time range. The URL holds its state.
 
 import { html, useEffect, useMemo, useRef, useState } from '../lib/ui.js'
-import { get } from '../api.js'
-import { forTenant } from '../audience.js'
+import { get, prefix } from '../api.js'
+import { allCovered, forTenant } from '../audience.js'
 import { duration, fromField, selectorOf, toField, zoneName } from '../format.js'
 import { Failure, Head, Icon, None, Notice, Switch, Tag } from '../parts.js'
 import { Answer } from './answer.js'
@@ -12,7 +12,7 @@ import { defaultStep, useQuery } from './queryrun.js'
 import { TenantChoice } from './tenantchoice.js'
 import { setQuery } from '../route.js'
 
-const ranges = [[900, '15 min'], [3600, '1 h'], [21600, '6 h'], [86400, '1 day'], [604800, '7 days']]
+const ranges = [[900, '15 min'], [3600, '1 h'], [21600, '6 h'], [86400, '1 day'], [604800, '7 days'], [2592000, '30 days'], [7776000, '90 days'], [31536000, '1 year']]
 const refreshes = [['', 'no refresh'], [5, 'every 5 s'], [10, 'every 10 s'], [30, 'every 30 s'], [60, 'every minute']]
 
 /** The URL parameters of the queries: expr, expr2, and so on. `queries` is their number, including empty queries. */
@@ -30,7 +30,8 @@ export function Query({ route, me }) {
   const { tenant = '', show = 'graph', step = '', refresh = '', metrics = '', match = '' } = route.query
   const range = isSeconds(route.query.range) ? +route.query.range : 3600
   const end = isSeconds(Math.abs(route.query.end)) ? route.query.end : ''
-  const historyKey = forTenant ? `muster-queries/${me.id}/${me.created_ms}` : 'muster-queries'
+  const historyKey = 'muster-queries' + prefix + (forTenant ? `/${me.id}/${me.created_ms}` : '')
+  const whose = tenant === allCovered ? 'all tenants that your token covers' : tenant || me.id
   const exprs = expressionsOf(route.query)
   const editors = useMemo(() => exprKeys.map(() => ({})), []), focused = useRef(0)
   const [, redraw] = useState() // each result advances the displayed time range
@@ -50,7 +51,7 @@ export function Query({ route, me }) {
   const insert = (name) => insertText(editors[Math.min(focused.current, exprs.length - 1)], selectorOf(name))
 
   return html`
-    <${Head} title="Query" about=${forTenant ? `PromQL over the series of ${me.id}.` : 'PromQL over one tenant or all.'}><${TenantChoice} value=${tenant} all onChange=${(t) => change({ tenant: t })} /><//>
+    <${Head} title="Query" about=${forTenant ? `PromQL over the series of ${whose}.` : 'PromQL over one tenant or all.'}><${TenantChoice} value=${tenant} all together onChange=${(t) => change({ tenant: t })} /><//>
     <section class="card"><div class="body stack">
       <div class="row">
         <${Switch} label="result format" value=${show} options=${[['graph', 'Graph'], ['table', 'Table']]} onChange=${(v) => change({ show: v })} />

@@ -2,6 +2,7 @@
 
 import { useEffect, useRef, useState } from '../lib/ui.js'
 import { get, request } from '../api.js'
+import { forTenant } from '../audience.js'
 import { parseDuration } from '../format.js'
 
 const mostSeries = 2000
@@ -47,9 +48,9 @@ export function useQuery(query) {
 
 async function evaluate(query, partial, signal, timeout) {
   const { expr, tenant, show } = query, began = performance.now()
-  const form = { query: expr, ...timesOf(query), limit: mostSeries, ...(tenant && { tenant }), ...(partial && { partial_response: true }) }
+  const form = { query: expr, ...timesOf(query), limit: mostSeries, ...(partial && { partial_response: true }) }
   const [[answer, headers]] = await Promise.all([
-    request(show === 'graph' ? '/query_range' : '/query', { method: 'POST', signal, timeout, form }),
+    request(show === 'graph' ? '/query_range' : '/query', { method: 'POST', tenant, signal, timeout, form }),
     checkTenant(tenant, signal),
   ])
   return {
@@ -60,7 +61,7 @@ async function evaluate(query, partial, signal, timeout) {
 
 /** Throws if the tenant that an operator chose does not exist, because the query API treats an unknown tenant as empty. */
 export async function checkTenant(tenant, signal) {
-  if (!tenant) return
+  if (!tenant || forTenant) return
   try {
     await get(`/tenants/${encodeURIComponent(tenant)}?consistency=local`, { signal })
   } catch (error) {

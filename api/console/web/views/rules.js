@@ -9,7 +9,7 @@ import { Card, Command, Head, Loaded, None, Search, Switch, Tag } from '../parts
 import { TenantChoice } from './tenantchoice.js'
 import { setQuery, to } from '../route.js'
 
-const maxGroups = 100, maxAlerts = 50
+const maxGroups = 100, maxAlerts = 50, maxNames = 5
 
 const filters = [
   ['', 'All', () => true],
@@ -18,22 +18,24 @@ const filters = [
 ]
 
 const urgency = (g) => (g.error ? 4 : g.late || g.delay ? 3 : g.firing ? 2 : g.pending ? 1 : 0)
+const contains = (name, match) => name.toLowerCase().includes(match.toLowerCase())
 const keyOf = (g) => JSON.stringify([g.tenant, g.namespace, g.group])
 
 export function Rules({ route, me }) {
   const { tenant = '', match = '', show = '', open = '' } = route.query
-  const groups = useLive(forTenant ? '/tenant/rule-groups' : withQuery('/rule-groups', { tenant, consistency: 'local' }), 5000)
+  const groups = useLive(forTenant ? withQuery('/tenant/rule-groups', { tenant }) : withQuery('/rule-groups', { tenant, consistency: 'local' }), 5000)
   return html`
     <${Head} title="Rules and alerts" about=${forTenant ? 'Recording and alerting rules, and their active alerts.' : 'One node evaluates each group. If it fails, another node continues.'}>
-      <${Search} label="group or namespace" value=${match} onInput=${(text) => setQuery({ match: text })} />
+      <${Search} label="rule, group or namespace" value=${match} onInput=${(text) => setQuery({ match: text })} />
       <${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
-    <${Loaded} of=${groups}>${({ groups: all }) => (all.length > 0 ? html`<${Groups} all=${all} match=${match} show=${show} open=${open} />` : html`
+    <${Loaded} of=${groups}>${({ groups: all }) => (all.length > 0 ? html`<${Groups} all=${all.map((g) => ({ tenant, ...g }))} match=${match.trim()} show=${show} open=${open} />` : html`
       <${Card} name="rule-groups"><${None} icon="rules" title="No rules">${forTenant ? 'An operator can load' : 'Load'} a Prometheus rule file:<//>
-        <${Command} text=${`muster rules apply --tenant ${shellWord(me.id || tenant || 'team-a')} rules.yml`} /><//>`)}<//>`
+        <${Command} text=${`muster rules apply --tenant ${shellWord(tenant || me.id || 'team-a')} rules.yml`} /><//>`)}<//>`
 }
 
 function Groups({ all, match, show, open }) {
-  const found = all.filter((g) => `${g.namespace}/${g.group}`.toLowerCase().includes(match.toLowerCase()))
+  const found = all.map((g) => ({ ...g, matching: (g.names || []).filter((name) => match && contains(name, match)) }))
+    .filter((g) => g.matching.length > 0 || contains(`${g.namespace}/${g.group}`, match))
   const options = filters.map(([key, name, keep]) => [key, `${name} (${exact(found.filter(keep).length)})`])
   const [, , keep] = filters.find(([key]) => key === show) || filters[0]
   const list = found.filter(keep).sort((a, b) => urgency(b) - urgency(a))
@@ -53,9 +55,10 @@ const Group = ({ g, open }) => html`
       ${g.pending > 0 && html`<${Tag} kind="warn" icon="running">${exact(g.pending)} pending<//>`}
       <div class="spread" />
       <button class="button small" aria-expanded=${open} data-test="open-group" onClick=${() => setQuery({ open: open ? '' : keyOf(g) })}>${open ? 'Hide' : 'Show'} ${plural(g.rules, 'rule')}</button></div>
-    <div class="row tight small soft">${g.tenant && html`<a class="link" href=${to(['tenants', g.tenant])}>${g.tenant}</a>`}
+    <div class="row tight small soft">${!forTenant && html`<a class="link" href=${to(['tenants', g.tenant])}>${g.tenant}</a>`}
       <span>every ${duration(g.interval_seconds)}${g.owner && ' on ' + g.owner}</span>
       ${g.last_evaluation && html`<span title=${g.last_evaluation}>· evaluated ${ago(g.last_evaluation)}</span>`}</div>
+    ${g.matching.length > 0 && html`<span class="small" data-test="matching-rules">contains <code>${g.matching.slice(0, maxNames).join(', ')}</code>${g.matching.length > maxNames && ` and ${exact(g.matching.length - maxNames)} more`}</span>`}
     ${g.error && html`<span class="small error">${g.error}</span>`}
     ${[g.delay, g.warning].map((text) => text && html`<span class="small warning">${text}</span>`)}
     ${open && html`<${GroupRules} g=${g} />`}
@@ -63,7 +66,8 @@ const Group = ({ g, open }) => html`
 
 function GroupRules({ g }) {
   const rules = useLive(withQuery('/rules', { tenant: g.tenant, 'file[]': g.namespace, 'rule_group[]': g.group }), 10000)
-  return html`<${Loaded} of=${rules}>${({ data }) => data.groups[0]?.rules.map((r) => html`<${Rule} r=${r} tenant=${g.tenant} />`)}<//>`
+  const matching = new Set(g.matching), matchingFirst = (a, b) => matching.has(b.name) - matching.has(a.name)
+  return html`<${Loaded} of=${rules}>${({ data }) => data.groups[0]?.rules.toSorted(matchingFirst).map((r) => html`<${Rule} r=${r} tenant=${g.tenant} />`)}<//>`
 }
 
 const stateKinds = { firing: 'bad', pending: 'warn', inactive: 'good' }

@@ -55,12 +55,13 @@ function HowTo({ tenant, example, kind }) {
     <${Card} title=${'Send as ' + tenant} tools=${html`<${Switch} label="program" value=${kind} options=${kinds} onChange=${(v) => setQuery({ with: v })} />`}>
       <${Loaded} of=${members}>${({ members: nodes }) => {
         const byToken = settings.data?.tenant_auth !== 'header'
-        const url = 'http://' + (nodes.find((n) => n.write_address)?.write_address || 'NODE:19291')
+        const reported = nodes.find((n) => n.remote_write_url)?.remote_write_url // older releases report only an address
+        const url = reported || `http://${nodes.find((n) => n.write_address)?.write_address || 'NODE:19291'}/api/v1/receive`
         const text = snippets[kind]?.(url, tenant, byToken) || ''
         return html`<div class="stack">
           ${byToken && html`<${Command} text=${`${example ? `muster tenant create ${tenant} --if-not-exists && ` : ''}muster tenant token create ${shellWord(tenant)} > ${shellWord(tenant)}.token`} />`}
           <div class="snippet" data-test="snippet"><pre class="block">${text}</pre><${CopyButton} text=${text} label="copy the configuration" /></div>
-          <p class="small soft">${text.includes('MUSTER_TOKEN') && 'Set MUSTER_TOKEN to the token in the environment of the sender. '}Send to a load balancer in front of the nodes, or to a single node. Use https if the write port has TLS.</p></div>`
+          <p class="small soft">${text.includes('MUSTER_TOKEN') && 'Set MUSTER_TOKEN to the token in the environment of the sender. '}Send to a load balancer in front of the nodes, or to a single node.${!reported && ' Use https if the write port has TLS.'}</p></div>`
       }}<//>
     <//>`
 }
@@ -69,7 +70,7 @@ const quoted = (text) => JSON.stringify(text)
 
 const snippets = {
   prometheus: (url, tenant, byToken) => `remote_write:
-  - url: ${url}/api/v1/receive
+  - url: ${url}
     # protobuf_message: io.prometheus.write.v2.Request  # remote write 2.0, for Prometheus 3
     ${byToken ? `authorization: {credentials_file: ${quoted(tenant + '.token')}}` : `headers: {THANOS-TENANT: ${quoted(tenant)}}`}
     send_exemplars: true
@@ -77,15 +78,15 @@ const snippets = {
     queue_config: {retry_on_http_429: true}`,
   otlp: (url, tenant, byToken) => `exporters:
   otlp_http:
-    metrics_endpoint: ${url}/api/v1/otlp/v1/metrics
+    metrics_endpoint: ${url.replace(/receive$/, 'otlp/v1/metrics')}
     headers: ${byToken ? '{Authorization: "Bearer ${env:MUSTER_TOKEN}"}' : `{THANOS-TENANT: ${quoted(tenant)}}`}
     retry_on_failure: {max_elapsed_time: 0}`,
   vmagent: (url, tenant, byToken) => `vmagent -promscrape.config=prometheus.yml \\
-  -remoteWrite.url=${url}/api/v1/receive \\
+  -remoteWrite.url=${url} \\
   ${byToken ? `-remoteWrite.bearerTokenFile=${shellWord(tenant + '.token')}` : `-remoteWrite.headers=${shellWord('THANOS-TENANT: ' + tenant)}`}`,
   alloy: (url, tenant, byToken) => `prometheus.remote_write "muster" {
   endpoint {
-    url = "${url}/api/v1/receive"
+    url = "${url}"
     ${byToken ? 'bearer_token = sys.env("MUSTER_TOKEN")' : `headers = { "THANOS-TENANT" = ${quoted(tenant)} }`}
   }
 }`,

@@ -1,8 +1,8 @@
 // Sign-in form that asks for a token.
 
 import { html, useState } from '../lib/ui.js'
-import { hasToken, signIn, withQuery } from '../api.js'
-import { forTenant, namedTenant } from '../audience.js'
+import { hasToken, prefix, signIn, withQuery } from '../api.js'
+import { forTenant, isLocal, namedTenant } from '../audience.js'
 import { Command, Notice } from '../parts.js'
 import { Mark } from '../icons.js'
 
@@ -21,7 +21,7 @@ export function SignIn({ error, onDone }) {
     if (/MUSTERT?1\./.test(tenant)) return setMistake('a token belongs in the first field') // the tenant becomes part of the URL
     signIn(token, keep)
     if (forTenant) {
-      history.replaceState(null, '', withQuery('/', { tenant: tenant.trim() }) + location.hash)
+      history.replaceState(null, '', withQuery(prefix + '/', { tenant: tenant.trim() }) + location.hash)
       return location.reload()
     }
     setTried(true)
@@ -31,11 +31,12 @@ export function SignIn({ error, onDone }) {
   const needsToken = !forTenant || (error.status === 401 && /^no /.test(error.message) && !hasToken())
   const expected = forTenant && error.message.startsWith('no tenant token')
   const message = mistake || (!expected && (tried || error.message !== noToken) && error.message)
-  if (!forTenant && location.protocol === 'http:') return html`<${Closed} error=${error} refused=${refused} />` // `muster console` does not accept typed tokens
+  if (isLocal) return html`<${Closed} error=${error} refused=${refused} />` // `muster console` does not accept typed tokens
   return html`
     <main class="ask"><div class="card"><form onSubmit=${submit}>
       <div class="row"><${Mark} size=${34} /><h1>muster</h1></div>
       ${message && html`<${Notice} kind="bad" data-test="refused">${message}<//>`}
+      ${!forTenant && location.protocol === 'http:' && html`<${Notice} kind="warn" data-test="unencrypted">This address does not use HTTPS, so the token travels unencrypted.<//>`}
       <label class="field">${forTenant ? 'Tenant token' : 'Token'}
         <input type="password" name="token" autocomplete="current-password" autofocus required=${needsToken} value=${token} onInput=${(e) => setToken(e.target.value)} data-test="token" /></label>
       ${(namedTenant || !needsToken) && html`<label class="field">Tenant

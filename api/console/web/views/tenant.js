@@ -2,22 +2,25 @@
 
 import { html, useRef, useState } from '../lib/ui.js'
 import { useLive, useStatus } from '../live.js'
-import { request } from '../api.js'
+import { request, withQuery } from '../api.js'
 import { ago, bytes, count, exact, percent, plural, shellWord } from '../format.js'
-import { Bar, Card, Change, Command, Dialog, Failure, Figure, Head, Icon, Loaded, Missing, None, Tag } from '../parts.js'
+import { Bar, Card, Change, Command, Dialog, Disruption, Failure, Figure, Head, Icon, Loaded, Missing, None, Tag } from '../parts.js'
 import { Graph } from '../graph.js'
-import { to } from '../route.js'
+import { setQuery, to } from '../route.js'
+import { TenantChoice } from './tenantchoice.js'
 import { Deletions } from './deletions.js'
 import { inBucket, words } from './tenants.js'
 
 export function Tenant({ id, me }) {
   const path = '/tenants/' + encodeURIComponent(id)
   const usage = useLive(path + '/usage', 10000), settings = useLive(path + '?consistency=local&effective_defaults=true', 30000)
+  const route = useLive(path + '/ring?consistency=local', 5000)
   return html`
     <${Head} title=${id} about=${html`<a class="link" href=${to('tenants')}>all tenants</a>`}>
       <a class="button" href=${to('cardinality', { tenant: id })}><${Icon} name="cardinality" size=${14} />Metrics</a>
       <a class="button" href=${to('query', { tenant: id })}><${Icon} name="query" size=${14} />Query</a>
       <a class="button" href=${to('senders', { tenant: id })}><${Icon} name="senders" size=${14} />Send</a><//>
+    ${!route.error && html`<${Disruption} of=${route.data?.disruption} tenant=${id} />`}
     <${Loaded} of=${usage}>${(t) => html`
       <${Missing} nodes=${t.missing} />
       <section class="kpis" aria-label="now">
@@ -28,16 +31,17 @@ export function Tenant({ id, me }) {
       <${Hour} of=${t.history} />
       <div class="grid even"><${Limits} t=${t} of=${settings} me=${me} /><${Settings} of=${settings} id=${id} /></div>`}<//>
     <${Deletions} tenant=${id} me=${me} />
-    <${Placement} path=${path} />
+    <${Placement} route=${route} />
     <${Refusals} path=${path} />
     <div class="grid"><${TryRelabel} path=${path} of=${settings} id=${id} /><${Tokens} path=${path} id=${id} me=${me} /></div>`
 }
 
 /** The page that a tenant sees of itself. */
-export function OwnTenant() {
-  const usage = useLive('/tenant/usage', 10000), status = useStatus()
+export function OwnTenant({ route }) {
+  const { tenant } = route.query
+  const usage = useLive(withQuery('/tenant/usage', { tenant }), 10000), status = useStatus(tenant)
   return html`
-    <${Head} title="Usage and limits" about="What this tenant has written in the last hour." />
+    <${Head} title="Usage and limits" about="What this tenant has written in the last hour."><${TenantChoice} value=${tenant} onChange=${(t) => setQuery({ tenant: t })} /><//>
     <${Loaded} of=${usage}>${(t) => html`
       <${Missing} partial=${t.partial} />
       <section class="kpis" aria-label="now" data-test="usage">
@@ -51,7 +55,7 @@ export function OwnTenant() {
         <${Loaded} of=${status}>${({ limits = {} }) => html`
           <dl class="pairs">${Object.entries(limits).map(([name, value]) => html`<dt>${words(name)}</dt><dd class="num">${limitText(name, value)}</dd>`)}</dl>`}<//>
       </div><//>
-      <${Refusals} path="/tenant" />
+      <${Refusals} path="/tenant" tenant=${tenant} />
     </div>`
 }
 
@@ -167,22 +171,21 @@ const shownRoutes = 5
 const Tolerance = ({ nodes }) => nodes < 0 ? html`<${Tag} kind="bad" icon="bad">are failing<//>` : nodes === 0 ? 'tolerate no node failure' : 'tolerate ' + plural(nodes, 'node failure')
 
 /** Shows the tenant's shards and nodes, the node failures that it tolerates, and its latest earlier routes. */
-function Placement({ path }) {
-  const route = useLive(path + '/ring?consistency=local', 10000)
+function Placement({ route }) {
   return html`
-    <${Card} title="Shards and nodes" name="placement"><${Loaded} of=${route}>${({ placement: p, past }) => html`
+    <${Card} title="Shards and nodes" name="placement"><${Loaded} of=${route}>${({ placement: p, past, disruption }) => html`
       <dl class="pairs">
         <dt>shards</dt><dd>${exact(p.shards)} of ${plural(p.slots, 'slot')}${p.deferred_shards && `; changes to ${p.deferred_shards} once those slots have a quorum`}</dd>
         <dt>nodes</dt><dd>${p.nodes.join(', ') || 'none'}</dd>
         <dt>writes</dt><dd><${Tolerance} nodes=${p.write_failure_tolerance} /></dd>
-        <dt>queries</dt><dd><${Tolerance} nodes=${p.query_failure_tolerance} /></dd>
+        <dt>queries</dt><dd><${Tolerance} nodes=${disruption?.queries_fail ? -1 : p.query_failure_tolerance} /></dd>
         ${past.slice(-shownRoutes).reverse().map((r) => html`
           <dt>until ${ago(r.to)}</dt><dd>${r.ring ? `${plural(r.shards, 'shard')} of ring ${r.ring}` : 'no ring'}${!r.closed && html` <small class="faint">not closed yet</small>`}</dd>`)}
       </dl>`}<//><//>`
 }
 
-function Refusals({ path }) {
-  const refusals = useLive(path + '/refusals', 10000)
+function Refusals({ path, tenant }) {
+  const refusals = useLive(withQuery(path + '/refusals', { tenant }), 10000)
   return html`
     <${Card} title="Recent refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing, partial }) => html`<${Missing} nodes=${missing} partial=${partial} />${all.length === 0 ? html`<${None} title="Nothing was refused">Only the sender's log shows writes that failed with an invalid token, during an outage or before a restart.<//>` : html`
       <ul class="refusals">${all.map((r) => html`

@@ -3,9 +3,16 @@
 import { html, useEffect, useState } from '../lib/ui.js'
 import { useLive } from '../live.js'
 import { withQuery } from '../api.js'
-import { forTenant } from '../audience.js'
+import { allCovered, covered, forTenant } from '../audience.js'
 
-export const TenantChoice = forTenant ? () => null : Choice
+export const TenantChoice = forTenant ? CoveredChoice : Choice
+
+/** Offers the tenants of a token that covers several. With `together`, it also offers all of them at once. */
+function CoveredChoice({ value, onChange, together }) {
+  return covered.length > 0 && html`
+    <select aria-label="tenant" value=${value} onChange=${(e) => onChange(e.target.value)} data-test="covered">
+      ${together && html`<option value=${allCovered}>all tenants</option>`}${covered.map((id) => html`<option value=${id}>${id}</option>`)}</select>`
+}
 
 function Choice({ value, onChange, all }) {
   const [text, setText] = useState(value)
