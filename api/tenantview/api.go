@@ -61,6 +61,9 @@ type identity struct {
 func (a API) serveIdentity(w http.ResponseWriter, r *http.Request, tenant string) {
 	st := a.State()
 	out := identity{ID: tenant, State: "unknown", Authenticated: tenancy.Authenticated(r.Context())}
+	if g := tenancy.GrantOf(r.Context()); g != nil {
+		out.Tenants = g.Covered(st)
+	}
 	if t := st.Tenant(tenant); t != nil {
 		out.State = state.TenantStateText(t.GetState())
 		out.CreatedMS = t.GetCreatedMs()

@@ -25,6 +25,7 @@ const rewordings = [
   [/(not enough memory for this query).*/s, '$1: ask for a shorter range or fewer series, or try again later'],
   [/(query was cancelled by )(tenant )?.*/s, (_, start, own) => start + (own ? 'this tenant' : 'an operator')],
   [/^the tenant header names (".*"), but .* (".*").*/s, 'this link is for tenant $1, but your credential belongs to $2: sign in as $1'],
+  [/^the tenant header names (".*"), but the token/, 'this link is for tenant $1, but your token'],
 ]
 
 export const errorText = (text) => (forTenant ? rewordings.reduce((result, pair) => result.replace(...pair), text) : text)

@@ -123,6 +123,7 @@ func TestATokenReadsItsTenantsWithTheirDeletions(t *testing.T) {
 		for _, header := range []string{"c", "a|c", "|", "a|", "*"} {
 			reader.gets(path, 403, "covers only a, b, shared", "X-Scope-OrgID", header)
 		}
+		reader.gets("/api/v1/tenant", 200, `"tenants":["a","b","shared"]`, "X-Scope-OrgID", "b")
 		reader.gets("/api/v1/label/tenant_id/values", 200, `["a","b","shared"]`)
 		reader.gets("/api/v1/query?query="+url.QueryEscape(`m{tenant_id="c"}`), 200, `"result":[]`)
 
