@@ -136,14 +136,16 @@ fix: ## format the code and apply the linters' automatic fixes
 	$(LINT) fmt ./...
 	$(LINT) run --fix ./...
 
+GENERATED := proto docs/reference.md docs/commands docs/settings.md docs/metrics.md
+
 .PHONY: generate
-generate: ## regenerate the Go code of proto/, docs/reference.md and docs/metrics.md
+generate: ## regenerate the Go code of proto/ and the manual's reference
 	$(GO) -C scripts/tools run ./protogen
 	$(GO) run ./scripts/reference
 
 .PHONY: generated
 generated: generate ## fail if a generated file is not current
-	@if [ -n "$$(git status --porcelain -- proto docs/reference.md docs/metrics.md)" ]; then echo "generated files are not current: run make generate and commit"; git status --short -- proto docs/reference.md docs/metrics.md; exit 1; fi
+	@if [ -n "$$(git status --porcelain -- $(GENERATED))" ]; then echo "generated files are not current: run make generate and commit"; git status --short -- $(GENERATED); exit 1; fi
 
 .PHONY: breaking
 breaking: ## fail if proto/ changes or removes a field, enum value or RPC of the last release
@@ -200,7 +202,7 @@ ifeq ($(filter-out writes,$(ONLY)),)
 endif
 
 .PHONY: robust
-robust: build ## kill, freeze and partition real nodes, and check their responses; SEEDS=4 SEED=1 DURATION=60s NODES=3..5; ONLY=leader,... selects parts (docs/testing.md)
+robust: build ## kill, freeze and partition real nodes, and check their responses; SEEDS=4 SEED=1 DURATION=60s NODES=3..5; ONLY=leader,... selects parts (TESTING.md)
 	$(GO) build -o $(BUILD)/robust ./scripts/robust
 ifneq ($(findstring paging,$(ONLY)),)
 	@scripts/programs.sh $(BUILD) prometheus prometheus-alertmanager minio

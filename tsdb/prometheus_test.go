@@ -25,7 +25,7 @@ import (
 )
 
 // The tests in this file check behavior of the Prometheus TSDB that its API does not promise.
-// docs/upgrade-prometheus.md lists all such assumptions.
+// UPGRADE-PROMETHEUS.md lists all such assumptions.
 
 // openPrometheus opens a Prometheus TSDB in dir with this package's options, modified by the given
 // function.

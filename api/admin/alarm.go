@@ -11,6 +11,8 @@ type Alarm struct {
 	Problem bool   `json:"problem"`
 	Text    string `json:"text"`
 	Next    []Step `json:"next"`
+	// Manual is the section that explains the alarm, relative to a node's URL.
+	Manual string `json:"manual,omitempty"`
 
 	failedNode bool
 }
@@ -28,7 +30,7 @@ func (o *Status) problem(kind problemKind, next []Step, format string, args ...a
 	text := fmt.Sprintf(format, args...)
 	o.Problems = append(o.Problems, text)
 	failedNode := kind == problemNodeDown || kind == problemNodeImpaired
-	o.Alarms = append(o.Alarms, Alarm{Problem: true, Text: text, Next: append([]Step{}, next...), failedNode: failedNode})
+	o.Alarms = append(o.Alarms, Alarm{Problem: true, Text: text, Next: append([]Step{}, next...), Manual: problemSections[kind], failedNode: failedNode})
 }
 
 // putFailedNodesFirst orders the alarms and the problems: failed nodes, then other problems, then warnings.

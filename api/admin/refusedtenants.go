@@ -115,8 +115,10 @@ func (o *Status) addLosses(healths []*clusterpb.Health) {
 		default:
 			o.warn(next, "%s: %s refused in the last two minutes, and senders drop such requests: %s", who, requests, l.reason)
 		}
+		o.linkTo(l.section())
 	}
 	if more > 0 {
 		o.warn([]Step{{When: "see the fields refused_requests and dropped", Command: "muster tenant usage -o json"}}, "%d more warnings about refused or dropped samples are not shown", more)
+		o.linkTo("docs/write-api.md#senders-and-refused-writes")
 	}
 }

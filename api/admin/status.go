@@ -62,7 +62,11 @@ type Status struct {
 	// Local is true if there is no leader and the status is based only on this node's local view.
 	Local bool `json:"local"`
 
+	// NodeURL is the URL at which the responding node serves the paths in Alarm.Manual.
+	NodeURL string `json:"node_url,omitempty"`
+
 	problemCounts [problemKinds]int
+	linked        int // see linkTo
 }
 
 // IsSilent reports whether the status lists the named node as not responding.
@@ -156,6 +160,10 @@ func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 	status := statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r), a.node.Time())
 	if a.cfg.StoppedTenants != nil {
 		status.addStoppedTenants(a.cfg.StoppedTenants())
+		status.linkTo("docs/runbooks.md#mustertenantstopped")
+	}
+	if address := st.Member(a.cfg.Name).GetHttpAddress(); address != "" {
+		status.NodeURL = "http://" + address + "/"
 	}
 	send(w, http.StatusOK, status)
 }
@@ -199,42 +207,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 		o.Local = true
 		o.problem(problemLeader, nil, "no leader is known")
 	}
-	for _, r := range st.Rings() {
-		o.addRing(st, r, healths, plan)
-	}
-	o.addNodes(st, healths)
-	o.addTakenAddresses(healths)
-	o.addOtherBackups(healths)
-	o.addCopies(st, health.CoverageOf(st, healths, now))
-	o.addRepairs(health.StoreRepairs(st, healths))
-	o.addStorage(st, healths)
-	o.addZones(st, sure, now)
-	o.addThrottled(healths)
-	o.addShortages(healths)
-	o.addDrops(healths)
-	o.addRefusals(healths)
-	o.addLosses(healths)
-	o.addServedCertificates(healths, at)
-	o.addUnpromoted(st, healths)
-	o.addDeltas(healths)
-	o.addMergedScopes(st, healths)
-	o.addExternalLabels(st, healths)
-	o.addSenderGroups(st)
-	o.addGateways(healths, now)
-	o.addUnreadableBlocks(healths)
-	o.addCompaction(healths, now)
-	o.addClaim(healths)
-	o.addBlockFaults(st, healths)
-	o.addRules(st, healths)
-	o.addDoubledMetrics(st, healths)
-	o.Bucket = bucketStatusOf(healths, now)
-	o.addUnusedBucketRetention(st, healths)
-	for _, name := range nodesWithoutBucket(healths) {
-		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, unlike other nodes: its blocks stay on its disk", name)
-	}
-	for _, name := range nodesWithOtherBucket(healths) {
-		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s uploads to a different bucket than the other nodes: check its configuration, and that the bucket is mounted", name)
-	}
+	o.addFindings(st, healths, sure, plan, at)
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
 		o.problem(problemLeader, nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
 	}
@@ -327,6 +300,7 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 				report = o.problemOf(problemBucket)
 			}
 			report(readLog(n.Name), "%s", text)
+			o.linkTo(problemSections[problemBucket])
 		}
 		o.Nodes = append(o.Nodes, n)
 	}
@@ -398,6 +372,7 @@ func (o *Status) warnOf(n NodeStatus, h *clusterpb.Health) {
 		shown := f.check == "readiness" && (n.NotReadyReason == n.Diverged || n.Leaving != "") || f.check == "state" && f.text == n.NotReadyReason
 		if !shown {
 			o.warn(onNode(n.Name, f.command), "%s: %s", n.Name, f.text)
+			o.linkTo(findingSections[f.check])
 		}
 	}
 }

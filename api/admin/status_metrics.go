@@ -27,7 +27,7 @@ const (
 	problemKinds // the number of kinds
 )
 
-// problemLabels has the values of the label kind, which docs/monitoring/README.md explains.
+// problemLabels has the values of the label kind, which docs/runbooks.md explains.
 var problemLabels = [problemKinds]string{
 	problemLeader:       "leader",
 	problemNodeDown:     "node_down",

@@ -67,7 +67,7 @@ func TestProblemsAreExportedByKind(t *testing.T) {
 }
 
 func TestTheManualExplainsEachKindOfProblem(t *testing.T) {
-	page, err := os.ReadFile("../../docs/monitoring/README.md")
+	page, err := os.ReadFile("../../docs/runbooks.md")
 	require.NoError(t, err)
 	for _, label := range problemLabels {
 		require.Contains(t, string(page), "\n| `"+label+"` | ")

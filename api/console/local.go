@@ -19,6 +19,8 @@ import (
 
 // Node is the node to which a local console proxies API requests.
 type Node struct {
+	// Manual serves the paths that belong to neither the console nor the API. It may be nil.
+	Manual    http.Handler
 	URL       *url.URL
 	Transport http.RoundTripper
 	Token     string // operator token; "" on the node's socket, which needs none
@@ -45,9 +47,12 @@ type Local struct {
 // NewLocal returns a console for a loopback listener and passes its URL to the show callback. Each
 // URL works once; after it is used, the callback is called with a new URL.
 func NewLocal(l net.Listener, node Node, show func(address string)) *Local {
+	if node.Manual == nil {
+		node.Manual = http.NotFoundHandler()
+	}
 	s := &Local{
 		listener: l, address: l.Addr().String(), token: rand.Text(), once: rand.Text(), show: show,
-		files: handler(localPage, http.NotFoundHandler()),
+		files: handler(localPage, node.Manual),
 		node: &httputil.ReverseProxy{
 			Rewrite:   func(r *httputil.ProxyRequest) { node.rewrite(r) },
 			Transport: node.Transport,

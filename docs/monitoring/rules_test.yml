@@ -76,6 +76,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="muster", instance="n3"}', values: 0x600}
+      - {series: 'up{job="muster", instance="n1"}', values: 1x600}
       - {series: 'up{job="other", instance="db"}', values: 0x600}
       - {series: 'muster_cluster_has_leader{job="muster", instance="n3"}', values: 0x600}
       - {series: 'muster_cluster_failure_tolerance{job="muster", instance="n1"}', values: 0x600}
@@ -146,6 +147,7 @@ tests:
           - {labels: '{alertname="MusterQueriesIncomplete"}', value: 1}
           - {labels: '{alertname="MusterMemoryNearBudget"}', value: 1}
           - {labels: '{alertname="MusterDiskNearlyFull"}', value: 1}
+          - {labels: '{alertname="MusterServedCertificateExpires"}', value: 1}
           - {labels: '{alertname="MusterClockOff"}', value: 1}
           - {labels: '{alertname="MusterCertificateExpires"}', value: 1}
           - {labels: '{alertname="MusterServedCertificateExpires"}', value: 1}
@@ -172,22 +174,22 @@ tests:
         alertname: MusterNodeLacksSamples
         exp_alerts:
           - exp_labels: {severity: warning, job: muster, instance: n3}
-            exp_annotations: {summary: "n3 is missing 14 minutes of samples and cannot fetch them from other replicas: muster cluster status"}
+            exp_annotations: {summary: "n3 is missing 14 minutes of samples and cannot fetch them from other replicas: muster cluster status", runbook_url: "http://n1/docs/runbooks.md#musternodelackssamples"}
       - eval_time: 9h30m
         alertname: MusterSamplesRefused
         exp_alerts:
           - exp_labels: {severity: warning, job: muster, tenant: a}
-            exp_annotations: {summary: "a: 25% of samples are permanently refused: see the node logs for examples"}
+            exp_annotations: {summary: "a: 25% of samples are permanently refused: see the node logs for examples", runbook_url: "http://n1/docs/runbooks.md#mustersamplesrefused"}
       - eval_time: 9h30m
         alertname: MusterDiskNearlyFull
         exp_alerts:
           - exp_labels: {severity: critical, job: muster, instance: n1}
-            exp_annotations: {summary: "n1 has 1GiB of free disk space and refuses samples below 256 MiB: free disk space"}
+            exp_annotations: {summary: "n1 has 1GiB of free disk space and refuses samples below 256 MiB: free disk space", runbook_url: "http://n1/docs/runbooks.md#musterdisknearlyfull"}
       - eval_time: 9h30m
         alertname: MusterBlocksNotInBucket
         exp_alerts:
           - exp_labels: {severity: warning, job: muster, instance: n1}
-            exp_annotations: {summary: "n1 has a block that ended 8h 30m 0s ago and is not in the bucket: muster cluster status"}
+            exp_annotations: {summary: "n1 has a block that ended 8h 30m 0s ago and is not in the bucket: muster cluster status", runbook_url: "http://n1/docs/runbooks.md#musterblocksnotinbucket"}
 
   - name: a throttled tenant is no failure of the cluster
     interval: 1m
@@ -218,6 +220,7 @@ tests:
   - name: a lasting problem and a stopped tenant alert once for all nodes, and a short problem does not
     interval: 1m
     input_series:
+      - {series: 'up{job="muster", instance="n1"}', values: 1x600}
       - {series: 'muster_cluster_problems{job="muster", instance="n1", kind="bucket"}', values: 1x20}
       - {series: 'muster_cluster_problems{job="muster", instance="n2", kind="bucket"}', values: 0x7 2x12}
       - {series: 'muster_cluster_problems{job="muster", instance="n1", kind="node_down"}', values: 0x8 1x2 0x8}
@@ -229,11 +232,11 @@ tests:
         alertname: MusterUnhealthy
         exp_alerts:
           - exp_labels: {severity: critical, job: muster, kind: bucket}
-            exp_annotations: {summary: "muster is unhealthy (bucket): muster cluster status"}
+            exp_annotations: {summary: "muster is unhealthy (bucket): muster cluster status", runbook_url: "http://n1/docs/runbooks.md#musterunhealthy"}
       - eval_time: 10m
         alertname: MusterTenantStopped
         exp_alerts:
           - exp_labels: {severity: warning, job: muster, tenant: a}
-            exp_annotations: {summary: "a has stopped writing: check its senders and the load balancer"}
+            exp_annotations: {summary: "a has stopped writing: check its senders and the load balancer", runbook_url: "http://n1/docs/runbooks.md#mustertenantstopped"}
       - eval_time: 15m
         alertname: MusterTenantStopped

@@ -49,7 +49,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	f := promauto.With(reg)
 	// This constant gauge is kept because existing dashboards may query it.
 	f.NewGauge(prometheus.GaugeOpts{
-		Name: "muster_ingest_gives_way", Help: "Always 0, because the writes of all tenants have the same priority.",
+		Name: "muster_ingest_gives_way", Help: "Deprecated: use muster_ingest_tenant_throttled.",
 	})
 	m.registerRequests(f)
 	m.registerSamples(f)

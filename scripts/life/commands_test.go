@@ -39,7 +39,12 @@ func TestEachCommandThatChangesPlacementOrDataHasAnAction(t *testing.T) {
 			}
 		}
 	}
-	reference := readDoc(t, "../../docs/reference.md")
+	pages, err := filepath.Glob("../../docs/commands/*.md")
+	require.NoError(t, err)
+	reference := ""
+	for _, page := range pages {
+		reference += readDoc(t, page)
+	}
 	commands := regexp.MustCompile(`(?m)^#+ muster (.*)$`).FindAllStringSubmatch(reference, -1)
 	require.NotEmpty(t, commands)
 	for _, match := range commands {

@@ -102,7 +102,9 @@ func installDocument(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile("docs/install.md")
 	require.NoError(t, err)
-	return strings.ReplaceAll(string(text), "amd64", runtime.GOARCH)
+	scripts, err := os.ReadFile("docs/automate.md")
+	require.NoError(t, err)
+	return strings.ReplaceAll(string(text)+string(scripts), "amd64", runtime.GOARCH)
 }
 
 // installCommands returns the first block of commands after the given text in docs/install.md.

@@ -105,9 +105,17 @@ func (r release) pack(ctx context.Context, kind, arch, stage string) error {
 // fill writes the files that every package contains to the staging directory.
 func (r release) fill(stage, binary string) error {
 	files := map[string][]byte{}
-	for name, source := range map[string]string{
+	sources := map[string]string{
 		"muster": binary, "LICENSE": "LICENSE", "muster.service": "scripts/packages/muster.service", "muster.env": "scripts/packages/muster.env",
-	} {
+		"share/CHANGELOG.md": "CHANGELOG.md",
+	}
+	for _, pattern := range []string{"docs/examples/*", "docs/monitoring/*.yml", "docs/monitoring/*.json"} {
+		paths, _ := filepath.Glob(pattern) // fails only for an invalid pattern
+		for _, path := range paths {
+			sources["share"+strings.TrimPrefix(path, "docs")] = path
+		}
+	}
+	for name, source := range sources {
 		content, err := os.ReadFile(source)
 		if err != nil {
 			return err

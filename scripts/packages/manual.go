@@ -37,6 +37,8 @@ func manual(version string, date time.Time) map[string][]byte {
 	main.printf(".SH OPTIONS\nGlobal options can appear anywhere on the command line.\n")
 	main.flags(app.Flags)
 	main.printf(".SH FILES\n.TP\n.I /var/lib/muster\nthe node's samples and state\n.TP\n.I /etc/muster/muster.env\nenvironment variables that configure the service\n")
+	main.printf(".TP\n.I /usr/share/muster\nalerts, dashboards, examples and the changelog\n")
+	main.printf(".SH SEE ALSO\nA running node serves the manual at http://localhost:10902/docs/\n")
 	pages["muster.1"] = main.Bytes()
 	return pages
 }

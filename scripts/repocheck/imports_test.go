@@ -19,7 +19,8 @@ const module = "github.com/muster-metrics/muster"
 // following the layers in ARCHITECTURE.md.
 var imports = map[string][]string{
 	"cmd":     {"api", "cluster", "ingest", "ring", "proto", "tsdb", "ship"},
-	"api":     {"ship", "cluster", "tsdb", "ring", "proto", "ingest/gate"},
+	"api":     {"ship", "cluster", "tsdb", "ring", "proto", "ingest/gate", "docs"},
+	"docs":    {},
 	"ship":    {"cluster", "tsdb", "ring", "proto"},
 	"cluster": {"tsdb", "ring", "proto"},
 	"ingest":  {"ring", "proto"},

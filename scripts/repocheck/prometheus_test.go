@@ -2,7 +2,6 @@ package repocheck
 
 import (
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -28,7 +27,7 @@ func TestFilesAndTestsOfThePrometheusPageExist(t *testing.T) {
 		}
 	})
 
-	page := read(filepath.Join("docs", "upgrade-prometheus.md"))
+	page := read("UPGRADE-PROMETHEUS.md")
 	tests := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(page, -1)
 	require.NotEmpty(t, tests)
 	for _, m := range tests {

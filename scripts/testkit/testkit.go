@@ -1,6 +1,6 @@
 // Package testkit provides the fixtures that the tests of all packages share: a virtual clock with
 // an in-memory network, helpers that wait for a condition, and test selection by tier.
-// docs/testing.md describes the tiers.
+// TESTING.md describes the tiers.
 package testkit
 
 import (

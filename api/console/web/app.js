@@ -100,6 +100,7 @@ function Frame({ me, onSwitch }) {
         ${views.map(([path, title, icon]) => (title === undefined ? html`<h2>${path}</h2>` : html`
           <a href=${to(path, { tenant: forTenant && asked.query.tenant })} aria-current=${path === current[0] ? 'page' : undefined}><${Icon} name=${icon} />${title}
             ${counts[path] > 0 && html`<span class="tag own count num">${counts[path]}</span>`}</a>`))}
+        <h2>Help</h2><a href="docs/" target="_blank"><${Icon} name="info" />Manual</a>
       </nav>
       <main id="main" tabindex="-1" class=${status.error && 'outdated'}>
         ${tenantState === 'unknown' ? html`<${Notice} kind="bad" data-test="unknown-tenant">Tenant <b>${name}</b> does not exist. Switch to another tenant, or wait for its first samples.<//>` : html`

@@ -64,12 +64,8 @@ func (s stdio) status(c *cli.Context, st admin.Status) {
 		s.printf("%s\n", bucketLine(st.Bucket))
 	}
 	s.incident(c, st.Incident)
-	for _, p := range st.Problems {
-		s.printf("! %s\n", p)
-	}
-	for _, w := range st.Warnings {
-		s.printf("* %s\n", w)
-	}
+	s.findings(st, "!", st.Problems)
+	s.findings(st, "*", st.Warnings)
 	for _, n := range st.Nodes {
 		if n.Leaving != "" {
 			s.printf("%s is %s\n", n.Name, n.Leaving)
@@ -93,6 +89,21 @@ func (s stdio) status(c *cli.Context, st admin.Status) {
 		s.suggestSteps(c, *st.Incident.LastResort)
 	}
 	s.senderGroups(st.SenderGroups)
+}
+
+// findings prints problems or warnings. A link to the manual follows the last of the lines that it explains.
+func (s stdio) findings(st admin.Status, marker string, texts []string) {
+	sections := map[string]string{}
+	for _, a := range st.Alarms {
+		sections[a.Text] = a.Manual
+	}
+	for i, text := range texts {
+		s.printf("%s %s\n", marker, text)
+		repeated := i+1 < len(texts) && sections[texts[i+1]] == sections[text]
+		if sections[text] != "" && !repeated {
+			s.printf("  see %s%s\n", st.NodeURL, sections[text])
+		}
+	}
 }
 
 // incident prints the cause of a failure, its harmless remedies and its consequences. It prints nothing for nil.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/console"
+	"github.com/muster-metrics/muster/api/manual"
 )
 
 func consoleCommand(std stdio) *cli.Command {
@@ -55,6 +56,7 @@ func (s stdio) console(c *cli.Context) error {
 	s.notef("Serving the console of %s through %s. Press Ctrl-C to stop.\n", clusterOr(me.Cluster, "a node without a cluster"), me.Node)
 	opener := &browserOpener{off: c.Bool("no-browser")}
 	defer opener.clean()
+	node.Manual = manual.Serve(http.NotFoundHandler())
 	return console.NewLocal(l, node, func(address string) {
 		if wantsJSON(c) {
 			_ = s.json(map[string]string{"address": address})

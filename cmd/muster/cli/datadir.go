@@ -76,10 +76,17 @@ func isDir(path string) bool {
 // local server that this user can access. It returns "" if there is no such server, or more than
 // one.
 func findSocket(c *cli.Context) string {
-	if _, err := os.Stat(dataDir(c)); c.String("data-dir") != "" || !errors.Is(err, fs.ErrNotExist) {
+	if c.String("data-dir") != "" || mayBeDataDir(dataDir(c)) {
 		return ""
 	}
 	return onlySocket(socketTable(), mayWrite)
+}
+
+// mayBeDataDir reports whether a directory exists, and does not belong to Prometheus, whose default is also ./data.
+func mayBeDataDir(dir string) bool {
+	_, err := os.Stat(dir)
+	ofPrometheus := isDir(filepath.Join(dir, "wal")) && !hasStore(dir)
+	return !errors.Is(err, fs.ErrNotExist) && !ofPrometheus
 }
 
 // runningServers returns the data directories of the local servers that this user can access.

@@ -43,3 +43,13 @@ func TestDataDirectoryOfANodeWinsOverAnEmptyOne(t *testing.T) {
 		})
 	}
 }
+
+func TestPrometheusDataIsNotTakenForANodes(t *testing.T) {
+	dir := t.TempDir()
+	require.False(t, mayBeDataDir(filepath.Join(dir, "missing")))
+	require.True(t, mayBeDataDir(dir), "a node may be starting in it")
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "wal"), 0o700))
+	require.False(t, mayBeDataDir(dir))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "store_id"), nil, 0o600))
+	require.True(t, mayBeDataDir(dir))
+}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/console"
+	"github.com/muster-metrics/muster/api/manual"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
@@ -25,7 +26,8 @@ func (d *demo) newConsole(ctx context.Context) (*console.Local, error) {
 		return nil, err
 	}
 	return console.NewLocal(l, console.Node{
-		URL: &url.URL{Scheme: "http", Host: "muster"},
+		Manual: manual.Serve(http.NotFoundHandler()),
+		URL:    &url.URL{Scheme: "http", Host: "muster"},
 		// Keep-alive is off because an idle connection may lead to a node that has since hung.
 		Transport:   &http.Transport{DialContext: d.responding.dial, DisableKeepAlives: true},
 		Unreachable: func(err error) any { return map[string]string{"error": "no demo node responds: " + err.Error()} },

@@ -73,12 +73,13 @@ func readDoc(t *testing.T, path string) string {
 	return readText(t, filepath.Join("..", "..", "..", path))
 }
 
-// TestInstallDocumentRuns runs the commands in docs/install.md, and uses its example files the way
+// TestInstallDocumentRuns runs the commands that create a cluster, and uses the example files the way
 // their intended programs would.
 func TestInstallDocumentRuns(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dir, b := t.TempDir(), emptyBed(t, 4)
-		b.follow(dir, readDoc(t, "docs/install.md"))
+		newCluster, _, _ := strings.Cut(readDoc(t, threeMachinesPage), "## Grow")
+		b.follow(dir, newCluster+readDoc(t, "docs/automate.md"))
 		door := b.nodes[0].cfg.Write
 		here := func(file string) string {
 			return strings.ReplaceAll(readDoc(t, "docs/examples/"+file), "10.0.0.1:19291", door)
@@ -142,9 +143,12 @@ func TestREADMERuns(t *testing.T) {
 }
 
 // TestInstallDocumentNamesWhatExists checks the environment variables, ports and other names in
-// docs/install.md that its commands do not exercise.
+// the pages on installation that their commands do not exercise.
 func TestInstallDocumentNamesWhatExists(t *testing.T) {
-	text := readDoc(t, "docs/install.md")
+	text := ""
+	for page := range strings.FieldsSeq("install one-machine three-machines checklist automate secure long-term-storage") {
+		text += readDoc(t, "docs/"+page+".md")
+	}
 	var ports []string
 	known := map[string]bool{}
 	for _, f := range append(cli.Commands().Command("server").Flags, cli.Commands().Flags...) {

@@ -25,8 +25,8 @@ func TestQueryFrontendAsTheManualSetsItUp(t *testing.T) {
 	p, now := newPageFollower(t), time.Now().Truncate(time.Hour)
 	series := labels.FromStrings("__name__", "up", "job", "node")
 	p.send(sample{series, now.Add(-48 * time.Hour).UnixMilli(), 1}, sample{series, now.UnixMilli(), 2})
-	p.follow(longTermPage, "Grafana")
-	p.follow(longTermPage, "Query Frontend")
+	p.follow("docs/grafana.md", "Add a data source")
+	p.follow("docs/thanos-query.md", "Query Frontend")
 	frontend := "http://" + p.ports["10910"]
 	testkit.Eventually(t, "the frontend is ready", func() error { return p.responds("", frontend+"/-/ready", nil, "OK") })
 

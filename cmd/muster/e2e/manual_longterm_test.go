@@ -25,7 +25,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-const longTermPage, rulersPage = "docs/long-term-storage.md", "cmd/muster/e2e/testdata/rulers.md"
+const rulersPage = "cmd/muster/e2e/testdata/rulers.md"
 
 // pageFollower follows the page on long-term storage. It places the page's files below the test's
 // directory, replaces its addresses with loopback addresses, and takes the place of systemd.
@@ -51,9 +51,11 @@ func TestLongTermStorageAsTheManualSetsItUp(t *testing.T) {
 	testkit.Eventually(t, "all replicas have the sample", func() error { return p.placed("team-a", 1) })
 	p.cutAndShip("team-a")
 
-	for _, heading := range []string{"Store Gateway and Compactor", "Connect the nodes", "Limit the history", "Grafana", "Thanos Ruler"} {
-		p.follow(longTermPage, heading)
-	}
+	p.follow("docs/thanos.md", "Store Gateway and Compactor")
+	p.follow("docs/thanos.md", "Connect the nodes")
+	p.follow("docs/long-term-storage.md", "Limit the history")
+	p.follow("docs/grafana.md", "Add a data source")
+	p.follow("docs/thanos-query.md", "Thanos Ruler")
 	p.follow(rulersPage, "Thanos Ruler")
 	p.evaluatesRules("ruler", "thanos-rule-team-a")
 	p.follow(rulersPage, "Prometheus")

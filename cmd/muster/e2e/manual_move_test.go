@@ -22,7 +22,10 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-const thanosMovePage = "docs/move-from-thanos.md"
+const (
+	movePage       = "docs/move-to-muster.md"
+	thanosMovePage = "docs/move-from-thanos.md"
+)
 
 // move is a cluster to which real programs move the metrics of a shop. The shop has a stock of 10 in two series.
 type move struct {
@@ -120,7 +123,7 @@ func TestMovingAPairAsTheManualSays(t *testing.T) {
 	a := m.startPrometheus("global: {external_labels: {cluster: eu, __replica__: a}}", "")
 	b := m.startPrometheus("global: {external_labels: {cluster: eu, __replica__: b}}", "")
 	before := m.sell(a.address, b.address)
-	commands := commandsIn(sectionOf(t, movePage, "From a pair of Prometheus servers"))
+	commands := commandsIn(readDoc(t, "docs/pair.md"))
 	a.follow(commands[:1])
 	b.reload(m.remoteWrite()) // b becomes the preferred sender, so a's samples differ from the tenant's
 	m.awaitScrapes(m.muster)

@@ -36,7 +36,7 @@ func (m *machines) section(page, heading string) (outputs []string) {
 	}
 	for _, line := range commandsIn(text) {
 		i := int(line[1] - '1')
-		command := strings.NewReplacer(" T ", " "+m.token+" ", "10.0.0.1:19391", m.nodes[0].cfg.Peer, "./bucket", m.path(i, "bucket")).Replace(line[len("n1$ "):])
+		command := strings.NewReplacer(" TOKEN ", " "+m.token+" ", "10.0.0.1:19391", m.nodes[0].cfg.Peer, "./bucket", m.path(i, "bucket")).Replace(line[len("n1$ "):])
 		words := shellWords(command)
 		switch {
 		case words[0] != "muster":
@@ -109,7 +109,7 @@ func TestFromOneMachineToThreeAsTheManualSays(t *testing.T) {
 			require.Less(t, minutes, 60, "no block was uploaded")
 			time.Sleep(time.Minute)
 		}
-		m.section(page, "Back up")
+		m.section("docs/backup.md", "Back up one machine")
 		write(0)
 		require.EqualValues(t, 150, count(0))
 
@@ -117,11 +117,11 @@ func TestFromOneMachineToThreeAsTheManualSays(t *testing.T) {
 		for _, name := range []string{"data", "bucket", "bucket.yml"} {
 			require.NoError(t, os.RemoveAll(m.path(0, name)))
 		}
-		m.section(page, "Restore")
+		m.section("docs/backup.md", "Restore one machine")
 		require.EqualValues(t, 100, count(0))
 		write(0)
 
-		lastJoin := m.section(page, "Grow to three nodes")[1]
+		lastJoin := m.section(threeMachinesPage, "Grow to three nodes")[1]
 		require.Contains(t, lastJoin, "ring default has replication factor 1.\n")
 		require.Contains(t, lastJoin, "`muster ring set default --replication-factor 3 --data-dir "+m.path(2, "data")+"`")
 		testkit.Until(t, "a node may fail", func() bool {

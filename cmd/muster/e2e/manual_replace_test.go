@@ -15,8 +15,6 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-const movePage = "docs/move-to-muster.md"
-
 func TestReplacingWrongValuesAsTheManualSays(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -31,7 +29,7 @@ func TestReplacingWrongValuesAsTheManualSays(t *testing.T) {
 			one := sample{labels.FromStrings("__name__", "orders"), day.Add(630 * time.Minute).UnixMilli(), value}
 			return uploadBlock(t, objstore.NewInMemBucket(), nil, []sample{one})
 		}
-		commands := commandsIn(sectionOf(t, movePage, "Replace wrong values"))
+		commands := commandsIn(sectionOf(t, "docs/imports.md", "Replace wrong values"))
 		require.Len(t, commands, 7)
 		var number, fixed string
 		run := func(step int) string {

@@ -36,6 +36,9 @@ func TestRulesAsTheManualSetsThemUp(t *testing.T) {
 
 		paths := map[string]string{}
 		for _, block := range fencedBlock.FindAllStringSubmatch(page, -1) {
+			if block[1] == "" { // output
+				continue
+			}
 			name := matchIn(t, block[2], `^# (\S+)`)
 			paths[name] = b.save(name, block[2])
 		}

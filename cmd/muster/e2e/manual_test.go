@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -51,7 +52,7 @@ func configFromFlags(t *testing.T, flags ...string) (cfg server.Config, err erro
 
 // The node is created but not started, so that no request is sent to the example's endpoint.
 func TestTheExampleBucketConfiguresANode(t *testing.T) {
-	_, section, _ := strings.Cut(readDoc(t, "docs/install.md"), "[objstore.yml]")
+	_, section, _ := strings.Cut(readDoc(t, "docs/long-term-storage.md"), "[objstore.yml]")
 	variables := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(section)[1]
 	for line := range strings.Lines(strings.ReplaceAll(variables, "/etc/muster/", "../../../docs/examples/")) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
@@ -196,10 +197,12 @@ func (m manual) use(page, language, text string) {
 	t.Helper()
 	begins := func(prefix string) bool { return strings.HasPrefix(text, prefix) }
 	switch {
-	case language == "", language == "sh" && (page == "docs/admin-api.md" || page == "docs/install.md"):
+	case language == "", language == "sh" && slices.Contains([]string{"docs/admin-api.md", "docs/automate.md", threeMachinesPage}, page):
 		// Skip blocks with example output, and commands that are run by TestAPIDocumentRuns,
 		// install_test.go or scripts/packages.
-	case page == "docs/long-term-storage.md": // this page is tested by TestLongTermStorageAsTheManualSetsItUp
+	case page == "docs/long-term-storage.md": // this page is tested by TestTheExampleBucketConfiguresANode
+	case page == "docs/thanos.md", page == "docs/thanos-query.md": // these pages are tested by TestLongTermStorageAsTheManualSetsItUp
+	case begins("# hello.yml"): // this example is tested by TestTheGuidesPrintWhatTheyShow
 	case page == rulesPage: // this page is tested by TestRulesAsTheManualSetsThemUp
 	case page == "docs/secure.md", page == "docs/load-balancers.md": // these pages are tested by TestTheManualInSequenceLosesNoSample
 	case begins("- action: keep"): // this example is tested by TestThanosAsTheManualRunsIt
@@ -214,7 +217,7 @@ func (m manual) use(page, language, text string) {
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		require.Len(t, m.query(0, "-t", "team-a", "visitors"), 1, "%s", out)
-	case begins("remote_write:"), begins("remote_read:"), begins("rule_files:"):
+	case begins("remote_write:"), begins("remote_read:"), begins("rule_files:"), begins("global:"):
 		m.prometheusUses(page, text)
 	case begins("exporters:\n  otlp_http:"):
 		m.stores(client, true, valueAt(t, text, "exporters", "otlp_http", "metrics_endpoint"), valueAt(t, text, "exporters", "otlp_http", "headers", "Authorization"))

@@ -22,7 +22,7 @@ func TestThanosAsTheManualRunsIt(t *testing.T) {
 	t.Parallel()
 	testkit.Thanos(t)
 	b, oneTenant, compact := blocksForThanos(t)
-	b.shows(b.run(commandsIn(sectionOf(t, "docs/query.md", "Thanos Querier"))), "team-a", "team-b")
+	b.shows(b.run(commandsIn(sectionOf(t, "docs/thanos-query.md", "Thanos Querier"))), "team-a", "team-b")
 	for i, n := range b.nodes {
 		b.stop(i)
 		n.cfg.StoreTLS.Mode = "on"

@@ -63,11 +63,11 @@ func blocksForThanos(t *testing.T) (b thanosBed, oneTenant string, compact []str
 	}
 	require.Len(t, b.blockLabels(), 2)
 
-	section := sectionOf(t, "docs/long-term-storage.md", "Store Gateway and Compactor")
+	section := sectionOf(t, "docs/thanos.md", "Store Gateway and Compactor") + sectionOf(t, "docs/thanos-reference.md", "Copies per replica")
 	compact = []string{"thanos compact --objstore.config-file bucket.yaml " + matchIn(t, section, `(--wait .*)`) + " " + matchIn(t, section, `(--deduplication.replica-label=\w+)`)}
 	replica := matchIn(t, compact[0], `--deduplication.replica-label=(\w+)`)
 	require.Contains(t, readDoc(t, "docs/move-from-thanos.md"), "--query.replica-label="+replica)
-	oneTenant = sectionOf(t, "docs/query.md", "A Querier for one tenant")
+	oneTenant = sectionOf(t, "docs/thanos-reference.md", "A Querier for one tenant")
 	selector := fencedBlock.FindStringSubmatch(oneTenant)[2]
 	b.save(matchIn(t, oneTenant, `--selector.relabel-config-file (\S+)`), selector)
 	var rules []*relabel.Config

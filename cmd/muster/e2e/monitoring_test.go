@@ -134,12 +134,11 @@ func (b *bed) monitored(t *testing.T, now time.Time) promstorage.Queryable {
 }
 
 // eachRule calls f for each rule, with the names of recording rules replaced by their expressions.
-// Each alert must be explained in README.md.
+// Each alert must link to its runbook.
 func eachRule(t *testing.T, f func(name, expr string)) {
 	groups, errs := rulefmt.ParseFile(filepath.Join(monitoringIn, "rules.yml"), false, model.UTF8Validation, parser.NewParser(parser.Options{}), slog.New(slog.DiscardHandler))
 	require.Empty(t, errs)
-	readme, err := os.ReadFile(filepath.Join(monitoringIn, "README.md"))
-	require.NoError(t, err)
+	runbooks := readDoc(t, "docs/runbooks.md")
 	var recorded []string
 	for _, g := range groups.Groups {
 		for _, r := range g.Rules {
@@ -147,7 +146,8 @@ func eachRule(t *testing.T, f func(name, expr string)) {
 			if r.Record != "" {
 				recorded = append(recorded, r.Record, "("+r.Expr+")")
 			} else {
-				require.Contains(t, string(readme), "\n### "+r.Alert+"\n")
+				require.Contains(t, runbooks, "\n## "+r.Alert+"\n")
+				require.Regexp(t, "/docs/runbooks.md#"+strings.ToLower(r.Alert)+"$", r.Annotations["runbook_url"])
 			}
 		}
 	}

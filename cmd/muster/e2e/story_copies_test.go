@@ -129,7 +129,7 @@ func TestARehearsalAsTheManualSays(t *testing.T) {
 		i := b.spare()
 		local := strings.NewReplacer(" --data-dir rehearsal", "", "objstore.yml", file, "b.snapshot", b.backup(), "team-a", "a", "(up ", "(old ")
 		var output string
-		for _, line := range commandsIn(sectionOf(t, "docs/recover.md", "Rehearsals")) {
+		for _, line := range commandsIn(sectionOf(t, "docs/backup.md", "Rehearsals")) {
 			words := shellWords(local.Replace(line))[2:]
 			if words[0] == "server" {
 				parsed, err := configFromFlags(t, words[1:]...)

@@ -214,7 +214,7 @@ func TestThanosAndMusterAreExactBeforeAndAfterTheCompactor(t *testing.T) {
 	}
 	check(" before the Compactor")
 
-	// A Querier skips the samples of a late block until the Compactor has merged it (docs/query.md).
+	// A Querier skips the samples of a late block until the Compactor has merged it (docs/thanos-reference.md).
 	b.write(0, "team-a", late...)
 	b.cutAndShip("team-a")
 	shipped, recent = append(shipped, late...), counter(time.Now().Truncate(time.Second).Add(-5*time.Minute), 20)

@@ -46,7 +46,7 @@ func TestMovingFromThanosAsTheDocumentSays(t *testing.T) {
 		for name, text := range migrationFiles {
 			m.file(name, text)
 		}
-		typed := musterCommandsIn(string(text))
+		typed := musterCommandsIn(string(text) + sectionOf(t, "docs/thanos-reference.md", "Routers"))
 		require.Greater(t, len(typed), 4)
 		for _, args := range typed {
 			m.types(args)

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/muster-metrics/muster/api/listener"
+	"github.com/muster-metrics/muster/api/manual"
 	"github.com/muster-metrics/muster/api/ports"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/api/store"
@@ -52,8 +53,8 @@ func (n *Node) newPorts() *ports.Ports {
 func (n *Node) attachServices() {
 	senders := reports.NewSenders(n.members, n.Cluster.State, writeStats{n.ingest.Account})
 	n.ports.Attach(ports.Services{
-		Write:        n.Ready.closeIfWithdrawn(n.writeRoutes(senders)),
-		Operator:     n.operatorRoutes(senders),
+		Write:        manual.Serve(n.Ready.closeIfWithdrawn(n.writeRoutes(senders))),
+		Operator:     manual.Serve(n.operatorRoutes(senders)),
 		Members:      n.newMemberServer(),
 		NewStore:     n.newStoreServer,
 		Uncompressed: ingest.WithDecodedBody,

@@ -7,7 +7,7 @@ import (
 )
 
 // ringMetrics exports the hashring metrics that Thanos Receive dashboards and alerts use, under
-// their Thanos names. docs/move-from-thanos.md lists the metrics that are omitted.
+// their Thanos names. docs/thanos-reference.md lists the metrics that are omitted.
 type ringMetrics struct {
 	cluster *cluster.Node
 	ready   func() error

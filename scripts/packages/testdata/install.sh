@@ -4,6 +4,7 @@ kept() { grep -qx MUSTER_ZONE=a /etc/muster/muster.env && grep -qx samples /var/
 
 dpkg --no-triggers -i /muster_1.0.0_*.deb >/said
 grep -q 'muster is installed but not started' /said
+(cd /usr/share/muster && ls monitoring/rules.yml monitoring/cluster.json examples/grafana.yml CHANGELOG.md)
 test "$(stat -c '%U:%G %a' /var/lib/muster /etc/muster)" = "muster:muster 700
 root:muster 750"
 

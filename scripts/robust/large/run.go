@@ -27,7 +27,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
 
-// FullSize is the number of series in the tested row of the sizing table in docs/install.md.
+// FullSize is the number of series in the tested row of the sizing table in docs/sizing.md.
 const FullSize = 1_000_000
 
 const (

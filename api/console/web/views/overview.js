@@ -53,6 +53,7 @@ const Outage = ({ of, alarms }) => html`
   <div class="outage stack">
     ${of.next?.map((step) => html`<${Step} of=${step} />`)}
     <div><b>Until then</b><ul class="consequences">${of.consequences.map((text) => html`<li>${text}</li>`)}</ul></div>
+    <${Manual} of=${alarms[0]} />
     <details><summary data-test="findings">${plural(alarms.length, 'finding')}</summary><${Alarms} all=${alarms} opened=${0} /></details>
     ${of.last_resort && html`<details><summary data-test="last-resort">Last resort</summary><${Step} of=${of.last_resort} /></details>`}
   </div>`
@@ -64,7 +65,10 @@ const Alarms = ({ all, opened }) => html`
 const Alarm = ({ of, open, kind = of.problem ? 'bad' : 'warn' }) => html`
   <li data-test="alarm" data-kind=${kind}><${Icon} name=${kind} /><details open=${open}><summary>${of.text}</summary><div class="stack">
     ${of.next?.map((step) => html`<${Step} of=${step} />`)}
+    <${Manual} of=${of} />
   </div></details></li>`
+
+const Manual = ({ of }) => of?.manual && html`<a class="small" href=${of.manual} target="_blank" data-test="manual">Read more in the manual</a>`
 
 const Step = ({ of }) => html`<div class="step">${of.text && html`<span class="small soft">${of.text}</span>`}<${Command} text=${of.command} on=${of.on} /></div>`
 
