@@ -87,6 +87,11 @@ func readBook(files fs.FS) (*book, error) {
 			b.pages[l.Target].Part = s.Heading
 		}
 	}
+	for name, p := range b.pages {
+		if index := b.pages[path.Join(path.Dir(name), indexPage)]; index != nil && p.Part == "" {
+			p.Part = index.Part
+		}
+	}
 	return b, nil
 }
 

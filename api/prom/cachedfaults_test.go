@@ -82,7 +82,8 @@ func TestAnUnsentResponseKeepsNoEvictedResult(t *testing.T) {
 		m, form := b.members[0], graphOf("m", 3*time.Minute, 0)
 		m.requireCachedSteps(0, form)
 		cached := weak.Make(&m.api.results.Get(resultcache.Key{
-			Tenant: key, Settings: b.State().Settings().GetVersion(), Expression: "m", Lookback: defaultLookback, Interval: 180_000, Phase: ms(0) % 180_000,
+			Sources: fmt.Sprintf("a/%d/0|", key.Incarnation),
+			Tenant:  key, Settings: b.State().Settings().GetVersion(), Expression: "m", Lookback: defaultLookback, Interval: 180_000, Phase: ms(0) % 180_000,
 		}).Result[0])
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/?"+form, nil)
 		out, _, err := m.api.run(t.Context(), scope{tenant: "a"}, endpoint{handler: (*API).rangeQuery}, r, nil)

@@ -128,6 +128,7 @@ tests:
           - {labels: '{alertname="MusterNodeImpaired"}', value: 1}
           - {labels: '{alertname="MusterDiskNearlyFull"}', value: 1}
           - {labels: '{alertname="MusterClockOff"}', value: 1}
+          - {labels: '{alertname="MusterServedCertificateExpires"}', value: 1}
           - {labels: '{alertname="MusterBucketBlocksUnreadable"}', value: 1}
           - {labels: '{alertname="MusterBlockNotWritten"}', value: 1}
           - {labels: '{alertname="MusterBlockDamaged"}', value: 1}
@@ -147,7 +148,6 @@ tests:
           - {labels: '{alertname="MusterQueriesIncomplete"}', value: 1}
           - {labels: '{alertname="MusterMemoryNearBudget"}', value: 1}
           - {labels: '{alertname="MusterDiskNearlyFull"}', value: 1}
-          - {labels: '{alertname="MusterServedCertificateExpires"}', value: 1}
           - {labels: '{alertname="MusterClockOff"}', value: 1}
           - {labels: '{alertname="MusterCertificateExpires"}', value: 1}
           - {labels: '{alertname="MusterServedCertificateExpires"}', value: 1}

@@ -49,7 +49,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	f := promauto.With(reg)
 	// This constant gauge is kept because existing dashboards may query it.
 	f.NewGauge(prometheus.GaugeOpts{
-		Name: "muster_ingest_gives_way", Help: "Deprecated: use muster_ingest_tenant_throttled.",
+		Name: "muster_ingest_gives_way", Help: "Deprecated and constant: use muster_ingest_tenant_throttled.",
 	})
 	m.registerRequests(f)
 	m.registerSamples(f)
