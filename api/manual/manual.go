@@ -75,7 +75,7 @@ func serveFile(w http.ResponseWriter, r *http.Request, name string) {
 		kind := contentTypes[path.Ext(name)]
 		if _, err := fs.Stat(files, name); err == nil && kind != "" {
 			w.Header().Set("Content-Type", kind)
-			http.ServeFileFS(w, r, files, name)
+			http.ServeFileFS(w, r, files, name) //nolint:gosec // only embedded files can be reached
 			return
 		}
 	}
