@@ -16,7 +16,9 @@ contents:
   - {expand: true, src: "${PACKAGE_STAGE}/muster", dst: /usr/bin/muster}
   - {expand: true, src: "${PACKAGE_STAGE}/muster.service", dst: /usr/lib/systemd/system/muster.service}
   - {expand: true, src: "${PACKAGE_STAGE}/muster.env", dst: /etc/muster/muster.env, type: config|noreplace, file_info: {mode: 0600}}
-  - {expand: true, src: "${PACKAGE_STAGE}/share/", dst: /usr/share/muster/}
+  - {expand: true, src: "${PACKAGE_STAGE}/share/CHANGELOG.md", dst: /usr/share/muster/CHANGELOG.md}
+  - {expand: true, src: "${PACKAGE_STAGE}/share/examples/*", dst: /usr/share/muster/examples/}
+  - {expand: true, src: "${PACKAGE_STAGE}/share/monitoring/*", dst: /usr/share/muster/monitoring/}
   - {expand: true, src: "${PACKAGE_STAGE}/man/*.gz", dst: /usr/share/man/man1/}
   - {expand: true, src: "${PACKAGE_STAGE}/completion/muster.bash", dst: /usr/share/bash-completion/completions/muster}
   - {expand: true, src: "${PACKAGE_STAGE}/completion/muster.fish", dst: /usr/share/fish/vendor_completions.d/muster.fish}
