@@ -155,3 +155,27 @@ func TestANodeDoesNotLeaveTheLoadBalancerOnAnExpiringVouch(t *testing.T) {
 		require.Equal(t, []bool{true, false}, slices.Compact(ready))
 	})
 }
+
+// The followers of a slow leader lose it one after the other, and the first of them can be the last to hear its successor.
+func TestANodeHasTimeToReachTheLeaderThatItsPeersHaveJustElected(t *testing.T) {
+	for _, reaches := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			n := startNode(t, func(n *testNode, node string) (*clusterpb.Condition, error) {
+				second := time.Since(began).Seconds()
+				if second <= 5 || (reaches && second >= 29) {
+					n.HearLeader(nil)
+				}
+				c := n.ConditionFor(node)
+				c.Vouches = second <= 19 || second >= 27
+				return c, nil
+			})
+			for range 30 {
+				time.Sleep(time.Second)
+				require.Nil(t, n.Withdrawal(), time.Since(began))
+			}
+			time.Sleep(3 * time.Second)
+			require.Equal(t, reaches, n.Withdrawal() == nil)
+		})
+	}
+}

@@ -106,10 +106,13 @@ func (m *Monitor) hasLeader() bool { return m.everLed && m.within(m.led, recentR
 func (m *Monitor) judgeReadiness(st *state.State) {
 	m.judgeRevision(st)
 	fault := m.fault()
-	if fault == nil || !m.within(m.peerVouched, vouchRounds) {
+	switch {
+	case fault == nil || !m.within(m.peerVouched, vouchRounds):
 		m.fit = m.round
-	} else if m.missingRevision() != 0 {
+	case m.missingRevision() != 0:
 		m.fit = never // the node is already unready, and must not return for the grace period when it catches up
+	case m.withdrawal == nil && !m.within(m.led, leaderlessRounds) && !m.within(m.peerVouched, recentRounds):
+		m.fit = m.round // the peers may be electing a leader, which this node then needs time to reach
 	}
 	if !m.within(m.led, leaderlessRounds) && m.isIsolated(st) {
 		m.isolated = m.round
