@@ -57,3 +57,15 @@ func (b *browser) chooseTenant(value string) {
 	b.t.Helper()
 	evaluate[bool](b, fmt.Sprintf(`Object.assign(document.querySelector('[data-test=covered]'), { value: %q }).dispatchEvent(new Event('change'))`, value))
 }
+
+func TestTheConsoleOfARealNodeQueriesTheCoveredTenants(t *testing.T) {
+	t.Parallel()
+	node := teamsBed(t, 1)
+	node.writesTeams(node.newTenantToken("shared", "--also", "a,b"), "", 204, "", "a", "b")
+	b := browse(t, "http://"+node.nodes[0].cfg.Write+"/#/query?expr=m&show=table")
+	b.write("token", node.newTenantToken("a", "--also", "shared", "--access", "read"))
+	b.clickAndLoad("sign-in")
+	require.NotContains(t, b.sees("answer", "2 results"), "incomplete")
+	b.chooseTenant("shared")
+	require.Contains(t, b.sees("answer", "1 result"), "shared")
+}

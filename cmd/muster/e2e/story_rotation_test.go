@@ -312,14 +312,12 @@ func TestOwnCertificatesOfTheOperatorDoor(t *testing.T) {
 		})
 		token := keep("token", []byte(b.cli(0, "token", "create", "--role", "viewer")))
 		remote := []string{"--server", "https://" + b.nodes[0].cfg.HTTP, "--token-file", token, "tenant", "list"}
-		_, msg, code := b.try(0, remote...)
-		require.Equal(t, exitFailed, code)
-		require.Contains(t, msg, "--ca-file")
+		b.cli(0, remote...) // verifies the CA of the token
 		trust := append([]string{"--ca-file", keep("ca", ca.Bundle().Roots())}, remote...)
 		b.cli(0, trust...)
 		ca = newOwnCA(t) // replace the CA and the certificate in place; both files are reloaded
 		renew()
-		_, msg, code = b.try(0, trust...)
+		_, msg, code := b.try(0, trust...)
 		require.Equal(t, exitFailed, code, msg)
 		keep("ca", ca.Bundle().Roots())
 		b.cli(0, trust...)
