@@ -21,7 +21,7 @@ func TestATokenNamesItsTenantWhereHeadersAreBelieved(t *testing.T) {
 	onClusters(t, []int{3}, func(t *testing.T, b *bed) {
 		b.cli(0, "settings", "set", "tenant_auth=token")
 		_, msg, _ := b.try(0, "settings", "set", "--dry-run", "split_tenant_label=team")
-		require.Contains(t, msg, "split_tenant_label needs tenant_auth=header")
+		require.Contains(t, msg, "unless the token has that tenant in --also")
 		b.cli(0, "tenant", "create", "a")
 		b.cli(0, "tenant", "create", "b")
 		token := strings.TrimSpace(b.cli(0, "tenant", "token", "create", "a"))
