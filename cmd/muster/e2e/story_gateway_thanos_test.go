@@ -260,6 +260,8 @@ func TestGatewayQueryCPU(t *testing.T) {
 	local := thanosBed{bed: slottedBed(t, 1, 1, fewSlots)}
 	remote := thanosBed{bed: slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.Bucket, c.StoreGateway.Shards = []byte(conf), [][]string{{gateway}} })}
 	remote.save("bucket.yaml", conf)
+	remote.cli(0, "settings", "set", "query_cache=false")
+	local.cli(0, "settings", "set", "query_cache=false")
 	remote.cli(0, "tenant", "create", "a")
 	local.cli(0, "tenant", "create", "a", "--retention", "30d")
 	local.write(0, "a", batch("other", 1, time.Now().UnixMilli())...)
