@@ -179,3 +179,29 @@ func TestANodeHasTimeToReachTheLeaderThatItsPeersHaveJustElected(t *testing.T) {
 		})
 	}
 }
+
+// Behind a slow link, a change can arrive before the leader's response that reports the node as impaired.
+func TestAStaleNodeReturnsOnlyAfterTheLeaderHasResponded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		n := startNode(t, func(n *testNode, node string) (*clusterpb.Condition, error) {
+			if second := time.Since(began).Seconds(); second <= 14 || second >= 40 {
+				n.HearLeader(nil)
+			}
+			c := n.ConditionFor(node)
+			c.Applied = 7
+			c.HasLeader = true
+			c.Vouches = true
+			return c, nil
+		})
+		time.Sleep(21 * time.Second)
+		require.NotEmpty(t, n.Stale())
+		n.applied.Store(7)
+		for range 18 {
+			require.NotNil(t, n.Withdrawal(), time.Since(began))
+			time.Sleep(time.Second)
+		}
+		time.Sleep(2 * time.Second)
+		require.Nil(t, n.Withdrawal())
+	})
+}

@@ -38,6 +38,7 @@ type readiness struct {
 	history [staleRounds]uint64
 
 	fit        int // the last round without a reason to leave the load balancer
+	stale      int // the last round in which a revision was missing
 	isolated   int // the last round without a leader and a write quorum
 	withdrawal *clusterpb.Impairment
 }
@@ -105,6 +106,9 @@ func (m *Monitor) hasLeader() bool { return m.everLed && m.within(m.led, recentR
 
 func (m *Monitor) judgeReadiness(st *state.State) {
 	m.judgeRevision(st)
+	if m.missingRevision() != 0 {
+		m.stale = m.round
+	}
 	fault := m.fault()
 	switch {
 	case fault == nil || !m.within(m.peerVouched, vouchRounds):
@@ -148,10 +152,12 @@ func (m *Monitor) judgeRevision(st *state.State) {
 
 // fault returns the reason why this node fails requests that a working node would serve, or nil.
 func (m *Monitor) fault() *clusterpb.Impairment {
+	// A node that has caught up does not know whether it is impaired until the leader responds.
+	unconfirmed := m.stale > m.led && !m.within(m.led, recentRounds)
 	switch {
 	case m.diskHangs:
 		return health.HungDisk()
-	case !m.within(m.led, leaderlessRounds):
+	case unconfirmed || !m.within(m.led, leaderlessRounds):
 		return &clusterpb.Impairment{Cause: health.CauseLink, Reason: "cannot reach the leader, unlike most members: check the network"}
 	default:
 		return m.impaired
