@@ -138,7 +138,7 @@ var scrubs = []struct {
 	{regexp.MustCompile(`dial tcp \S+:PORT: connect: connection refused`), `UNREACHABLE`},
 	{regexp.MustCompile(`(, |"error": ?")timed out`), `${1}UNREACHABLE`},
 	// The status that is printed after a join, including the failure tolerance, depends on timing.
-	{regexp.MustCompile(`(?m)^2> (?:CLUSTER |NODE +ADDRESS |(?:NODE|n\d+) +\S+:PORT |voters \d+ of |[!*] |ring \w+: [█░]).*\n`), ``},
+	{regexp.MustCompile(`(?m)^2> (?:CLUSTER |NODE +ADDRESS |(?:NODE|n\d+) +\S+:PORT |voters \d+ of |[!*] |  see \S*docs/|ring \w+: [█░]).*\n`), ``},
 	{regexp.MustCompile(`(?m)^2> (?:Any .* may fail now .*|The cluster cannot tolerate a node failure yet: .*|The failure tolerance is 0: .*| +- [^:]+: .(?:muster|systemctl) .*)\n`), ``},
 }
 
