@@ -3,9 +3,11 @@ package fencing
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
@@ -84,6 +86,9 @@ func (a *scenarioRun) reachable(p *load.Answer, s testbed.Slot) bool {
 // checkWrite checks that a write was not refused for series whose slots did not move and had a
 // reachable quorum.
 func (a *scenarioRun) checkWrite(p *load.Answer, after testbed.Table) {
+	if a.isRefusedAsStale(p) {
+		return
+	}
 	parts := a.parts[p.Template]
 	excused, moving := 0, 0
 	for _, i := range parts {
@@ -120,6 +125,24 @@ func (a *scenarioRun) checkWrite(p *load.Answer, after testbed.Table) {
 	a.refused++
 	a.Found("%s refused %d series of unmoved slots with a reachable quorum, such as slot %d: sent at %s, response after %v: %d %s", p.Target, len(parts)-excused,
 		a.watched[parts[0]], clock(p.Began), p.Ended.Sub(p.Began).Round(time.Millisecond), p.Status, p.Says)
+}
+
+const (
+	// minStaleTime is the 15 rounds after which a node that misses a change is stale, less one for their phase.
+	minStaleTime = 14 * time.Second
+	// maxCatchUpTime allows for an election and Raft's backoff after a partition.
+	maxCatchUpTime = 15 * time.Second
+)
+
+// isRefusedAsStale reports whether a node had to refuse a write, because the scenario has kept changes from it for so
+// long that it may have missed a revocation; see docs/guarantees.md#revocations.
+func (a *scenarioRun) isRefusedAsStale(p *load.Answer) bool {
+	if p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Says, "has a stale control state") {
+		return false
+	}
+	return slices.ContainsFunc(a.unaware, func(u *unaware) bool {
+		return u.node == p.Target && p.Ended.Sub(u.begin) >= minStaleTime && p.Began.Sub(u.end) < maxCatchUpTime
+	})
 }
 
 var lacking = regexp.MustCompile(`^(\d+) of \d+ samples lack their quorum`)
