@@ -3,6 +3,7 @@ package rollout
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
 // documented lists CLI commands from the documentation of every release, including
@@ -123,6 +126,25 @@ func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer,
 		all = append(all, a)
 	}
 	return all, nil
+}
+
+// awaitStatusFields waits until the status has all fields that it had before the upgrade. For example, it describes
+// compaction only after a restarted node has reported that it is ready to compact.
+func awaitStatusFields(ctx context.Context, cli CLI, before []Answer) error {
+	i := slices.IndexFunc(before, func(a Answer) bool { return slices.Equal(a.Args, []string{"cluster", "status"}) })
+	return fleet.AwaitWithin(ctx, 3*time.Minute, time.Second, func(ctx context.Context) error {
+		now, err := cli.ask(ctx, []string{"cluster", "status", "-o", "json"})
+		if err != nil {
+			return err
+		}
+		if now.Code == unhealthy {
+			now.Code = 0
+		}
+		if findings := compareAnswers(before[i:i+1], []Answer{now}); len(findings) > 0 {
+			return errors.New(findings[0])
+		}
+		return nil
+	})
 }
 
 // compareAnswers lists the commands whose exit code has changed or whose output has lost fields.

@@ -270,6 +270,9 @@ func (u *upgrade) unchanged(ctx context.Context, when string) {
 // against an upgraded node.
 func (u *upgrade) compare(ctx context.Context, before []Answer, version int) error {
 	u.unchanged(ctx, "upgraded")
+	if err := awaitStatusFields(ctx, cliOf(u.Binary, u.Fleet.Nodes[0]), before); err != nil {
+		return err
+	}
 	for name, binary := range map[string]string{"the new binary": u.Binary, u.Release.Name + "'s binary": u.Release.Binary} {
 		u.Say("running the documented commands with %s", name)
 		now, err := runDocumented(ctx, cliOf(binary, u.Fleet.Nodes[0]), u.Release.Name, filepath.Join(u.Dir, "session"))
