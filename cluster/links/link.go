@@ -41,6 +41,8 @@ type link struct {
 	condition *clusterpb.Condition // nil for older releases
 	// heard is the round of the member's last message, and called the round of its last request.
 	heard, called int
+	// vouched is the round of its last message with a vouch.
+	vouched int
 
 	pinging   bool
 	responded bool   // in the current round
@@ -117,7 +119,7 @@ func (m *Monitor) judgeLinks(st *state.State) (due []string) {
 		}
 		l := m.links[node]
 		if l == nil {
-			l = &link{heard: m.round, called: m.round, responded: true, err: errNoResponse}
+			l = &link{heard: m.round, called: m.round, vouched: never, responded: true, err: errNoResponse}
 			l.setSkipped(false)
 			m.links[node] = l
 		}

@@ -146,7 +146,7 @@ func (m *Monitor) hear(l *link, c *clusterpb.Condition) {
 	l.setProcess(c.GetProcess())
 	l.condition = c
 	if c.GetClusterIncarnation() == m.incarnation { // a recovery may reuse revisions
-		m.hearPeer(c)
+		m.hearPeer(l, c)
 	}
 }
 

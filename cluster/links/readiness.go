@@ -81,8 +81,9 @@ func serves(h *clusterpb.Health) bool {
 	return health.HeardWithin(h, recent) && h.GetImpaired() == nil && h.GetReport().GetServes() && !stalls
 }
 
-func (m *Monitor) hearPeer(c *clusterpb.Condition) {
+func (m *Monitor) hearPeer(l *link, c *clusterpb.Condition) {
 	if c.GetVouches() {
+		l.vouched = m.round
 		m.peerVouched = m.round
 	}
 	if !c.GetHasLeader() || c.GetDiskStalls() { // a stall of all disks makes no node stale
@@ -115,7 +116,7 @@ func (m *Monitor) judgeReadiness(st *state.State) {
 		m.fit = m.round
 	case m.missingRevision() != 0:
 		m.fit = never // the node is already unready, and must not return for the grace period when it catches up
-	case m.withdrawal == nil && !m.within(m.led, leaderlessRounds) && !m.within(m.peerVouched, recentRounds):
+	case m.withdrawal == nil && !m.within(m.led, leaderlessRounds) && m.peersStoppedVouching():
 		m.fit = m.round // the peers may be electing a leader, which this node then needs time to reach
 	}
 	if !m.within(m.led, leaderlessRounds) && m.isIsolated(st) {
@@ -133,8 +134,18 @@ func (m *Monitor) judgeReadiness(st *state.State) {
 	}
 }
 
-// judgeRevision raises the revision that this node must have applied. The loss of the Raft quorum makes no node
-// stale, because the node could not catch up.
+// peersStoppedVouching distinguishes an election from lost packets, after which a peer's last message still vouches.
+func (m *Monitor) peersStoppedVouching() bool {
+	for _, l := range m.links {
+		if m.within(l.vouched, vouchRounds) && !l.condition.GetVouches() {
+			return !m.within(m.peerVouched, recentRounds)
+		}
+	}
+	return false
+}
+
+// judgeRevision raises the revision that this node must have applied. The last revisions before a loss of the Raft
+// quorum make no node stale, because the node could not catch up.
 func (m *Monitor) judgeRevision(st *state.State) {
 	if incarnation := st.Cluster().GetIncarnation(); incarnation != m.incarnation || len(m.links) == 0 {
 		m.incarnation = incarnation
@@ -153,7 +164,8 @@ func (m *Monitor) judgeRevision(st *state.State) {
 // fault returns the reason why this node fails requests that a working node would serve, or nil.
 func (m *Monitor) fault() *clusterpb.Impairment {
 	// A node that has caught up does not know whether it is impaired until the leader responds.
-	unconfirmed := m.stale > m.led && !m.within(m.led, recentRounds)
+	unready := m.withdrawal != nil || m.stale == m.round
+	unconfirmed := unready && m.stale > m.led && !m.within(m.led, recentRounds)
 	switch {
 	case m.diskHangs:
 		return health.HungDisk()
