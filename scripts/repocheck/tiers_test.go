@@ -112,7 +112,7 @@ func TestATestWithoutATierIsFound(t *testing.T) {
 func TestEachScenarioHasATier(t *testing.T) {
 	all := readTiers(t)
 	parts := submatches(`\{"([\w-]+)", \w+, (?:true|false)\}`, readText(t, "scripts/robust/main.go"))
-	listed := strings.Join(submatches(`make robust ONLY=(\S+)`, all.long), ",")
+	listed := strings.Join(slices.Compact(submatches(`make robust ONLY=(\S+)`, all.long)), ",")
 	require.ElementsMatch(t, parts, strings.Split(listed, ","), "the parts of scripts/robust, and of scripts/testlong.txt")
 
 	defined := submatches(`(\w+) += Scenario\{`, readText(t, "scripts/robust/fencing/scenarios.go"))
