@@ -53,6 +53,8 @@ type stormRun struct {
 	steady *load.Load
 	storm  *load.Load
 	round  int
+	// nextSeries is the number of the first series that the storm tenant has not sent yet.
+	nextSeries int
 }
 
 const stormTenant = "storm"
@@ -73,7 +75,7 @@ func RunStorm(ctx context.Context, r *testbed.Run, c Storm) error {
 		tenants = append(tenants, fmt.Sprintf("steady-%d", i+1))
 	}
 	r.Summary = fmt.Sprintf("%d tenants write %.0f samples/s while another tenant sends as fast as it can", c.Steady, c.Rate)
-	s, to := &stormRun{Storm: c, Run: r, round: 2}, load.TargetsOf(r.Fleet.Nodes)
+	s, to := &stormRun{Storm: c, Run: r, round: 2, nextSeries: c.Senders * c.PerRequest}, load.TargetsOf(r.Fleet.Nodes)
 	var err1, err2 error
 	s.steady, err1 = load.New(load.Config{Tenants: tenants, Series: c.Series, Labels: 10, PerRequest: c.SteadyPerRequest}, to)
 	s.storm, err2 = load.New(load.Config{Tenants: []string{stormTenant}, Series: c.Senders * c.PerRequest, Labels: 10, PerRequest: c.PerRequest, InFlight: c.Senders}, to)
@@ -231,34 +233,42 @@ func (s *stormRun) stormWithKill(ctx context.Context) error {
 // Reaching it means that the memory budget has no effect.
 const maxFloodRounds = 200
 
+// sendNewSeries sends requests with new series, and retries them until they are acknowledged or the timeout ends.
+func (s *stormRun) sendNewSeries(ctx context.Context, requests int, timeout time.Duration) (load.Answers, error) {
+	s.storm.Templates = nil
+	for range requests {
+		t, err := load.NewTemplate(stormTenant, load.From(s.nextSeries, s.PerRequest), 10)
+		if err != nil {
+			return nil, err
+		}
+		s.storm.Templates = append(s.storm.Templates, t)
+		s.nextSeries += s.PerRequest
+	}
+	sending, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	s.storm.Closed(sending, s.storm.Rounds(0, 1, s.storm.Now))
+	return s.storm.Take(), ctx.Err()
+}
+
 // flood sends new series until each node has refused some for lack of memory.
 func (s *stormRun) flood(ctx context.Context) error {
-	full, accepted, next := map[string]bool{}, int64(0), s.Senders*s.PerRequest
-	for round := 0; round < maxFloodRounds && len(full) < len(s.Fleet.Nodes); round++ {
-		s.storm.Templates = nil
-		for range 2 * s.Senders {
-			t, err := load.NewTemplate(stormTenant, load.From(next, s.PerRequest), 10)
-			if err != nil {
-				return err
-			}
-			s.storm.Templates = append(s.storm.Templates, t)
-			next += s.PerRequest
+	full, accepted := map[string]bool{}, int64(0)
+	for round := 0; len(full) < len(s.Fleet.Nodes); round++ {
+		if round == maxFloodRounds {
+			return fmt.Errorf("after %d new series, only %d nodes have refused some for lack of memory", accepted, len(full))
 		}
-		sending, cancel := context.WithTimeout(ctx, 5*time.Second)
-		s.storm.Closed(sending, s.storm.Rounds(0, 1, s.storm.Now))
-		cancel()
-		answers := s.storm.Take()
+		answers, err := s.sendNewSeries(ctx, 2*s.Senders, 5*time.Second)
+		if err != nil {
+			return err
+		}
 		accepted += answers.Samples()
 		for _, a := range answers {
-			if a.Status == 503 && strings.Contains(a.Says, "memory budget") {
+			if a.Status == 503 && (strings.Contains(a.Says, "is throttled") || strings.Contains(a.Says, "memory budget")) {
 				full[a.Target] = true
 			}
 		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
 	}
-	s.Summary = fmt.Sprintf("%d new series were accepted before these nodes exhausted their memory budget: %v", accepted, slices.Sorted(maps.Keys(full)))
+	s.Summary = fmt.Sprintf("%d new series were accepted before these nodes refused some for lack of memory: %v", accepted, slices.Sorted(maps.Keys(full)))
 	return nil
 }
 
@@ -290,6 +300,10 @@ func (s *stormRun) awaitRecovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.Summary += fmt.Sprintf("; %v later, all nodes accepted writes again", time.Since(began).Round(time.Second))
+	// A throttled tenant must wait although the nodes have memory for other tenants.
+	if _, err := s.sendNewSeries(ctx, len(s.Fleet.Nodes), 10*s.Block); err != nil {
+		return fmt.Errorf("write new series after the flood: %w", err)
+	}
+	s.Summary += fmt.Sprintf("; %v later, new series were accepted again", time.Since(began).Round(time.Second))
 	return fleet.Rest(ctx, s.Each)
 }
