@@ -1,9 +1,12 @@
 package diff
 
 import (
+	"slices"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
 // BenchmarkDigestAndFill compares and fetches ten minutes of data written at 20,000 samples per
@@ -56,6 +59,31 @@ func BenchmarkWindowCheck(b *testing.B) {
 		digest(b, db, minutesFrom(start, 120), func(hash uint64) bool { return hash%16 == 0 })
 	}
 	b.ReportMetric(float64(usedCPU(b)-began)/float64(b.N)/series/steps, "CPU-ns/sample")
+}
+
+// BenchmarkShiftedChunks subtracts a series whose slot has moved. The new replica has the later samples, in chunks
+// with other boundaries.
+func BenchmarkShiftedChunks(b *testing.B) {
+	const samples, moved, perChunk = 1200, 300, 120
+	seconds := make([]int64, samples)
+	for i := range seconds {
+		seconds[i] = int64(i)
+	}
+	split := func(seconds []int64) (all []chunks.Meta) {
+		for part := range slices.Chunk(seconds, perChunk) {
+			all = append(all, chunkAt(part...))
+		}
+		return all
+	}
+	ours, theirs := seriesOf(split(seconds[moved:])), seriesOf(split(seconds))
+	s := subtraction{in: NewMinutes(seconds[:samples/60]), merge: chain, onConflict: func(uint64, int64) { b.Error("equal values conflict") }}
+	began := usedCPU(b)
+	for b.Loop() {
+		if _, err := s.missing(ours, theirs); err != nil {
+			b.Fatal(err)
+		}
+	}
+	b.ReportMetric(float64(usedCPU(b)-began)/float64(b.N)/samples, "CPU-ns/sample")
 }
 
 // usedCPU returns the CPU time of this process. Computing a digest is throttled, so wall-clock time

@@ -20,11 +20,15 @@ type subtraction struct {
 	in         Minutes
 	merge      Merge
 	onConflict func(series uint64, t int64) // see Missing.OnConflict; may be nil
-	both       []chunks.Meta                // scratch space for findConflicts
 
 	ours, theirs []chunks.Meta
-	held         values // this replica's samples; read only if another replica's chunk must be decoded
-	heldRead     bool
+
+	// The following fields describe only the chunks that overlap another.
+	overlaps []chunks.Meta // the Ref is 0 for a local chunk, and otherwise one more than the index in theirs
+	decoded  values
+	held     timestamps // of the local chunks
+
+	redundant []bool // for each remote chunk, whether all its timestamps are held
 }
 
 // missing returns the samples that the remote series has and the local series does not, as
@@ -56,36 +60,89 @@ func (s *subtraction) missing(ours, theirs storage.ChunkSeries) (out []chunks.Me
 	return s.appendMerged(out, s.theirs[pending:])
 }
 
-// load sorts the chunks of both series, and drops remote chunks that are identical to another local
-// or remote chunk.
+// load sorts the chunks of both series, reports conflicts, and drops the remote chunks that have no missing sample.
 func (s *subtraction) load(ours, theirs storage.ChunkSeries) (err error) {
 	if s.theirs, err = appendChunks(s.theirs[:0], theirs, s.in); err != nil {
 		return err
 	}
-	s.ours, s.heldRead = s.ours[:0], false
+	s.ours = s.ours[:0]
 	if ours != nil && len(s.theirs) > 0 {
-		s.ours, err = appendChunks(s.ours, ours, s.in)
-	}
-	if err == nil && s.onConflict != nil {
-		err = s.findConflicts(theirs)
+		if s.ours, err = appendChunks(s.ours, ours, s.in); err != nil {
+			return err
+		}
 	}
 	s.theirs = slices.DeleteFunc(s.theirs, func(c chunks.Meta) bool {
 		_, held := slices.BinarySearchFunc(s.ours, c, compareChunks)
 		return held
 	})
-	return err
-}
-
-// findConflicts reports the timestamps that have several values in the loaded chunks.
-func (s *subtraction) findConflicts(series storage.ChunkSeries) error {
-	s.both = append(append(s.both[:0], s.ours...), s.theirs...)
-	if err := s.held.read(overlapping(s.both), s.in); err != nil {
+	if err := s.decodeOverlaps(); err != nil {
 		return err
 	}
-	for group := range s.held.conflicts {
-		s.onConflict(series.Labels().Hash(), group[0].t)
+	if s.onConflict != nil {
+		for group := range s.decoded.conflicts {
+			s.onConflict(theirs.Labels().Hash(), group[0].t)
+		}
+	}
+	s.dropRedundant()
+	return nil
+}
+
+// decodeOverlaps reads the samples of the chunks that overlap another.
+func (s *subtraction) decodeOverlaps() error {
+	all := append(append(s.overlaps[:0], s.ours...), s.theirs...)
+	for i := range all {
+		all[i].Ref = chunks.ChunkRef(max(i+1-len(s.ours), 0))
+	}
+	s.overlaps = overlapping(all)
+	// With the local chunks first, the samples usually form only two sorted runs.
+	slices.SortStableFunc(s.overlaps, func(a, b chunks.Meta) int { return cmp.Compare(a.Ref, b.Ref) })
+	if err := s.decoded.read(s.overlaps, s.in); err != nil {
+		return err
+	}
+	s.held = s.held[:0]
+	for _, one := range s.decoded.all {
+		if s.overlaps[one.chunk].Ref == 0 {
+			s.held = append(s.held, one.t)
+		}
 	}
 	return nil
+}
+
+// dropRedundant drops the decoded remote chunks whose timestamps are all held. After a slot has moved, its replicas
+// have the same samples in chunks with different boundaries.
+func (s *subtraction) dropRedundant() {
+	s.redundant = append(s.redundant[:0], make([]bool, len(s.theirs))...)
+	for _, c := range s.overlaps {
+		if c.Ref != 0 {
+			s.redundant[c.Ref-1] = true
+		}
+	}
+	held := s.held
+	for _, one := range s.decoded.all {
+		if !held.seek(one.t) {
+			s.redundant[s.overlaps[one.chunk].Ref-1] = false
+		}
+	}
+	kept := s.theirs[:0]
+	for i, c := range s.theirs {
+		if !s.redundant[i] {
+			kept = append(kept, c)
+		}
+	}
+	s.theirs = kept
+}
+
+// timestamps is an ascending list.
+type timestamps []int64
+
+// seek drops the timestamps before t, and reports whether the list has t.
+func (l *timestamps) seek(t int64) bool {
+	rest := *l
+	for len(rest) > 0 && rest[0] < t {
+		rest = rest[1:]
+	}
+	*l = rest
+	return len(rest) > 0 && rest[0] == t
 }
 
 // appendChunks appends a series' chunks that overlap the given one-minute intervals, sorted and
@@ -114,13 +171,7 @@ func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, er
 	if len(theirs) == 0 {
 		return out, nil
 	}
-	if !s.heldRead {
-		if err := s.held.read(s.ours, s.in); err != nil {
-			return nil, err
-		}
-		s.heldRead = true
-	}
-	left := &missingIterator{s.merge(theirs), s.in, s.held.all}
+	left := &missingIterator{s.merge(theirs), s.in, s.held}
 	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return left }}
 	merged, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
 	return append(out, merged...), err
@@ -132,7 +183,7 @@ func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, er
 type missingIterator struct {
 	chunkenc.Iterator
 	in   Minutes
-	held []sample // the samples that this replica already has, in ascending order
+	held timestamps // of the samples that this replica already has
 }
 
 func (l *missingIterator) Next() chunkenc.ValueType {
@@ -141,11 +192,7 @@ func (l *missingIterator) Next() chunkenc.ValueType {
 		if kind == chunkenc.ValNone {
 			return kind
 		}
-		t := l.AtT()
-		for len(l.held) > 0 && l.held[0].t < t {
-			l.held = l.held[1:]
-		}
-		if l.in.Has(MinuteOf(t)) && (len(l.held) == 0 || l.held[0].t != t) {
+		if t := l.AtT(); l.in.Has(MinuteOf(t)) && !l.held.seek(t) {
 			return kind
 		}
 	}

@@ -60,6 +60,7 @@ func TestOnlyChunksThatMustChangeAreDecoded(t *testing.T) {
 		"two sources differ":       {nil, list{chunkAt(1, 2), chunkAt(3, 5), chunkAt(3, 4, 5), chunkAt(6)}, 2, 6},
 		"the chunk is here":        {list{chunkAt(1, 2)}, list{chunkAt(1, 2), chunkAt(3)}, 0, 1},
 		"a part of it is here":     {list{chunkAt(2)}, list{chunkAt(1, 2), chunkAt(3)}, 1, 2},
+		"other chunks have it":     {list{chunkAt(2, 3), chunkAt(4, 5)}, list{chunkAt(1, 2), chunkAt(3, 4), chunkAt(5)}, 1, 1},
 		"it ends too late":         {nil, list{chunkAt(1), chunkAt(230, 250)}, 1, 2},
 		"a minute of it is not in": {nil, list{chunkAt(110, 130, 190)}, 1, 2},
 	} {

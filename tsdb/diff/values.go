@@ -1,7 +1,6 @@
 package diff
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
@@ -18,9 +17,14 @@ type sample struct {
 	chunk int
 }
 
+func (s sample) before(other sample) bool {
+	return s.t < other.t || (s.t == other.t && s.value < other.value)
+}
+
 // values reads the samples of one series at a time, reusing its buffers.
 type values struct {
 	all    []sample // sorted by time and value, with an entry for each chunk that has the sample
+	spare  []sample // scratch space for sort
 	it     chunkenc.Iterator
 	hasher vote.Hasher
 }
@@ -41,16 +45,46 @@ func (p *values) read(series []chunks.Meta, in Minutes) error {
 			return it.Err()
 		}
 	}
-	if !ordered {
-		slices.SortFunc(all, func(a, b sample) int {
-			if a.t != b.t {
-				return cmp.Compare(a.t, b.t)
-			}
-			return cmp.Compare(a.value, b.value)
-		})
-	}
 	p.all = all
+	if !ordered {
+		p.sort()
+	}
 	return nil
+}
+
+// sort merges adjacent sorted runs until one is left. There are few runs, because each chunk is sorted.
+func (p *values) sort() {
+	for len(sortedPrefix(p.all)) < len(p.all) {
+		merged := p.spare[:0]
+		for rest := p.all; len(rest) > 0; {
+			a := sortedPrefix(rest)
+			b := sortedPrefix(rest[len(a):])
+			merged = appendInOrder(merged, a, b)
+			rest = rest[len(a)+len(b):]
+		}
+		p.all, p.spare = merged, p.all
+	}
+}
+
+func sortedPrefix(all []sample) []sample {
+	for n := 1; n < len(all); n++ {
+		if all[n].before(all[n-1]) {
+			return all[:n]
+		}
+	}
+	return all
+}
+
+// appendInOrder appends the samples of two sorted lists.
+func appendInOrder(out, a, b []sample) []sample {
+	for len(a) > 0 && len(b) > 0 {
+		if b[0].before(a[0]) {
+			a, b = b, a
+		}
+		out = append(out, a[0])
+		a = a[1:]
+	}
+	return append(append(out, a...), b...)
 }
 
 // conflicts iterates over the samples of each timestamp that has several values.
