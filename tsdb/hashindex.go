@@ -18,8 +18,7 @@ import (
 type hashFilterKey struct{}
 
 // WithHashFilter returns a context in which a Select of all series may omit series whose label hash
-// the given function rejects. Blocks skip these series without decoding them; the head still
-// returns all series.
+// the given function rejects. Blocks skip these series without decoding them.
 func WithHashFilter(ctx context.Context, chosen func(hash uint64) bool) context.Context {
 	return context.WithValue(ctx, hashFilterKey{}, chosen)
 }
@@ -106,7 +105,7 @@ func readHashes(ctx context.Context, ix promtsdb.IndexReader) ([]uint64, error) 
 	var (
 		hashes   = []uint64{}
 		builder  labels.ScratchBuilder
-		throttle pace.Throttle
+		throttle = pace.Throttle{Yields: true}
 	)
 	for all.Next() && ctx.Err() == nil {
 		throttle.Step(ctx)

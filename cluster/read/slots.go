@@ -28,7 +28,7 @@ func inSlots(ctx context.Context, req *peerpb.SelectRequest) (context.Context, f
 		ctx = tsdb.WithHashFilter(ctx, has)
 	}
 	return ctx, func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet {
-		return &slotSeries{ChunkSeriesSet: all, has: has}
+		return &slotSeries{ChunkSeriesSet: all, has: has, throttle: pace.Throttle{Yields: true}}
 	}, nil
 }
 
@@ -38,12 +38,16 @@ type slotSeries struct {
 	storage.ChunkSeriesSet
 	has      func(labels uint64) bool
 	throttle pace.Throttle
+	current  storage.ChunkSeries
 }
+
+func (s *slotSeries) At() storage.ChunkSeries { return s.current }
 
 func (s *slotSeries) Next() bool {
 	for s.ChunkSeriesSet.Next() {
 		s.throttle.Wait()
-		if s.has(s.At().Labels().Hash()) {
+		s.current = s.ChunkSeriesSet.At()
+		if s.has(s.current.Labels().Hash()) {
 			return true
 		}
 	}

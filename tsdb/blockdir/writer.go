@@ -123,7 +123,7 @@ func (w *Writer) writeIndex(ctx context.Context) (err error) {
 	w.symbols = nil
 	var (
 		r        = entryReader{from: bufio.NewReader(io.NewSectionReader(w.file, 0, w.size))}
-		throttle pace.Throttle
+		throttle = pace.Throttle{Yields: true}
 	)
 	for ref := range storage.SeriesRef(w.meta.Stats.NumSeries) {
 		throttle.Step(ctx)

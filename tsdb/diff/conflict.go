@@ -33,7 +33,7 @@ func Conflicts(ctx context.Context, sets []storage.ChunkSeriesSet, in Minutes, f
 		valid[i] = set.Next()
 	}
 	var (
-		throttle pace.Throttle
+		throttle = pace.Throttle{Yields: true}
 		samples  values
 	)
 	for ; valid[0] && ctx.Err() == nil; valid[0] = sets[0].Next() {

@@ -83,7 +83,7 @@ func sumSeries(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chos
 	all := make([]Digest, len(in.has))
 	var (
 		series   []chunks.Meta
-		throttle pace.Throttle
+		throttle = pace.Throttle{Yields: true}
 	)
 	for set.Next() {
 		if err := ctx.Err(); err != nil {

@@ -23,10 +23,11 @@ const (
 // Missing computes the samples that another replica has and this replica does not. Both series sets
 // must be sorted by labels.
 type Missing struct {
-	ours, theirs           storage.ChunkSeriesSet
-	series                 subtraction
-	oursValid, theirsValid bool // whether the local and the remote set are positioned on an unprocessed series
-	begun                  bool
+	ours, theirs storage.ChunkSeriesSet
+	series       subtraction
+	local        storage.ChunkSeries // the current series of the local set, or nil at its end
+	theirsValid  bool                // whether the remote set is positioned on an unprocessed series
+	begun        bool
 }
 
 // NewMissing compares the local and the remote series set within the given one-minute intervals, which
@@ -59,9 +60,10 @@ func (m *Missing) WriteBlock(ctx context.Context, dir string) (meta promtsdb.Blo
 // more series may remain.
 func (m *Missing) writeSeries(ctx context.Context, w *blockdir.Writer) (more bool, err error) {
 	if !m.begun {
-		m.begun, m.oursValid, m.theirsValid = true, m.ours.Next(), m.theirs.Next()
+		m.nextLocal()
+		m.begun, m.theirsValid = true, m.theirs.Next()
 	}
-	var throttle pace.Throttle
+	throttle := pace.Throttle{Yields: true}
 	for ; m.theirsValid; m.theirsValid = m.theirs.Next() {
 		if err := ctx.Err(); err != nil {
 			return false, err
@@ -71,12 +73,13 @@ func (m *Missing) writeSeries(ctx context.Context, w *blockdir.Writer) (more boo
 		}
 		throttle.Wait()
 		theirs := m.theirs.At()
-		for m.oursValid && labels.Compare(m.ours.At().Labels(), theirs.Labels()) < 0 {
-			m.oursValid = m.ours.Next()
+		for m.local != nil && labels.Compare(m.local.Labels(), theirs.Labels()) < 0 {
+			throttle.Wait()
+			m.nextLocal()
 		}
 		var ours storage.ChunkSeries
-		if m.oursValid && labels.Equal(m.ours.At().Labels(), theirs.Labels()) {
-			ours = m.ours.At()
+		if m.local != nil && labels.Equal(m.local.Labels(), theirs.Labels()) {
+			ours = m.local
 		}
 		metas, err := m.series.missing(ours, theirs)
 		if err == nil {
@@ -87,4 +90,12 @@ func (m *Missing) writeSeries(ctx context.Context, w *blockdir.Writer) (more boo
 		}
 	}
 	return false, errors.Join(m.ours.Err(), m.theirs.Err())
+}
+
+// nextLocal advances the local set. It calls At only once, because each call merges the series of the head and the blocks.
+func (m *Missing) nextLocal() {
+	m.local = nil
+	if m.ours.Next() {
+		m.local = m.ours.At()
+	}
 }

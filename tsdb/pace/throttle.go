@@ -1,26 +1,66 @@
 // Package pace throttles background work, to leave CPU time for writes, and reports its progress.
 package pace
 
-import "time"
-
-const (
-	workTime  = 20 * time.Millisecond
-	pauseTime = 20 * time.Millisecond
+import (
+	"runtime"
+	"time"
 )
 
-// Throttle pauses long-running background work for pauseTime after each workTime, to leave CPU time
-// for writes. The zero value is ready to use.
+const (
+	// workTime is how long a write may have to wait for background work, each time that it needs a CPU.
+	workTime = 2 * time.Millisecond
+	// maxPause limits the pause after a long step, which has probably waited for a disk or the network.
+	maxPause = 20 * time.Millisecond
+	// A sleep that ends lateWakeup after its time has waited for a CPU. Go's timers have a resolution of a millisecond.
+	lateWakeup = 1500 * time.Microsecond
+	// promptWakeups in a row show an idle CPU. A single one may fall between two writes.
+	promptWakeups = 3
+	// maxYield, divided by the number of CPUs, is how long work yields at a time. It leaves the work about
+	// a fiftieth of a saturated node.
+	maxYield = 50 * workTime
+)
+
+// Throttle limits long-running background work to half a CPU. The zero value is ready to use.
 type Throttle struct {
+	// Yields prolongs each pause while the process has no idle CPU. It is for work such as repair, and not for work
+	// that frees memory or that writes wait for.
+	Yields bool
+
 	since time.Time // start of the current work period
 }
 
-// Wait sleeps for pauseTime if the caller has worked for at least workTime since the last pause.
-func (t *Throttle) Wait() {
-	switch now := time.Now(); {
-	case t.since.IsZero():
-		t.since = now
-	case now.Sub(t.since) >= workTime:
-		time.Sleep(pauseTime)
-		t.since = time.Time{}
+// Wait pauses if the caller has worked for at least workTime since the last pause.
+func (t *Throttle) Wait() { t.wait(time.Sleep) }
+
+func (t *Throttle) wait(sleep func(time.Duration)) {
+	if t.since.IsZero() {
+		t.since = time.Now()
+		return
 	}
+	worked := time.Since(t.since)
+	if worked < workTime {
+		return
+	}
+	t.since = time.Time{}
+	if isLate(sleep, min(worked, maxPause)) && t.Yields {
+		awaitIdleCPU(sleep)
+	}
+}
+
+// awaitIdleCPU uses the delay of timers as the measure of load, because it also shows CPU quotas and other processes.
+func awaitIdleCPU(sleep func(time.Duration)) {
+	end := time.Now().Add(maxYield / time.Duration(runtime.GOMAXPROCS(0)))
+	for prompt := 0; prompt < promptWakeups && time.Now().Before(end); {
+		prompt++
+		if isLate(sleep, workTime) {
+			prompt = 0
+		}
+	}
+}
+
+// isLate sleeps, and reports whether it then had to wait for a CPU.
+func isLate(sleep func(time.Duration), d time.Duration) bool {
+	began := time.Now()
+	sleep(d)
+	return time.Since(began) >= d+lateWakeup
 }
