@@ -172,3 +172,12 @@ func (t *Table) Expire(before int64) *Table {
 	}
 	return newTable(t.slots, p, sum)
 }
+
+func (p past) hasTargets() bool {
+	for _, epochs := range p.slots {
+		if slices.ContainsFunc(epochs, func(e Epoch) bool { return len(e.Targets) > 0 }) {
+			return true
+		}
+	}
+	return false
+}

@@ -77,6 +77,21 @@ func (t *Table) Spans() iter.Seq[*Span] {
 	}
 }
 
+// SpansWithTargets iterates over the spans that are assigned for backfill. It is much cheaper than Spans for a
+// new table that has none.
+func (t *Table) SpansWithTargets() iter.Seq[*Span] {
+	return func(yield func(*Span) bool) {
+		if !t.hasTargets() {
+			return
+		}
+		for s := range t.Spans() {
+			if len(s.Targets) > 0 && !yield(s) {
+				return
+			}
+		}
+	}
+}
+
 const (
 	beginningOfTime = -endOfTime
 	endOfTime       = int64(1)<<62 - 1

@@ -42,6 +42,8 @@ type Table struct {
 	// spans groups the table's epochs lazily, on the first read. While slots are
 	// moving, a table may be replaced after half a second without ever being read.
 	spans func() []Span
+	// hasTargets reports whether any epoch is assigned for backfill.
+	hasTargets func() bool
 	// closings returns the distinct values of Span.Closed in ascending order, starting with 0.
 	closings func() []uint64
 	// slotCounts returns the number of slots that each store holds.
@@ -74,6 +76,7 @@ func New(slots []Slot, ended []Epoch) (*Table, error) {
 func newTable(slots []Slot, p past, sum uint64) *Table {
 	t := &Table{slots: slots, past: p, sum: sum}
 	t.spans = sync.OnceValue(func() []Span { return spansOf(t) })
+	t.hasTargets = sync.OnceValue(p.hasTargets)
 	t.slotCounts = sync.OnceValue(func() map[Store]int { return countByStore(slots) })
 	t.closings = sync.OnceValue(func() (all []uint64) {
 		for s := range t.Spans() {

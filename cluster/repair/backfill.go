@@ -154,7 +154,7 @@ func (b *Backfiller) round(ctx context.Context) {
 func (h *fetcher) assigned(st *state.State) map[uint64]int64 {
 	all, self, reach := map[uint64]int64{}, h.self(st), st.Reach()
 	for _, r := range st.AllRings() {
-		for s := range r.Table.Spans() {
+		for s := range r.Table.SpansWithTargets() {
 			if revision := s.Assigned(self); revision != 0 {
 				all[revision] = max(all[revision], reach(s.Written).End)
 			}

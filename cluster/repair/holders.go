@@ -98,10 +98,8 @@ func (h *fetcher) fetchFromHolders(ctx context.Context, st *state.State, window 
 func announcedNodes(st *state.State, healths []*clusterpb.Health) map[string]bool {
 	closed, nodes := uint64(0), map[string]bool{}
 	for _, r := range st.AllRings() {
-		for s := range r.Table.Spans() {
-			if len(s.Targets) > 0 {
-				closed = max(closed, s.Closed)
-			}
+		for s := range r.Table.SpansWithTargets() {
+			closed = max(closed, s.Closed)
 		}
 	}
 	for _, h := range healths {
@@ -222,8 +220,9 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 	defer stop(nil)
 	node := ring.Store(f.st.Member(p.node).GetStore())
 	f.copies[p] = map[tsdb.Key]coverage.Copy{}
+	isWritten := periodOf(f.minutes).End >= time.Now().UnixMilli() // chunks that are still growing always differ
 	c := comparison{
-		conn: f.withRecvTimeout(conn, p.node), minutes: f.minutes, chunksFirst: true, isolateUnreadable: func(tsdb.Key) bool { return false },
+		conn: f.withRecvTimeout(conn, p.node), minutes: f.minutes, chunksFirst: !isWritten, isolateUnreadable: func(tsdb.Key) bool { return false },
 		onCompared: func(key tsdb.Key, a *peerpb.StoreAnswer) {
 			f.copies[p][key] = coverage.CopyOf(node, a, f.st.ReachOf(f.st.TenantWithData(key.Tenant)))
 		},
