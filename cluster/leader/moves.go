@@ -133,6 +133,21 @@ func (s *slotMoves) nextBatch() <-chan time.Time {
 	return nil
 }
 
+// maxRoundPause is the longest time for which a move delays the leader's other tasks.
+const maxRoundPause = 250 * time.Millisecond
+
+// pause spaces the leader's rounds between two batches. Each round reads all slots, and every member's report
+// of every commit would otherwise start one.
+func (s *slotMoves) pause(ctx context.Context) {
+	if !s.active {
+		return
+	}
+	select {
+	case <-ctx.Done():
+	case <-time.After(min(s.budget.Rest(time.Now()), s.budget.every/2, maxRoundPause)):
+	}
+}
+
 // moveRing takes the next action for one ring: it ends its move, starts a move, or moves slots.
 func (s *slotMoves) moveRing(ctx context.Context, round *moveRound, r *state.Ring) error {
 	st, target := round.st, s.planner(false)(r, round.st.Eligible(r))

@@ -179,12 +179,14 @@ func (l *Term) run(ctx context.Context) {
 			l.warn(ctx, "expire", l.Expire(ctx))
 		}
 		l.Raft.RestartIfStuck(ctx, l.e)
+		batch := l.moves.nextBatch()
+		l.moves.pause(ctx)
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		case <-l.Rounds:
-		case <-l.moves.nextBatch():
+		case <-batch:
 		}
 	}
 }
