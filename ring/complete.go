@@ -1,6 +1,9 @@
 package ring
 
-import "slices"
+import (
+	"iter"
+	"slices"
+)
 
 // Period is a time range in Unix milliseconds. Both ends are inclusive.
 type Period struct{ Begin, End int64 }
@@ -43,29 +46,34 @@ type Missing struct {
 // newest table on this node is not enough: other nodes may already acknowledge writes in an epoch
 // that it does not contain, and the responses of the replicas that it lists would not reveal that.
 func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period) bool) []Missing {
-	var missing []Missing
-	for g := range t.Spans() {
-		epoch := reach(g.Written)
-		if !epoch.Touches(period) {
-			continue
-		}
-		need := g.Need()
-		common := Period{max(epoch.Begin, period.Begin), min(epoch.End, period.End)}
-		have := 0
-		var silent []Store
-		var room [MaxReplicas]Store
-		for _, st := range append(g.Replicas.Append(room[:0]), g.Others...) {
-			if answered(st, common) {
-				have++
-			} else {
-				silent = append(silent, st)
+	return slices.Collect(t.Incomplete(period, reach, answered))
+}
+
+// Incomplete iterates over the result of Complete.
+func (t *Table) Incomplete(period Period, reach Reach, answered func(Store, Period) bool) iter.Seq[Missing] {
+	return func(yield func(Missing) bool) {
+		for g := range t.Spans() {
+			epoch := reach(g.Written)
+			if !epoch.Touches(period) {
+				continue
+			}
+			need := g.Need()
+			common := Period{max(epoch.Begin, period.Begin), min(epoch.End, period.End)}
+			have := 0
+			var silent []Store
+			var room [MaxReplicas]Store
+			for _, st := range append(g.Replicas.Append(room[:0]), g.Others...) {
+				if answered(st, common) {
+					have++
+				} else {
+					silent = append(silent, st)
+				}
+			}
+			if have < need && !yield(Missing{g.Slots, common, need, have, silent, g}) {
+				return
 			}
 		}
-		if have < need {
-			missing = append(missing, Missing{g.Slots, common, need, have, silent, g})
-		}
 	}
-	return missing
 }
 
 // Stores returns all stores that may have samples in a period, in ascending order. A read queries

@@ -1,10 +1,9 @@
 package admin
 
 import (
-	"sync"
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // problemKind classifies the problems of the status.
@@ -47,18 +46,9 @@ var problemLabels = [problemKinds]string{
 var problemsDesc = prometheus.NewDesc("muster_cluster_problems",
 	"Number of problems that make the cluster status unhealthy, as this node sees them.", []string{"kind"}, nil)
 
-// The counts are cached for a multiple of the time that they took, because the status of a thousand nodes takes 0.3s.
-const (
-	problemsTTLFactor = 100
-	maxProblemsTTL    = time.Minute
-)
-
 type problemCollector struct {
-	node Node
-
-	mu     sync.Mutex
-	counts [problemKinds]int
-	until  time.Time
+	node   Node
+	counts timing.Amortized[[problemKinds]int] // the status of a thousand nodes takes 0.3s
 }
 
 // NewProblemCollector exports the status' problems by kind. It uses the node's local view, so a scrape sends no
@@ -74,15 +64,12 @@ func (c *problemCollector) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (c *problemCollector) count() [problemKinds]int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	began := time.Now()
 	st := c.node.State()
-	if st.Cluster() == nil || began.Before(c.until) {
-		return c.counts
+	if st.Cluster() == nil {
+		return [problemKinds]int{}
 	}
-	leader, _ := c.node.Leader()
-	c.counts = statusOf(st, healthsOf(c.node), leader, nil, nil, c.node.Time()).problemCounts
-	c.until = began.Add(min(problemsTTLFactor*time.Since(began), maxProblemsTTL))
-	return c.counts
+	return c.counts.Get(func() [problemKinds]int {
+		leader, _ := c.node.Leader()
+		return statusOf(st, healthsOf(c.node), leader, nil, nil, c.node.Time()).problemCounts
+	})
 }

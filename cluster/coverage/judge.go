@@ -1,6 +1,7 @@
 package coverage
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -135,42 +136,59 @@ func (v View) Reach() ring.Reach { return v.State.ReachOf(v.State.TenantWithData
 
 // Judge divides the source's slots and time range into parts in which the replicas' state is
 // constant, and reports for each whether it can be read completely.
-func (v View) Judge(s Source) []Part { return v.judge(s, false) }
+func (v View) Judge(s Source) []Part { return slices.Collect(v.Parts(s)) }
+
+// Parts iterates over the result of Judge, which has thousands of entries after a move.
+func (v View) Parts(s Source) iter.Seq[Part] { return v.judge(s, false) }
 
 // Faults is like Judge, but returns only the slots and time ranges that cannot be read completely.
 // It is faster than Judge.
 func (v View) Faults(s Source) []Part {
-	return slices.DeleteFunc(v.judge(s, true), func(p Part) bool { return p.Verdict == Complete || v.survivedPowerCuts(p) })
+	return slices.DeleteFunc(slices.Collect(v.judge(s, true)), func(p Part) bool { return p.Verdict == Complete || v.survivedPowerCuts(p) })
 }
 
 // judge implements Judge and Faults. If onlyFaults is set, it skips epochs that have a
 // complete read quorum or a complete backfilled copy.
-func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
+func (v View) judge(s Source, onlyFaults bool) iter.Seq[Part] {
+	var parts []Part
+	switch s.Kind {
+	case Epochs:
+		return v.judgeEpochs(s, onlyFaults)
+	case Recovery:
+		parts = v.judgeMembers(s)
+	case Unreported:
+		parts = v.judgeReports(s)
+	case Forgotten, Unrecovered:
+		parts = v.split(nil, Part{Source: s, Need: 1}, 0) // the stores are unknown, so use store number 0, which never has a copy
+	}
+	return slices.Values(parts)
+}
+
+func (v View) judgeEpochs(s Source, onlyFaults bool) iter.Seq[Part] {
 	whole := func(h ring.Target, p ring.Period) bool {
 		return onlyFaults && slices.ContainsFunc(v.Copies(h.Store), func(c Copy) bool {
 			gaps, begun := c.Backfills[h.Revision]
 			return !c.Silent && c.Level(p) == Whole && (h.Revision == 0 || begun && lowest(gaps, p) == Whole)
 		})
 	}
-	switch s.Kind {
-	case Epochs:
-		replica := func(of ring.Store, p ring.Period) bool { return whole(ring.Target{Store: of}, p) }
-		for _, m := range s.Table().Complete(s.Period, sinceAny(v.Reach(), v.Now), replica) {
-			if m.Span.Closed != 0 && m.Span.Closed <= s.After || v.Skip != nil && v.Skip(m.Span) {
+	replica := func(of ring.Store, p ring.Period) bool { return whole(ring.Target{Store: of}, p) }
+	return func(yield func(Part) bool) {
+		var parts []Part
+		for m := range s.Table().Incomplete(s.Period, sinceAny(v.Reach(), v.Now), replica) {
+			if (m.Span.Closed != 0 && m.Span.Closed <= s.After) || (v.Skip != nil && v.Skip(m.Span)) {
 				continue
 			}
-			if !slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return whole(t, m.Period) }) {
-				parts = v.split(parts, Part{Source: s.Within(m.Period), Span: m.Span, Need: m.Need}, m.Span.Sources()...)
+			if slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return whole(t, m.Period) }) {
+				continue
+			}
+			parts = v.split(parts[:0], Part{Source: s.Within(m.Period), Span: m.Span, Need: m.Need}, m.Span.Sources()...)
+			for _, p := range parts {
+				if !yield(p) {
+					return
+				}
 			}
 		}
-	case Recovery:
-		return v.judgeMembers(s)
-	case Unreported:
-		return v.judgeReports(s)
-	case Forgotten, Unrecovered:
-		parts = v.split(parts, Part{Source: s, Need: 1}, 0) // the stores are unknown, so use store number 0, which never has a copy
 	}
-	return parts
 }
 
 // A holder is a store that should have an epoch's samples, as an original replica or by backfill,
@@ -204,10 +222,9 @@ func (h holder) at(p ring.Period) (r Replica) {
 	return r
 }
 
-// holdersOf returns the stores that should have an epoch's samples, with their copies and accepted
+// appendHolders appends the stores that should have an epoch's samples, with their copies and accepted
 // losses: the given replicas, and the current members' stores that receive the epoch by backfill.
-func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
-	all := make([]holder, 0, 2*len(replicas))
+func (v View) appendHolders(all []holder, epoch Part, replicas []ring.Store) []holder {
 	add := func(t ring.Target, copies []Copy) {
 		all = append(all, holder{t, copies, v.State.AcceptedLosses(epoch.RingID(), v.Tenant, t.Store)})
 	}
@@ -230,7 +247,8 @@ func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
 // or ends, and appends the resulting parts. Splitting matters because stores can be missing samples
 // at different times and still form a complete quorum at every moment.
 func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
-	holders, begins := v.holdersOf(epoch, replicas), []int64{epoch.Period.Begin, epoch.Period.End + 1}
+	var room [ring.MaxReplicas]holder
+	holders, begins := v.appendHolders(room[:0], epoch, replicas), []int64{epoch.Period.Begin, epoch.Period.End + 1}
 	divide := func(p ring.Period) {
 		if common, ok := Intersect(p, epoch.Period); ok {
 			begins = append(begins, common.Begin, common.End+1)
@@ -361,7 +379,10 @@ func (p Part) verdict(level func(Replica) Level) Verdict {
 
 // Holders returns all stores that should have the part's samples: the replicas and the stores that
 // receive them by backfill. A store may appear as both.
-func (p Part) Holders() []Replica { return slices.Concat(p.Replicas, p.Targets) }
+func (p Part) Holders() []Replica {
+	all := make([]Replica, 0, ring.MaxReplicas) // a constant capacity can stay on the caller's stack
+	return append(append(all, p.Replicas...), p.Targets...)
+}
 
 // Stores returns the replicas and backfilled stores whose completeness is one of the given levels.
 func (p Part) Stores(levels ...Level) (stores []ring.Store) {

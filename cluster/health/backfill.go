@@ -1,6 +1,7 @@
 package health
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
@@ -28,7 +29,7 @@ func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, 
 		tenant string
 		source coverage.Source
 	}
-	judged := map[key][]coverage.Part{}
+	judged := map[key]*obstacles{}
 	s.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		sources := coverage.Sources(s, t, coverage.Always, now)
 		recovered := slices.ContainsFunc(sources, func(source coverage.Source) bool { return source.Kind == coverage.Recovery })
@@ -40,22 +41,51 @@ func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, 
 			if source.Kind != coverage.Epochs {
 				continue
 			}
-			parts, ok := judged[k]
-			if !ok {
+			if judged[k] == nil {
 				view := coverage.View{State: s, Now: now, Tenant: k.tenant, Copies: copies.of(k.tenant, source.RingID())}
-				parts = slices.DeleteFunc(view.Judge(k.source), func(p coverage.Part) bool {
-					return !p.Span.Holds(store) || coverageObstacle(s, planner, p) == ""
-				})
-				judged[k] = parts
+				view.Skip = func(span *ring.Span) bool { return !span.Holds(store) }
+				judged[k] = &obstacles{st: s, planner: planner, parts: view.Parts(k.source)}
 			}
-			if i := slices.IndexFunc(parts, func(p coverage.Part) bool { return p.Period.Touches(source.Period) }); i >= 0 {
-				if why := coverageObstacle(s, planner, parts[i]); !slices.Contains(reasons, why) {
-					reasons = append(reasons, why)
-				}
+			if why := judged[k].firstIn(source.Period); why != "" && !slices.Contains(reasons, why) {
+				reasons = append(reasons, why)
 			}
 		}
 	})
 	return reasons
+}
+
+// obstacles searches parts for a coverageObstacle. The leader asks in every round of a removal, and the first of
+// thousands of parts usually has the answer.
+type obstacles struct {
+	st      *state.State
+	planner *coverage.Planner
+	parts   iter.Seq[coverage.Part]
+
+	found    []coverage.Part // the parts with an obstacle, as far as they have been searched
+	complete bool
+}
+
+// firstIn returns the first obstacle in a period, or "".
+func (o *obstacles) firstIn(period ring.Period) string {
+	if i := slices.IndexFunc(o.found, func(p coverage.Part) bool { return p.Period.Touches(period) }); i >= 0 {
+		return coverageObstacle(o.st, o.planner, o.found[i])
+	}
+	if o.complete {
+		return ""
+	}
+	o.found = nil
+	for p := range o.parts {
+		why := coverageObstacle(o.st, o.planner, p)
+		if why == "" {
+			continue
+		}
+		o.found = append(o.found, p)
+		if p.Period.Touches(period) {
+			return why
+		}
+	}
+	o.complete = true
+	return ""
 }
 
 // coverageObstacle returns the reason why the remaining members cannot yet serve a group of slots

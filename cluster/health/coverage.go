@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
@@ -70,7 +71,7 @@ func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 		k := key{tenant, source}
 		if known[k] == nil {
 			view := coverage.View{State: s, Now: now, Tenant: tenant, Copies: copies.of(tenant, source.RingID())}
-			known[k] = c.summarise(view.Judge(source))
+			known[k] = c.summarise(view.Parts(source))
 		}
 		return known[k]
 	}
@@ -106,9 +107,9 @@ func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 // summarise returns the replication problems in the given parts (sets of slots and time ranges), and
 // lowers the number of tolerated node failures to the lowest of any part. For parts with lost samples,
 // Coverage.add does the lowering instead, because they count only if a tenant has samples in them.
-func (c *Coverage) summarise(parts []coverage.Part) *sourceResult {
+func (c *Coverage) summarise(parts iter.Seq[coverage.Part]) *sourceResult {
 	j := &sourceResult{}
-	for _, p := range parts {
+	for p := range parts {
 		lost := p.Verdict == coverage.Lost || p.Verdict == coverage.Accepted
 		if !lost {
 			c.limitTolerance(p)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // buildInfo returns the muster_build_info metric.
@@ -20,6 +21,7 @@ func buildInfo(version string) prometheus.Collector {
 // failureTolerance returns a gauge of how many more nodes may fail. `cluster status` is stricter:
 // it also counts nodes as failed that have been unresponsive for only a few seconds.
 func failureTolerance(c *cluster.Node) prometheus.Collector {
+	var tolerance timing.Amortized[int] // a move leaves thousands of epochs to check
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_cluster_failure_tolerance",
 		Help: "Number of additional nodes, whichever they are, that may fail before control state changes, some writes or complete query results become unavailable, as seen by this node.",
@@ -28,6 +30,6 @@ func failureTolerance(c *cluster.Node) prometheus.Collector {
 		if st.Cluster() == nil {
 			return 0
 		}
-		return float64(health.FailureTolerance(st, c.Health(), c.Time().UnixMilli()))
+		return float64(tolerance.Get(func() int { return health.FailureTolerance(st, c.Health(), c.Time().UnixMilli()) }))
 	})
 }
