@@ -18,7 +18,8 @@ import (
 type hashFilterKey struct{}
 
 // WithHashFilter returns a context in which a Select of all series may omit series whose label hash
-// the given function rejects. Blocks skip these series without decoding them.
+// the given function rejects. Blocks skip these series without decoding them; the head still
+// returns all series.
 func WithHashFilter(ctx context.Context, chosen func(hash uint64) bool) context.Context {
 	return context.WithValue(ctx, hashFilterKey{}, chosen)
 }

@@ -14,6 +14,8 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // openReads tracks the open queriers of an engine. Head compaction waits for queriers that read the
@@ -156,6 +158,7 @@ func (r *openReads) limit(written, done <-chan struct{}, most time.Duration) {
 	case <-done:
 		return
 	}
+	defer pace.Hurry()() // a repair may be among the queries
 	tick := time.NewTicker(most)
 	defer tick.Stop()
 	for {

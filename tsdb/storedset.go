@@ -28,7 +28,6 @@ type storedSet struct {
 	head    *headReader
 	indexes []promtsdb.IndexReader // the in-order index, and the out-of-order index if needed
 	refs    index.Postings
-	chosen  func(hash uint64) bool // see WithHashFilter; may be nil
 	ahead   readAhead
 	current *storedSeries
 	err     error
@@ -61,7 +60,6 @@ func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *stor
 		return storage.ErrChunkSeriesSet(err)
 	}
 	s := &storedSet{q: q, head: reader, indexes: reader.indexes[:indexes], refs: refs}
-	s.chosen, _ = ctx.Value(hashFilterKey{}).(func(uint64) bool)
 	if sorted {
 		s.refs = orderedIndex{reader.indexes[0], &q.reads.order, head.NumSeries(), progressSteps(ctx)}.SortedPostings(refs)
 		s.ahead = newReadAhead(ctx, s.refs, hints.Func != "series")
@@ -91,13 +89,13 @@ func (s *storedSet) Next() bool {
 	return false
 }
 
-// find loads the labels of a series. It returns false if the series was dropped, has no chunks in
-// the queried range, or does not pass the hash filter.
+// find loads the labels of a series. It returns false if the series was dropped or has no chunks in
+// the queried range.
 func (s *storedSet) find(series *storedSeries) bool {
 	for _, index := range s.indexes {
 		if index.Series(series.ref, &s.head.builder, &s.head.metas) == nil && len(s.head.metas) > 0 {
 			series.labels = s.head.builder.Labels()
-			return s.chosen == nil || s.chosen(series.labels.Hash())
+			return true
 		}
 	}
 	return false

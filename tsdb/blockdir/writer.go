@@ -29,6 +29,9 @@ import (
 // after the last series. Until then, the index entries are kept in a temporary file, and only the
 // distinct label strings stay in memory.
 type Writer struct {
+	// Throttle paces the writing of the index.
+	Throttle pace.Throttle
+
 	dir     string
 	chunks  *chunks.Writer // nil once it is closed
 	file    *os.File       // unlinked temporary file with the index entries
@@ -121,12 +124,9 @@ func (w *Writer) writeIndex(ctx context.Context) (err error) {
 		}
 	}
 	w.symbols = nil
-	var (
-		r        = entryReader{from: bufio.NewReader(io.NewSectionReader(w.file, 0, w.size))}
-		throttle = pace.Throttle{Yields: true}
-	)
+	r := entryReader{from: bufio.NewReader(io.NewSectionReader(w.file, 0, w.size))}
 	for ref := range storage.SeriesRef(w.meta.Stats.NumSeries) {
-		throttle.Step(ctx)
+		w.Throttle.Step(ctx)
 		if err := r.next(); err != nil {
 			return err
 		}

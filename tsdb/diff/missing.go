@@ -50,6 +50,7 @@ func (m *Missing) WriteBlock(ctx context.Context, dir string) (meta promtsdb.Blo
 		return meta, false, err
 	}
 	defer w.Close()
+	w.Throttle.Yields = true
 	if more, err = m.writeSeries(ctx, w); err == nil {
 		meta, err = w.Finish(ctx)
 	}

@@ -3,21 +3,22 @@ package pace
 
 import (
 	"runtime"
+	"sync/atomic"
 	"time"
 )
 
 const (
-	// workTime is how long a write may have to wait for background work, each time that it needs a CPU.
-	workTime = 2 * time.Millisecond
-	// maxPause limits the pause after a long step, which has probably waited for a disk or the network.
-	maxPause = 20 * time.Millisecond
+	// workTime is the time between two pauses, and the longest pause.
+	workTime = 20 * time.Millisecond
+	// yieldingTime replaces workTime for work that yields. A write may wait that long each time that it needs a CPU.
+	yieldingTime = 2 * time.Millisecond
 	// A sleep that ends lateWakeup after its time has waited for a CPU. Go's timers have a resolution of a millisecond.
 	lateWakeup = 1500 * time.Microsecond
 	// promptWakeups in a row show an idle CPU. A single one may fall between two writes.
 	promptWakeups = 3
 	// maxYield, divided by the number of CPUs, is how long work yields at a time. It leaves the work about
 	// a fiftieth of a saturated node.
-	maxYield = 50 * workTime
+	maxYield = 50 * yieldingTime
 )
 
 // Throttle limits long-running background work to half a CPU. The zero value is ready to use.
@@ -29,7 +30,20 @@ type Throttle struct {
 	since time.Time // start of the current work period
 }
 
-// Wait pauses if the caller has worked for at least workTime since the last pause.
+// hurrying counts the callers of Hurry. It is global, like the CPUs that they compete for.
+var hurrying atomic.Int64
+
+// Hurry keeps all work from yielding until the returned function is called. It is for urgent work that may be
+// waiting for work that yields.
+func Hurry() (end func()) {
+	hurrying.Add(1)
+	return func() { hurrying.Add(-1) }
+}
+
+// IsHurrying reports whether a call of Hurry is in effect.
+func IsHurrying() bool { return hurrying.Load() > 0 }
+
+// Wait pauses if the caller has worked long enough since the last pause.
 func (t *Throttle) Wait() { t.wait(time.Sleep) }
 
 func (t *Throttle) wait(sleep func(time.Duration)) {
@@ -37,12 +51,12 @@ func (t *Throttle) wait(sleep func(time.Duration)) {
 		t.since = time.Now()
 		return
 	}
-	worked := time.Since(t.since)
-	if worked < workTime {
+	worked, yields := time.Since(t.since), t.Yields && !IsHurrying()
+	if worked < yieldingTime || (!yields && worked < workTime) {
 		return
 	}
 	t.since = time.Time{}
-	if isLate(sleep, min(worked, maxPause)) && t.Yields {
+	if isLate(sleep, min(worked, workTime)) && yields {
 		awaitIdleCPU(sleep)
 	}
 }
@@ -52,7 +66,7 @@ func awaitIdleCPU(sleep func(time.Duration)) {
 	end := time.Now().Add(maxYield / time.Duration(runtime.GOMAXPROCS(0)))
 	for prompt := 0; prompt < promptWakeups && time.Now().Before(end); {
 		prompt++
-		if isLate(sleep, workTime) {
+		if isLate(sleep, yieldingTime) {
 			prompt = 0
 		}
 	}

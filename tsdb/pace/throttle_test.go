@@ -16,15 +16,15 @@ func TestThrottlePausesRegularly(t *testing.T) {
 		began := time.Now()
 		var throttle Throttle
 		var pauses []time.Duration // start of each pause, relative to the start of the test
-		for range 13 {             // simulate series that take half a millisecond each
+		for range 13 {             // simulate series that take 5 ms each to process
 			before := time.Now()
 			throttle.Wait()
 			if time.Now() != before {
 				pauses = append(pauses, before.Sub(began))
 			}
-			time.Sleep(ms / 2)
+			time.Sleep(5 * ms)
 		}
-		require.Equal(t, []time.Duration{2 * ms, 13 * ms / 2}, pauses)
+		require.Equal(t, []time.Duration{20 * ms, 65 * ms}, pauses)
 	})
 }
 
@@ -40,7 +40,8 @@ func TestThePauseDependsOnTheLoad(t *testing.T) {
 		"a burst of writes":    {true, 1, 2 * ms, 30 * ms, 36 * ms},
 		"saturated":            {true, 1, 2 * ms, time.Hour, 110 * ms},
 		"saturated, many CPUs": {true, 10, 2 * ms, time.Hour, 20 * ms},
-		"work that must go on": {false, 1, 2 * ms, time.Hour, 10 * ms},
+		"work that must go on": {false, 1, 20 * ms, time.Hour, 28 * ms},
+		"has long slices":      {false, 1, 19 * ms, time.Hour, 0},
 	} {
 		runtime.GOMAXPROCS(c.cpus)
 		synctest.Test(t, func(t *testing.T) {
@@ -57,4 +58,18 @@ func TestThePauseDependsOnTheLoad(t *testing.T) {
 			require.Equal(t, c.want, time.Since(began), name)
 		})
 	}
+}
+
+func TestHurrySuspendsYielding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		throttle, pauses := Throttle{Yields: true}, 0
+		throttle.Wait()
+		time.Sleep(yieldingTime)
+		end := Hurry()
+		throttle.wait(func(time.Duration) { pauses++ })
+		end()
+		require.Zero(t, pauses)
+		throttle.wait(func(time.Duration) { pauses++ })
+		require.Equal(t, 1, pauses)
+	})
 }
