@@ -50,8 +50,8 @@
 // # Storm
 //
 // Four tenants write 4,000 samples per second to nodes with 512 MiB of memory, while a fifth writes
-// as fast as it can with 64 senders. In some phases, a node is frozen or killed. New series then
-// fill the memory of all nodes, and the run measures how soon they accept writes again.
+// as fast as it can with 64 senders. In some phases, a node is frozen or killed. The tenant then
+// sends new series until all nodes throttle it, and the run measures how soon they are accepted again.
 //
 // # Heal
 //
