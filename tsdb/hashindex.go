@@ -106,7 +106,7 @@ func readHashes(ctx context.Context, ix promtsdb.IndexReader) ([]uint64, error) 
 	var (
 		hashes   = []uint64{}
 		builder  labels.ScratchBuilder
-		throttle = pace.Throttle{Yields: true}
+		throttle pace.Throttle
 	)
 	for all.Next() && ctx.Err() == nil {
 		throttle.Step(ctx)
