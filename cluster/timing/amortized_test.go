@@ -19,9 +19,9 @@ func TestAValueIsCachedInProportionToItsCost(t *testing.T) {
 				return calls
 			}
 			require.Equal(t, 1, cache.Get(compute))
-			time.Sleep(age - cost - 1)
+			time.Sleep(age - cost - time.Nanosecond)
 			require.Equal(t, 1, cache.Get(compute))
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			require.Equal(t, 2, cache.Get(compute))
 		})
 	}
