@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
@@ -14,7 +15,8 @@ import (
 	"github.com/muster-metrics/muster/ship/claim"
 )
 
-// minAuditInterval is the shortest time after a listing at which a failed query or compaction causes another.
+// minAuditInterval is the shortest time after a listing at which a failed query or compaction, or a member's
+// return, causes another.
 const minAuditInterval = time.Minute
 
 // causes holds the values whose change makes a listing due before its time.
@@ -53,12 +55,28 @@ func (p *Cleaner) isAuditDue(ctx context.Context, now time.Time) bool {
 	}
 	listed := p.cfg.Marker.Inventory.Catalogue()
 	reports := sync.OnceValue(func() map[string]*ship.UploadReport { return p.cfg.Reports(ctx, listed.Heard) })
+	if now.Sub(p.listedAt) >= minAuditInterval && p.hasLateReport(reports) {
+		return true
+	}
 	for _, losses := range listed.Losses {
 		if slices.ContainsFunc(losses, func(l catalogue.Loss) bool { return l.FinalMs == 0 && ship.HaveUploadedAgain(reports(), &l) }) {
 			return true
 		}
 	}
 	return false
+}
+
+// hasLateReport reports whether a member that did not report its uploads to the last audit does so now.
+func (p *Cleaner) hasLateReport(reports func() map[string]*ship.UploadReport) bool {
+	audit := p.cfg.Marker.Inventory.Audit
+	if audit == nil {
+		return false
+	}
+	return slices.ContainsFunc(p.cfg.Cluster.Health(), func(h *clusterpb.Health) bool {
+		node := h.GetReport().GetNode()
+		report, asked := audit.Members[node]
+		return asked && report == nil && health.Works(h) && reports()[node] != nil
+	})
 }
 
 // newAudit returns the audit for a listing that follows the former catalogue, which may be nil.

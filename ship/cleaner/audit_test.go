@@ -1,0 +1,38 @@
+package cleaner
+
+import (
+	"context"
+	"testing"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
+)
+
+// In a move to another bucket, a new leader lists it while the former leader restarts. Only that node knows of its last upload.
+func TestAListingIsRepeatedWhenAMissingMemberReports(t *testing.T) {
+	f := newFixture(t)
+	f.PutTenant("a")
+	f.healths = append(f.healths, liveMember("n2", true))
+	p := f.newPurger("n1")
+	var report *ship.UploadReport
+	p.cfg.Reports = func(context.Context, map[string]int64) map[string]*ship.UploadReport {
+		return map[string]*ship.UploadReport{"n1": {}, "n2": report}
+	}
+	listsAgain := func() bool {
+		f.advance(minAuditInterval)
+		f.run(p)
+		return p.listedAt.Equal(f.now)
+	}
+	f.run(p)
+	require.False(t, listsAgain(), "n2 still does not report")
+
+	now := f.now.UnixMilli()
+	lost := catalogue.Block{ID: ulid.Make(), Tenant: "a", Owner: f.State().Tenant("a").GetIncarnation(), MinTime: now - 1, MaxTime: now}
+	report = &ship.UploadReport{Uploads: []catalogue.Block{lost}, UntilMs: now}
+	require.True(t, listsAgain())
+	require.Len(t, p.cfg.Catalogue.Latest().LossesOf("a"), 1)
+	require.False(t, listsAgain(), "the listing had all reports")
+}
