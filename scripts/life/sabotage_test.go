@@ -95,7 +95,7 @@ func TestTheModelNeedsEachRule(t *testing.T) {
 		"an accepted loss needs all holders": {judge, "case replicas[Silent]+targets[Silent] > 0:", "case false:"},
 		"a pending target tolerates nothing": {"cluster/coverage/tolerance.go", "t.Level >= Salvaged && ", ""},
 		"a short epoch gets a target":        {planner, "for len(staying) < r.RF() {", "for false {"},
-		"a removal waits for its targets":    {"cluster/health/backfill.go", "return !p.Span.Holds(store) ||", "return true ||"},
+		"a removal waits for its targets":    {"cluster/health/backfill.go", "return !span.Holds(store)", "return true"},
 		"a gap is that of its tenant":        {"cluster/coverage/report.go", "n == tenantsOfRing[g.GetRing()] ||", "true ||"},
 	} {
 		t.Run(name, func(t *testing.T) {
