@@ -16,8 +16,8 @@ const (
 	lateWakeup = 1500 * time.Microsecond
 	// promptWakeups in a row show an idle CPU. A single one may fall between two writes.
 	promptWakeups = 3
-	// maxYield, divided by the number of CPUs, is how long work yields at a time. It leaves the work about
-	// a fiftieth of a saturated node.
+	// maxYield, divided by the number of CPUs, is the longest wait for an idle CPU. A background task thus
+	// gets about 2% of a saturated node's CPU time.
 	maxYield = 50 * yieldingTime
 )
 
