@@ -49,7 +49,7 @@ func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period
 	return slices.Collect(t.Incomplete(period, reach, answered))
 }
 
-// Incomplete iterates over the result of Complete.
+// Incomplete iterates over the epochs without a read quorum. Complete returns them as a list.
 func (t *Table) Incomplete(period Period, reach Reach, answered func(Store, Period) bool) iter.Seq[Missing] {
 	return func(yield func(Missing) bool) {
 		for g := range t.Spans() {

@@ -220,9 +220,9 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 	defer stop(nil)
 	node := ring.Store(f.st.Member(p.node).GetStore())
 	f.copies[p] = map[tsdb.Key]coverage.Copy{}
-	isWritten := periodOf(f.minutes).End >= time.Now().UnixMilli() // chunks that are still growing always differ
+	isOpenWindow := periodOf(f.minutes).End >= time.Now().UnixMilli() // chunks that are still growing always differ
 	c := comparison{
-		conn: f.withRecvTimeout(conn, p.node), minutes: f.minutes, chunksFirst: !isWritten, isolateUnreadable: func(tsdb.Key) bool { return false },
+		conn: f.withRecvTimeout(conn, p.node), minutes: f.minutes, chunksFirst: !isOpenWindow, isolateUnreadable: func(tsdb.Key) bool { return false },
 		onCompared: func(key tsdb.Key, a *peerpb.StoreAnswer) {
 			f.copies[p][key] = coverage.CopyOf(node, a, f.st.ReachOf(f.st.TenantWithData(key.Tenant)))
 		},
