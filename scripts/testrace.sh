@@ -38,7 +38,10 @@ for half in 0 1; do
   halves+=($!)
 done
 status=0
-race "${run[@]}" -race -skip "$(printf '%s\n' $virtual $corpus | pattern)" $e2e $with_race || status=1
+# Beside other packages, the nodes of e2e can need over a second for a ping, and then count as impaired.
+for packages in $e2e "$with_race"; do
+  race "${run[@]}" -race -skip "$(printf '%s\n' $virtual $corpus | pattern)" $packages || status=1
+done
 for pid in "${halves[@]}"; do
   wait "$pid" || status=1
 done
