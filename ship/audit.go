@@ -23,6 +23,8 @@ type Audit struct {
 	Former *catalogue.Catalogue
 	// Members holds the reports by node. The report of a member that has not responded is nil.
 	Members map[string]*UploadReport
+	// Locations is health.BucketLocations from before the reports.
+	Locations string
 	// AllClusters is true if queries also read the blocks of other clusters.
 	AllClusters bool
 	// IsUnwanted reports whether a full bucket keeps a block from being marked.
@@ -43,6 +45,7 @@ type tenantAudit struct {
 // run completes a catalogue that is not published yet. The inventory needs its Marker and Uploads.
 func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) error {
 	c.Losses = map[string][]catalogue.Loss{}
+	c.Locations = a.checkedLocations()
 	c.Heard = map[string]int64{}
 	for node, heardMs := range cmp.Or(a.Former, c).Heard { // a former member may rejoin after a restore
 		if c.ListedMs-heardMs < forgetAfter.Milliseconds() {
@@ -84,6 +87,20 @@ func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) e
 		}
 		return err
 	})
+}
+
+// checkedLocations returns catalogue.Header.Locations. The first value needs no reports, because it follows no move.
+func (a *Audit) checkedLocations() string {
+	if !a.State.Supports(state.MissingBlocks) { // older releases never report
+		return ""
+	}
+	former := cmp.Or(a.Former, &catalogue.Catalogue{}).Locations
+	for _, r := range a.Members {
+		if !r.IsComplete() {
+			return cmp.Or(former, a.Locations)
+		}
+	}
+	return cmp.Or(a.Locations, former)
 }
 
 // isOfTenant reports whether a block belongs to the tenant's history.

@@ -24,6 +24,8 @@ type UploadReport struct {
 	// Uploads holds the blocks that the node has uploaded since the requested time and until UntilMs.
 	Uploads []catalogue.Block `json:"uploads,omitempty"`
 	UntilMs int64             `json:"until_ms"`
+	// Truncated is true if there are later uploads.
+	Truncated bool `json:"truncated,omitzero"`
 	// AppliedMs is the last listing whose losses the node has applied. Busy lists the tenants for whose losses it still
 	// has blocks to upload.
 	AppliedMs int64    `json:"applied_ms"`
@@ -33,6 +35,9 @@ type UploadReport struct {
 	// Damaged holds the errors of the blocks in which queries or compactions have recently found damage.
 	Damaged map[ulid.ULID]string `json:"damaged,omitempty"`
 }
+
+// IsComplete reports whether the member has responded, and has named all its uploads.
+func (r *UploadReport) IsComplete() bool { return r != nil && !r.Truncated }
 
 // HaveUploadedAgain reports whether all members have uploaded the samples that they have of a loss.
 func HaveUploadedAgain(members map[string]*UploadReport, l *catalogue.Loss) bool {
@@ -59,6 +64,7 @@ func (s *Shipper) Report(heardMs int64) *UploadReport {
 	s.noting.Unlock()
 	if len(entries) > maxReportedUploads {
 		out.UntilMs = entries[maxReportedUploads].Verified.UnixMilli()
+		out.Truncated = true
 		entries = entries[:maxReportedUploads]
 	}
 	for _, e := range entries {

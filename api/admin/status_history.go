@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -91,16 +92,37 @@ func (o *Status) addBlockFaults(st *state.State, healths []*clusterpb.Health) {
 		"the bucket does not return the meta.json of %s, such as %s, so queries of earlier times get a warning: restore the file from its archive class, allow reading it, or move the block away")
 }
 
-// checkHistory fails if the bucket has lost blocks, or if only an operator can let the nodes upload again. Otherwise the
-// result has no name.
+// isMoveUnchecked reports whether the bucket's address has changed since a listing last checked all members' uploads.
+func isMoveUnchecked(healths []*clusterpb.Health) bool {
+	current := health.BucketLocations(healths)
+	differs := func(r *clusterpb.Report) bool {
+		checked := r.GetCatalogue().GetLocations()
+		return checked != "" && checked != current
+	}
+	if lister := listerOf(healths); lister != nil {
+		return differs(lister)
+	}
+	return slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return alive(h) && differs(h.GetReport()) })
+}
+
+// checkHistory fails if the bucket has lost blocks or may lack some after a move, or if only an operator can let the
+// nodes upload again. Otherwise the result has no name.
 func (s clusterView) checkHistory() check {
 	var found Status
 	found.addClaim(s.healths)
 	found.Warnings = nil
 	found.addBlockFaults(s.st, s.healths)
 	all := slices.Concat(found.Problems, found.Warnings)
-	if len(all) == 0 {
+	switch {
+	case len(all) > 0:
+		return result("history", "", all, "see `muster cluster status`")
+	case isMoveUnchecked(s.healths):
+		return check{
+			Name:   "history",
+			Detail: "the bucket's address has changed, and it has not been checked for the blocks of all nodes yet",
+			Next:   "keep the old bucket, and repeat this command when all nodes have run for two minutes",
+		}
+	default:
 		return check{}
 	}
-	return result("history", "", all, "see `muster cluster status`")
 }

@@ -2473,8 +2473,10 @@ type CatalogueStatus struct {
 	// Absent unless the node reads the bucket without a Store Gateway.
 	DirectReads *DirectReads `protobuf:"bytes,5,opt,name=direct_reads,json=directReads,proto3" json:"direct_reads,omitempty"`
 	// Absent unless the setting history is manage.
-	Compaction    *Compaction  `protobuf:"bytes,6,opt,name=compaction,proto3" json:"compaction,omitempty"`
-	Claim         *ClaimStatus `protobuf:"bytes,7,opt,name=claim,proto3" json:"claim,omitempty"`
+	Compaction *Compaction  `protobuf:"bytes,6,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	Claim      *ClaimStatus `protobuf:"bytes,7,opt,name=claim,proto3" json:"claim,omitempty"`
+	// The catalogue's field of the same name. With a summary, it is from the catalogue that the summary describes.
+	Locations     string `protobuf:"bytes,8,opt,name=locations,proto3" json:"locations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2556,6 +2558,13 @@ func (x *CatalogueStatus) GetClaim() *ClaimStatus {
 		return x.Claim
 	}
 	return nil
+}
+
+func (x *CatalogueStatus) GetLocations() string {
+	if x != nil {
+		return x.Locations
+	}
+	return ""
 }
 
 // ClaimStatus is the result of a node's last read of the cluster's claim in the bucket.
@@ -6332,7 +6341,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x11UnfinishedErasure\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xbf\x03\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xdd\x03\n" +
 	"\x0fCatalogueStatus\x12\x1b\n" +
 	"\tlisted_ms\x18\x01 \x01(\x03R\blistedMs\x12I\n" +
 	"\aimports\x18\x02 \x03(\v2/.muster.cluster.v1.CatalogueStatus.ImportsEntryR\aimports\x12\x14\n" +
@@ -6342,7 +6351,8 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\n" +
 	"compaction\x18\x06 \x01(\v2\x1d.muster.cluster.v1.CompactionR\n" +
 	"compaction\x124\n" +
-	"\x05claim\x18\a \x01(\v2\x1e.muster.cluster.v1.ClaimStatusR\x05claim\x1a:\n" +
+	"\x05claim\x18\a \x01(\v2\x1e.muster.cluster.v1.ClaimStatusR\x05claim\x12\x1c\n" +
+	"\tlocations\x18\b \x01(\tR\tlocations\x1a:\n" +
 	"\fImportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x93\x01\n" +

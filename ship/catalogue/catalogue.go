@@ -44,6 +44,8 @@ type Header struct {
 	Losses map[string][]Loss `json:"losses,omitempty"`
 	// Heard holds, for each member, the time by its clock before which the listings have checked its uploads.
 	Heard map[string]int64 `json:"heard,omitempty"`
+	// Locations is health.BucketLocations at the last listing that checked all uploads of all members.
+	Locations string `json:"locations,omitzero"`
 }
 
 // IsCopy reports whether the author of a mark or block is a copy of the cluster. Its predecessors began earlier.

@@ -3,6 +3,7 @@ package cleaner
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -23,6 +24,7 @@ const minAuditInterval = time.Minute
 type causes struct {
 	mayUpload, mayDestroy bool
 	takenMs, acceptedMs   int64
+	locations             string
 	// failures counts the blocks that the members' queries and compactions have failed on.
 	failures int64
 }
@@ -34,6 +36,7 @@ func (p *Cleaner) currentCauses() causes {
 		mayDestroy: p.cfg.Claim.Refusal(claim.Destroy) == nil,
 		takenMs:    cluster.GetBucketClaim().GetTakenMs(),
 		acceptedMs: cluster.GetAcceptedBlocksMs(),
+		locations:  health.BucketLocations(p.cfg.Cluster.Health()),
 	}
 	for _, h := range p.cfg.Cluster.Health() {
 		c := h.GetReport().GetCatalogue()
@@ -56,6 +59,7 @@ func (p *Cleaner) isAuditDue(ctx context.Context, now time.Time) bool {
 	listed := p.cfg.Marker.Inventory.Catalogue()
 	reports := sync.OnceValue(func() map[string]*ship.UploadReport { return p.cfg.Reports(ctx, listed.Heard) })
 	if now.Sub(p.listedAt) >= minAuditInterval && p.hasLateReport(reports) {
+		p.late = lateReports{heard: listed.Heard, locations: current.locations, members: reports()}
 		return true
 	}
 	for _, losses := range listed.Losses {
@@ -66,7 +70,14 @@ func (p *Cleaner) isAuditDue(ctx context.Context, now time.Time) bool {
 	return false
 }
 
-// hasLateReport reports whether a member that did not report its uploads to the last audit does so now.
+// lateReports holds the reports that have made a listing due, because their members may not respond twice in a row.
+type lateReports struct {
+	heard     map[string]int64
+	locations string
+	members   map[string]*ship.UploadReport
+}
+
+// hasLateReport reports whether a member that did not report all its uploads to the last audit responds now.
 func (p *Cleaner) hasLateReport(reports func() map[string]*ship.UploadReport) bool {
 	audit := p.cfg.Marker.Inventory.Audit
 	if audit == nil {
@@ -75,7 +86,7 @@ func (p *Cleaner) hasLateReport(reports func() map[string]*ship.UploadReport) bo
 	return slices.ContainsFunc(p.cfg.Cluster.Health(), func(h *clusterpb.Health) bool {
 		node := h.GetReport().GetNode()
 		report, asked := audit.Members[node]
-		return asked && report == nil && health.Works(h) && reports()[node] != nil
+		return asked && !report.IsComplete() && health.HeardWithin(h, health.ContactTimeout(h)) && reports()[node] != nil
 	})
 }
 
@@ -86,10 +97,17 @@ func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalog
 	}
 	now := p.cfg.Catalogue.Now()
 	full := p.isBucketFull()
+	heard := cmp.Or(former, &catalogue.Catalogue{}).Heard
+	locations := health.BucketLocations(p.cfg.Cluster.Health())
+	members := p.late.members
+	if members == nil || p.late.locations != locations || !maps.Equal(p.late.heard, heard) {
+		members = p.cfg.Reports(ctx, heard)
+	}
 	return &ship.Audit{
 		State:       st,
 		Former:      former,
-		Members:     p.cfg.Reports(ctx, cmp.Or(former, &catalogue.Catalogue{}).Heard),
+		Members:     members,
+		Locations:   locations,
 		IsUnwanted:  func(b *catalogue.Block) bool { return full && isUnwanted(st, b, now) },
 		AllClusters: p.cfg.AllClusters,
 		Log:         p.cfg.Log,

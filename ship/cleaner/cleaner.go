@@ -110,6 +110,7 @@ type Cleaner struct {
 	revision uint64
 	// causes holds the other reasons for a listing as they were at that time.
 	causes causes
+	late   lateReports
 	// requests carries the calls of Relist.
 	requests chan listRequest
 	listErr  atomic.Pointer[error] // see ListError

@@ -139,6 +139,7 @@ func (p *Cleaner) count(ctx context.Context, now time.Time) {
 	var err error
 	if now.Sub(p.listedAt) >= p.cfg.CountInterval || p.revision < p.cfg.Cluster.State().LastDeparture() || p.missedImport() || p.isAuditDue(ctx, now) {
 		err = p.list(ctx, now, "")
+		p.late = lateReports{}
 	}
 	counting, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()

@@ -50,7 +50,8 @@ type Watcher struct {
 
 type summary struct {
 	*clusterpb.BucketSummary
-	bytes map[string]int64 // of each tenant that has blocks
+	bytes     map[string]int64 // of each tenant that has blocks
+	locations string           // of the summarized catalogue
 }
 
 // inputs holds the values whose change makes a summary outdated.
@@ -92,7 +93,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 
 // update computes the summary, and reports whether the gateways serve all blocks.
 func (w *Watcher) update(ctx context.Context, st *state.State, c *catalogue.Catalogue) bool {
-	s := &summary{&clusterpb.BucketSummary{TenantBytes: map[string]int64{}}, map[string]int64{}}
+	s := &summary{&clusterpb.BucketSummary{TenantBytes: map[string]int64{}}, map[string]int64{}, c.Locations}
 	defer w.last.Store(s)
 	var plans []*history.Plan
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -135,12 +136,14 @@ func (w *Watcher) Status() *clusterpb.CatalogueStatus {
 	out := &clusterpb.CatalogueStatus{DirectReads: w.directReads(), Compaction: w.compactionStatus(), Claim: w.Claim.Status()}
 	if c := w.Catalogue.Latest(); c != nil {
 		out.ListedMs, out.Imports = c.ListedMs, c.Imports
+		out.Locations = c.Locations
 	}
 	if err := w.Cleaner.ListError(); err != nil {
 		out.Error = reports.Excerpt(err)
 	}
 	if s := w.last.Load(); s != nil {
 		out.Summary = s.BucketSummary
+		out.Locations = s.locations
 	}
 	return out
 }

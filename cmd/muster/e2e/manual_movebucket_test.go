@@ -26,6 +26,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/miniotest"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
 // rcloneRemote returns rclone's name for a bucket of miniotest.
@@ -33,6 +34,13 @@ func rcloneRemote(t *testing.T, conf string) string {
 	field := func(name string) string { return matchIn(t, conf, name+`: "?([^",}]+)`) }
 	return fmt.Sprintf(":s3,provider=Minio,endpoint='http://%s',access_key_id=%s,secret_access_key=%s:%s",
 		field("endpoint"), field("access_key"), field("secret_key"), field("bucket"))
+}
+
+func listBlocks(t *testing.T, conf string) []catalogue.Block {
+	inventory := ship.Inventory{Bucket: openBucket(t, conf)}
+	require.NoError(t, inventory.List(t.Context()))
+	require.NoError(t, inventory.Count(t.Context()))
+	return inventory.Catalogue().Blocks
 }
 
 // TestMovingToAnotherBucketAsTheManualSays writes 100,000 series to real processes during the move. In the end, a new
@@ -110,6 +118,12 @@ func TestMovingToAnotherBucketAsTheManualSays(t *testing.T) {
 			require.NoError(t, n.Start(ctx))
 			require.NoError(t, n.AwaitReady(ctx))
 		}
+	}
+	await("verify passes", func() error { return f.Nodes[0].Verify(ctx) })
+	moved := listBlocks(t, next)
+	for _, b := range listBlocks(t, former) {
+		overlaps := func(other catalogue.Block) bool { return other.MinTime < b.MaxTime && b.MinTime < other.MaxTime }
+		require.True(t, slices.ContainsFunc(moved, overlaps), "verify has passed, but the new bucket lacks the time of block %s", b.ID)
 	}
 	stop()
 	sender.Wait()
