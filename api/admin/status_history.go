@@ -97,7 +97,7 @@ func isMoveUnchecked(healths []*clusterpb.Health) bool {
 	current := health.BucketLocations(healths)
 	differs := func(r *clusterpb.Report) bool {
 		checked := r.GetCatalogue().GetLocations()
-		return checked != "" && checked != current
+		return checked != "" && current != "" && checked != current
 	}
 	if lister := listerOf(healths); lister != nil {
 		return differs(lister)

@@ -77,17 +77,27 @@ type lateReports struct {
 	members   map[string]*ship.UploadReport
 }
 
-// hasLateReport reports whether a member that did not report all its uploads to the last audit responds now.
+// hasLateReport reports whether a member that did not report all its uploads to the last audit responds now, or
+// has left.
 func (p *Cleaner) hasLateReport(reports func() map[string]*ship.UploadReport) bool {
 	audit := p.cfg.Marker.Inventory.Audit
 	if audit == nil {
 		return false
 	}
-	return slices.ContainsFunc(p.cfg.Cluster.Health(), func(h *clusterpb.Health) bool {
-		node := h.GetReport().GetNode()
-		report, asked := audit.Members[node]
-		return asked && !report.IsComplete() && health.HeardWithin(h, health.ContactTimeout(h)) && reports()[node] != nil
-	})
+	healths := p.cfg.Cluster.Health()
+	for node, report := range audit.Members {
+		if report.IsComplete() {
+			continue
+		}
+		i := slices.IndexFunc(healths, func(h *clusterpb.Health) bool { return h.GetReport().GetNode() == node })
+		if i >= 0 && !health.HeardWithin(healths[i], health.ContactTimeout(healths[i])) {
+			continue
+		}
+		if late, isMember := reports()[node]; late != nil || !isMember {
+			return true
+		}
+	}
+	return false
 }
 
 // newAudit returns the audit for a listing that follows the former catalogue, which may be nil.

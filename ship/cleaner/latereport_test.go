@@ -83,3 +83,16 @@ func TestAMoveIsCheckedOnceAllMembersHaveReportedAllUploads(t *testing.T) {
 	require.Equal(t, next, checkedWith(&ship.UploadReport{}))
 	require.Equal(t, moveTo("former"), checkedWith(&ship.UploadReport{}), "the move is reverted")
 }
+
+func TestAListingIsRepeatedWhenASilentMemberHasLeft(t *testing.T) {
+	f, p := listWithoutN2(t, func() bool { return false })
+	f.healths = f.healths[:1]
+	p.cfg.Reports = func(context.Context, map[string]int64) map[string]*ship.UploadReport {
+		return map[string]*ship.UploadReport{"n1": {}}
+	}
+	for _, lists := range []bool{true, false} {
+		f.advance(minAuditInterval)
+		f.run(p)
+		require.Equal(t, lists, p.listedAt.Equal(f.now))
+	}
+}
