@@ -89,7 +89,7 @@ func (a *Audit) run(ctx context.Context, n *Inventory, c *catalogue.Catalogue) e
 	})
 }
 
-// checkedLocations returns catalogue.Header.Locations. The first value needs no reports, because it follows no move.
+// checkedLocations returns catalogue.Header.Locations. Without a former value, it assumes that the bucket has not moved.
 func (a *Audit) checkedLocations() string {
 	if !a.State.Supports(state.MissingBlocks) { // older releases never report
 		return ""

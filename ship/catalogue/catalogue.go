@@ -44,7 +44,8 @@ type Header struct {
 	Losses map[string][]Loss `json:"losses,omitempty"`
 	// Heard holds, for each member, the time by its clock before which the listings have checked its uploads.
 	Heard map[string]int64 `json:"heard,omitempty"`
-	// Locations is health.BucketLocations at the last listing that checked all uploads of all members.
+	// Locations is health.BucketLocations at the last listing that checked all uploads of all members, or else at the
+	// first listing. It is empty below cluster version 8.
 	Locations string `json:"locations,omitzero"`
 }
 
