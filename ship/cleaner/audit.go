@@ -58,16 +58,28 @@ func (p *Cleaner) isAuditDue(ctx context.Context, now time.Time) bool {
 	}
 	listed := p.cfg.Marker.Inventory.Catalogue()
 	reports := sync.OnceValue(func() map[string]*ship.UploadReport { return p.cfg.Reports(ctx, listed.Heard) })
-	if now.Sub(p.listedAt) >= minAuditInterval && p.hasLateReport(reports) {
-		p.late = lateReports{heard: listed.Heard, locations: current.locations, members: reports()}
-		return true
-	}
+	due := now.Sub(p.listedAt) >= minAuditInterval && p.hasLateReport(reports)
 	for _, losses := range listed.Losses {
-		if slices.ContainsFunc(losses, func(l catalogue.Loss) bool { return l.FinalMs == 0 && ship.HaveUploadedAgain(reports(), &l) }) {
-			return true
+		due = due || slices.ContainsFunc(losses, func(l catalogue.Loss) bool { return l.FinalMs == 0 && ship.HaveUploadedAgain(reports(), &l) })
+	}
+	if due {
+		p.late = lateReports{heard: listed.Heard, locations: current.locations, members: p.withAuditedReports(reports())}
+	}
+	return due
+}
+
+// withAuditedReports gives each silent member its complete report from the last audit. A repeated listing thus waits
+// for fewer members than the listing before it, even if they never respond together.
+func (p *Cleaner) withAuditedReports(members map[string]*ship.UploadReport) map[string]*ship.UploadReport {
+	out := maps.Clone(members)
+	for node, report := range members {
+		if audited := p.cfg.Marker.Inventory.Audit.Members[node]; report == nil && audited.IsComplete() {
+			rest := *audited
+			rest.Uploads = nil // the catalogue has them
+			out[node] = &rest
 		}
 	}
-	return false
+	return out
 }
 
 // lateReports holds the reports that have made a listing due, because their members may not respond twice in a row.

@@ -96,3 +96,37 @@ func TestAListingIsRepeatedWhenASilentMemberHasLeft(t *testing.T) {
 		require.Equal(t, lists, p.listedAt.Equal(f.now))
 	}
 }
+
+func TestMembersThatRespondInTurnsAreEachAuditedOnce(t *testing.T) {
+	f := newFixture(t)
+	owner := f.PutTenant("a")
+	f.healths = append(f.healths, liveMember("n2", true), liveMember("n3", true))
+	p := f.newPurger("n1")
+	turn := 0
+	var uploads [2][]catalogue.Block
+	p.cfg.Reports = func(context.Context, map[string]int64) map[string]*ship.UploadReport {
+		all := map[string]*ship.UploadReport{"n1": {}, "n2": nil, "n3": nil}
+		all[[]string{"n2", "n3"}[turn]] = &ship.UploadReport{Uploads: uploads[turn], UntilMs: f.now.UnixMilli()}
+		return all
+	}
+	for _, location := range []string{"former", "next"} {
+		for _, h := range f.healths {
+			h.Report.Catalogue = &clusterpb.CatalogueStatus{Claim: &clusterpb.ClaimStatus{Location: location}}
+		}
+		for i := range uploads {
+			uploads[i] = []catalogue.Block{{ID: ulid.Make(), Tenant: "a", Owner: owner, MaxTime: f.now.UnixMilli()}}
+		}
+		listings := 0
+		for minute := range 14 {
+			turn = minute % 2
+			f.advance(minAuditInterval)
+			f.run(p)
+			if p.listedAt.Equal(f.now) {
+				listings++
+			}
+		}
+		require.LessOrEqual(t, listings, 3, "one for each member, and one that looks for the lost blocks again")
+		require.Equal(t, health.BucketLocations(f.healths), p.cfg.Catalogue.Latest().Locations)
+	}
+	require.Len(t, p.cfg.Catalogue.Latest().LossesOf("a"), 4)
+}
