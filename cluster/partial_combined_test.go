@@ -114,3 +114,15 @@ func TestAnImpairedNodeStaysUnreadyDuringALeadershipTransfer(t *testing.T) {
 		}
 	})
 }
+
+func TestNoNodeLeavesForABrokenLinkThatWorksAgain(t *testing.T) {
+	withPartialBed(t, 3, func(t *testing.T, b *partialBed) {
+		b.cut(b.followers[0], b.followers[1])
+		b.expect(15)
+		b.setLinks(false, b.followers[0], b.followers[1])
+		b.expect(5)
+		require.Zero(t, b.lead.tolerance(), "the link counts as broken")
+		b.expect(20)
+		require.Equal(t, 1, b.lead.tolerance())
+	})
+}

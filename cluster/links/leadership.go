@@ -1,8 +1,6 @@
 package links
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/health"
@@ -49,7 +47,7 @@ func (m *Monitor) isBlamed() bool {
 	if m.impaired.GetCause() != health.CauseLink || m.within(m.unmarked, graceRounds) {
 		return false
 	}
-	return slices.ContainsFunc(slices.Collect(maps.Values(m.links)), m.isFailing)
+	return m.anyLink(m.isFailing)
 }
 
 func (m *Monitor) countVoters(raft Raft) (n voterCounts) {

@@ -20,8 +20,9 @@ const (
 	// breakRounds is the time without any message after which a member counts as unreachable.
 	breakRounds = 10
 	mendRounds  = 2
-	// failingRounds is the time without a failure after which a broken link is about to be mended.
-	failingRounds = 5
+	// failingRounds is the time without a failure after which a broken link is about to be mended. It is well below
+	// graceRounds, so that a node that resumes from a pause stays ready.
+	failingRounds = 2
 )
 
 // A link with minOutages separate outages in the last 64 rounds is intermittent, as with packet loss. It also breaks
@@ -31,6 +32,8 @@ const (
 	minOutages       = 3
 	lossWindowRounds = 30
 	lossRounds       = 12
+	// lossFailingRounds replaces failingRounds for an intermittent link.
+	lossFailingRounds = 5
 )
 
 var errNoResponse = errors.New("no response")
@@ -41,8 +44,12 @@ type link struct {
 	condition *clusterpb.Condition // nil for older releases
 	// heard is the round of the member's last message, and called the round of its last request.
 	heard, called int
-	// vouched is the round of its last message with a vouch.
-	vouched int
+	// vouchingSince and vouched are the rounds of the first and last of its latest consecutive messages with a vouch.
+	vouchingSince, vouched int
+	// refusedSince is the round in which its machine began to refuse connections.
+	refusedSince int
+	// running is true if the leader's last list had the member as working or impaired.
+	running bool
 
 	pinging   bool
 	responded bool   // in the current round
@@ -75,13 +82,17 @@ func (l *link) endRound() {
 		l.err = errNoResponse
 	}
 	l.responded = false
-	outages := bits.OnesCount64(l.missed &^ (l.missed << 1))
-	intermittent := outages >= minOutages
+	intermittent := l.isIntermittent()
 	if l.broken {
 		l.broken = l.missedIn(windowRounds) > mendRounds || intermittent
 		return
 	}
 	l.broken = l.missedIn(windowRounds) >= outageRounds || (intermittent && l.missedIn(lossWindowRounds) >= lossRounds)
+}
+
+func (l *link) isIntermittent() bool {
+	outages := bits.OnesCount64(l.missed &^ (l.missed << 1))
+	return outages >= minOutages
 }
 
 // missedIn returns how many of the last rounds lack a response.
@@ -91,7 +102,12 @@ func (l *link) missedIn(rounds int) int { return bits.OnesCount64(l.missed & (1<
 func (l *link) isLossy() bool { return l.missedIn(lossWindowRounds) > mendRounds }
 
 // isFailing reports whether the link is broken, and not just waiting to be mended.
-func (l *link) isFailing() bool { return l.broken && l.missedIn(failingRounds) > 0 }
+func (l *link) isFailing() bool {
+	if l.isIntermittent() {
+		return l.broken && l.missedIn(lossFailingRounds) > 0
+	}
+	return l.broken && l.missedIn(failingRounds) > 0
+}
 
 // isRefused reports whether the member's machine responds, but its process does not run. gRPC keeps only the
 // error's text.
@@ -136,6 +152,15 @@ func (m *Monitor) judgeLinks(st *state.State) (due []string) {
 		l.setSkipped(m.isSlow(l) && 2*slow < len(st.Members()))
 	}
 	return due
+}
+
+func (m *Monitor) anyLink(matches func(*link) bool) bool {
+	for _, l := range m.links {
+		if matches(l) {
+			return true
+		}
+	}
+	return false
 }
 
 // isSlow reports whether a read from the member would probably have to wait. Reads from a stopped process fail at once.

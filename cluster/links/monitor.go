@@ -117,11 +117,14 @@ func (m *Monitor) ping(ctx context.Context, node string, timeout time.Duration) 
 		return
 	}
 	l.pinging = false
+	if !l.isRefused() {
+		l.refusedSince = m.round
+	}
 	l.err = err
 	if err == nil {
 		l.responded = true
-		l.condition = condition // nil after a downgrade
 		m.hear(l, condition)
+		l.condition = condition // nil after a downgrade
 		if !m.isSlow(l) {
 			l.setSkipped(false)
 		}
@@ -144,6 +147,9 @@ func (m *Monitor) hear(l *link, c *clusterpb.Condition) {
 		return
 	}
 	l.setProcess(c.GetProcess())
+	if !l.condition.GetVouches() {
+		l.vouchingSince = m.round
+	}
 	l.condition = c
 	if c.GetClusterIncarnation() == m.incarnation { // a recovery may reuse revisions
 		m.hearPeer(l, c)

@@ -47,6 +47,9 @@ type readiness struct {
 func (m *Monitor) HearLeader(all []*clusterpb.Health) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	for _, l := range m.links {
+		l.running = false
+	}
 	serving := 0
 	for _, h := range all {
 		if serves(h) {
@@ -55,9 +58,13 @@ func (m *Monitor) HearLeader(all []*clusterpb.Health) {
 		if h.GetRole() == state.RoleLeader && h.GetReport().GetClusterIncarnation() == m.incarnation {
 			m.leaderApplied = h.GetReport().GetApplied()
 		}
-		// Older releases and unreachable members report a restart only to the leader.
 		l := m.links[h.GetReport().GetNode()]
-		if l != nil && health.HeardWithin(h, health.RecentContact(h)) {
+		if l == nil {
+			continue
+		}
+		l.running = health.Works(h) || h.GetImpaired() != nil
+		// Older releases and unreachable members report a restart only to the leader.
+		if health.HeardWithin(h, health.RecentContact(h)) {
 			l.setProcess(h.GetReport().GetProcess())
 		}
 	}
@@ -116,14 +123,11 @@ func (m *Monitor) judgeReadiness(st *state.State) {
 		m.fit = m.round
 	case m.missingRevision() != 0:
 		m.fit = never // the node is already unready, and must not return for the grace period when it catches up
-	case m.withdrawal == nil && !m.within(m.led, leaderlessRounds) && m.peersStoppedVouching():
-		m.fit = m.round // the peers may be electing a leader, which this node then needs time to reach
 	}
 	if !m.within(m.led, leaderlessRounds) && m.isIsolated(st) {
 		m.isolated = m.round
 	}
-	// On a vouch that is about to expire, the node would return at once.
-	mayLeave := m.within(m.peerVouched, recentRounds) || m.withdrawal != nil || m.fit == never
+	mayLeave := m.withdrawal != nil || m.fit == never || m.persists(fault)
 	switch {
 	case mayLeave && !m.within(m.fit, graceRounds):
 		m.withdrawal = fault
@@ -134,14 +138,31 @@ func (m *Monitor) judgeReadiness(st *state.State) {
 	}
 }
 
-// peersStoppedVouching distinguishes an election from lost packets, after which a peer's last message still vouches.
-func (m *Monitor) peersStoppedVouching() bool {
-	for _, l := range m.links {
-		if m.within(l.vouched, vouchRounds) && !l.condition.GetVouches() {
-			return !m.within(m.peerVouched, recentRounds)
-		}
+// persists rechecks a fault before a ready node leaves the load balancer, because vouches and the leader's verdict
+// outlast their causes.
+func (m *Monitor) persists(fault *clusterpb.Impairment) bool {
+	switch {
+	case fault == nil || !m.within(m.peerVouched, recentRounds): // on an expiring vouch, the node would return at once
+		return false
+	case fault.GetCause() != health.CauseLink:
+		return true
+	case m.anyLink(m.hasJustStopped): // the member may have been the leader, or the cause
+		return false
+	case !m.hasLeader():
+		return m.anyLink(m.vouchesSteadily)
+	default:
+		return m.anyLink(func(l *link) bool { return l.running && m.isFailing(l) })
 	}
-	return false
+}
+
+func (m *Monitor) hasJustStopped(l *link) bool {
+	return l.isRefused() && m.within(l.refusedSince, graceRounds)
+}
+
+// vouchesSteadily reports whether a member has had a leader for long enough that this node should have reached it too.
+// An election interrupts a member's vouches, but lost packets do not.
+func (m *Monitor) vouchesSteadily(l *link) bool {
+	return l.condition.GetVouches() && m.within(l.vouched, recentRounds) && !m.within(l.vouchingSince, graceRounds)
 }
 
 // judgeRevision raises the revision that this node must have applied. The last revisions before a loss of the Raft
