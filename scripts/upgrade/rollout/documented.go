@@ -74,6 +74,12 @@ var documentedSince = map[string][]string{
 		"bucket imports", "bucket undo-import --tenant doc-r 1", "settings set history=read --dry-run",
 		"tenant delete doc-r --now",
 	},
+	"28e0249": {
+		"tenant create doc-t --max-sample-wait 5m", "tenant show doc-t",
+		"tenant token create doc-t --also team-a", "tenant token list doc-t", "tenant token revoke doc-t MADE", "tenant token create doc-t --also nobody",
+		"bucket take-over --dry-run", "settings set query_cache=false --dry-run",
+		"tenant delete doc-t --now",
+	},
 }
 
 // transientFields matches the output fields that are present only if there is something to report.
