@@ -45,10 +45,20 @@ func (t *Tracker) exchange(ctx context.Context, all bool) {
 	if (len(request.Records) == 0 && !all) || !t.cfg.State().Supports(state.SampleArrivals) {
 		return
 	}
-	for _, response := range t.ask(ctx, request) {
+	began := t.now()
+	responses := t.ask(ctx, request)
+	for _, response := range responses {
 		t.merge(response.Records)
 	}
+	isAnswered := len(responses) > 0 || t.isAlone()
+	if all && isAnswered && !t.isLeaderless() {
+		t.confirmed.Store(int64(began))
+	}
 }
+
+func (t *Tracker) isAlone() bool { return len(t.cfg.State().Members()) == 1 }
+
+func (t *Tracker) isLeaderless() bool { return t.cfg.Leaderless != nil && t.cfg.Leaderless() }
 
 func (t *Tracker) respond(request message) message {
 	t.merge(request.Records)
@@ -77,7 +87,7 @@ func (t *Tracker) merge(records map[string]Record) {
 	for id, other := range records {
 		_, known := t.records[id] // a starting node may not have the tenant in its control state yet
 		if !t.isExpired(other, now) && (!known || st.Tenant(id).GetIncarnation() == other.Incarnation) {
-			t.update(id, other.Incarnation, func(r *Record) { r.merge(other) })
+			t.update(id, other.Incarnation, func(r *Record) { r.merge(other, t.margin) })
 		}
 	}
 }

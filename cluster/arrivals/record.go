@@ -30,8 +30,8 @@ const (
 
 // A Period is the latest time range in which a condition held. Until lies in the future while it holds.
 type Period struct {
-	From  model.Time `json:"from"`
-	Until model.Time `json:"until"`
+	From  model.Time `json:"from,omitzero"`
+	Until model.Time `json:"until,omitzero"`
 }
 
 // Lasts reports whether the period has not ended before the given time.
@@ -109,13 +109,15 @@ type Record struct {
 	Resumed model.Time `json:"resumed,omitzero"`
 	// Normal is the last time at which samples arrived well outside a gap.
 	Normal model.Time `json:"normal,omitzero"`
+	// Active includes deferred writes, and writes of old samples.
+	Active activity `json:"active,omitzero"`
 }
 
 // writes sums up a node's write requests in one round.
 type writes struct {
 	// newest and slowest are the highest and the lowest of the requests' newest timestamps.
-	newest, slowest     model.Time
-	deferred, unwritten bool
+	newest, slowest             model.Time
+	stored, deferred, unwritten bool
 }
 
 // isLate reports whether a timestamp is older than the tenant's newest sample usually gets. The margin covers jitter
@@ -134,6 +136,9 @@ func (r *Record) currentGap(now model.Time, margin time.Duration) Period {
 
 func (r *Record) add(w writes, now model.Time, margin time.Duration) {
 	present := Period{now, now.Add(margin)}
+	if w.stored || w.deferred {
+		r.Active.add(r.maxPause(margin), Period{now, now})
+	}
 	if w.deferred {
 		r.Deferred = r.Deferred.join(present, MaxBackoff)
 	}
@@ -168,7 +173,7 @@ func (r *Record) add(w writes, now model.Time, margin time.Duration) {
 }
 
 // merge adds another node's record. The rhythm with the longer history wins, and then the more recent one.
-func (r *Record) merge(other Record) {
+func (r *Record) merge(other Record, margin time.Duration) {
 	newest := max(r.Newest, other.Newest)
 	arrived := max(r.Arrived, other.Arrived)
 	isLonger := other.Writes > 0 && (r.Writes == 0 || other.First < r.First)
@@ -185,9 +190,28 @@ func (r *Record) merge(other Record) {
 	}
 	r.Deferred = r.Deferred.join(other.Deferred, MaxBackoff)
 	r.Unwritten = r.Unwritten.join(other.Unwritten, MaxBackoff)
+	r.Active.add(r.maxPause(margin), other.Active[:]...)
+	if last := other.lastWrite(margin); last > r.Active.latest() { // release 0.7.0 does not record Active
+		r.Active.add(r.maxPause(margin), Period{last, last})
+	}
 }
 
-// lastWrite returns the time of the last write that was deferred, or had newer samples.
+// lastWrite returns the time at which a sender's write was last stored or deferred.
 func (r *Record) lastWrite(margin time.Duration) model.Time {
-	return max(r.Arrived, r.Deferred.Until.Add(-margin))
+	return max(r.Active.latest(), r.Arrived, r.Deferred.Until.Add(-margin))
+}
+
+// maxSilence returns the time without a write after which the senders have stopped.
+func (r *Record) maxSilence(margin time.Duration) time.Duration {
+	return max(stoppedAfter, 3*min(r.usualLag(), maxSteadyLag)+margin)
+}
+
+// maxPause returns the longest time between two writes that is no gap in the tenant's activity.
+func (r *Record) maxPause(margin time.Duration) time.Duration {
+	return min(r.maxSilence(margin), maxSteadyLag+margin)
+}
+
+func (r *Record) isStopped(now model.Time, margin time.Duration) bool {
+	silence := now.Sub(r.lastWrite(margin))
+	return r.Active.isAroundTheClock() && silence > r.maxSilence(margin) && silence <= stoppedFor
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -31,6 +32,8 @@ type Config struct {
 	State func() *state.State
 	// Now returns the cluster time.
 	Now func() time.Time
+	// Leaderless reports whether this node knows no leader. It may be nil.
+	Leaderless func() bool
 	// File keeps the records across a restart of all nodes.
 	File   string
 	Timing timing.Timing
@@ -43,6 +46,8 @@ type Tracker struct {
 	round, margin time.Duration
 	// ask sends a message to a few members, and returns their responses.
 	ask func(context.Context, message) []message
+	// confirmed is the last model.Time at which this node had a leader and compared all records with a member.
+	confirmed atomic.Int64
 
 	writesMu sync.Mutex
 	writes   map[string]writes
@@ -72,6 +77,7 @@ func (t *Tracker) Stored(tenant string, newest int64) {
 	t.writesMu.Lock()
 	defer t.writesMu.Unlock()
 	w := t.writes[tenant]
+	w.stored = true
 	w.newest = max(w.newest, at)
 	w.slowest = min(cmp.Or(w.slowest, at), at)
 	t.writes[tenant] = w
@@ -177,6 +183,8 @@ type Status struct {
 	Steady bool
 	// UsualLag is the age that the tenant's newest sample usually reaches.
 	UsualLag time.Duration
+	// Newest is the timestamp of the tenant's newest sample.
+	Newest model.Time
 }
 
 // Of returns the status of a tenant.
@@ -188,27 +196,30 @@ func (t *Tracker) Of(tenant string, incarnation uint64) Status {
 		return Status{}
 	}
 	r.Gap = r.currentGap(t.now(), t.margin)
-	return Status{Delays: r.Delays, Steady: r.isSteady(), UsualLag: r.usualLag()}
+	return Status{Delays: r.Delays, Steady: r.isSteady(), UsualLag: r.usualLag(), Newest: r.Newest}
 }
 
-// Stopped returns the time of the last write of each active tenant that wrote steadily, and has stopped within a day.
+// Stopped returns the time of the last write of each active tenant that wrote around the clock, and has stopped within a
+// day. A node that is cut off, or has just returned, may only be missing the other nodes' writes, and reports no new stop.
 func (t *Tracker) Stopped() map[string]time.Time {
-	st, now := t.cfg.State(), t.now()
+	if t.isLeaderless() {
+		return nil
+	}
+	st := t.cfg.State()
+	knownUntil := min(t.now(), model.Time(t.confirmed.Load()).Add(fullExchangeRounds*roundLength))
 	stopped := map[string]time.Time{}
 	for id, r := range t.export(true) {
 		tenant := st.Tenant(id)
 		active := tenant.GetIncarnation() == r.Incarnation && tenant.GetState() != clusterpb.TenantState_TENANT_SUSPENDED
-		last := r.lastWrite(t.margin)
-		silence := now.Sub(last)
-		if active && r.isSteady() && silence > max(stoppedAfter, 3*r.usualLag()+t.margin) && silence <= stoppedFor {
-			stopped[id] = last.Time()
+		if active && r.isStopped(knownUntil, t.margin) {
+			stopped[id] = r.lastWrite(t.margin).Time()
 		}
 	}
 	return stopped
 }
 
 var stoppedDesc = prometheus.NewDesc("muster_tenant_stopped",
-	"1 for an active tenant that wrote steadily, from five minutes until a day after its last write.", []string{"tenant"}, nil)
+	"1 for an active tenant that wrote steadily for about a day, from five minutes until a day after its last write.", []string{"tenant"}, nil)
 
 // Describe implements prometheus.Collector.
 func (*Tracker) Describe(out chan<- *prometheus.Desc) { out <- stoppedDesc }

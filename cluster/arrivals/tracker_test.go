@@ -126,7 +126,7 @@ func TestRetriesExtendOneDeferral(t *testing.T) {
 
 func TestAStoppedTenantIsReportedForADay(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		b.send(time.Minute, time.Second, 0)
+		b.sendForADay()
 		time.Sleep(4 * time.Minute)
 		require.Empty(t, b.reader.Stopped())
 		time.Sleep(2 * time.Minute)

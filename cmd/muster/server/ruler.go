@@ -16,8 +16,12 @@ const minRuleConcurrency = 8
 // newArrivals builds the component that notices late and stopped senders.
 func (n *Node) newArrivals() {
 	n.arrivals = arrivals.New(arrivals.Config{
-		State:  n.Cluster.State,
-		Now:    n.now,
+		State: n.Cluster.State,
+		Now:   n.now,
+		Leaderless: func() bool {
+			_, known := n.Cluster.Leader()
+			return !known
+		},
 		File:   n.DataDir.Join("arrivals.json"),
 		Timing: n.cfg.Timing,
 		Log:    n.component("arrivals"),
