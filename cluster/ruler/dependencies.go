@@ -20,7 +20,9 @@ var expressions = parser.NewParser(parser.Options{EnableExperimentalFunctions: t
 type selector struct {
 	matchers []*labels.Matcher
 	// reach is the sum of the ranges and offsets that apply to it.
-	reach   time.Duration
+	reach time.Duration
+	// offset is the least age of the samples that it reads.
+	offset  time.Duration
 	inRange bool
 	inOr    bool
 	// negated is true if a lack of its samples can only add results.
@@ -34,6 +36,8 @@ func selectorsOf(expr parser.Expr) (all []selector) {
 			return nil
 		}
 		s := selector{matchers: vector.LabelMatchers, reach: vector.OriginalOffset}
+		offset := vector.OriginalOffset
+		pinned := vector.Timestamp != nil || vector.StartOrEnd != 0
 		for _, outer := range path {
 			switch outer := outer.(type) {
 			case *parser.MatrixSelector:
@@ -41,12 +45,17 @@ func selectorsOf(expr parser.Expr) (all []selector) {
 				s.inRange = true
 			case *parser.SubqueryExpr:
 				s.reach += outer.Range + outer.OriginalOffset
+				offset += outer.OriginalOffset
+				pinned = pinned || outer.Timestamp != nil || outer.StartOrEnd != 0
 			case *parser.BinaryExpr:
 				s.inOr = s.inOr || outer.Op == parser.LOR
 				s.negated = s.negated || (outer.Op == parser.LUNLESS && vector.PosRange.Start >= outer.RHS.PositionRange().Start)
 			case *parser.Call:
 				s.negated = s.negated || strings.HasPrefix(outer.Func.Name, "absent")
 			}
+		}
+		if !pinned {
+			s.offset = max(offset, 0)
 		}
 		all = append(all, s)
 		return nil
@@ -117,6 +126,11 @@ func (w *worker) dependencies() *dependencies {
 	return d
 }
 
+// isResult reports whether the tenant's rule groups write a metric.
+func (d *dependencies) isResult(name string) bool {
+	return d.recordings[name] != nil || slices.Contains([]string{alertsMetric, forStateMetric, CheckpointMetric, PartialCheckpointMetric}, name)
+}
+
 // walk visits the selectors of an expression. If visit returns true, it continues in the recording rules that the
 // selector reads, and adds their names to seen.
 func (d *dependencies) walk(expr string, seen map[string]bool, visit func(selector) bool) {
@@ -146,7 +160,7 @@ func (d *dependencies) inputsOf(expr string, own Key) (inputs []selector, delay 
 	recorded := map[string]bool{}
 	d.walk(expr, recorded, func(s selector) bool {
 		name := s.name()
-		if !s.negated && d.recordings[name] == nil && name != alertsMetric && name != forStateMetric {
+		if !s.negated && !d.isResult(name) {
 			inputs = append(inputs, s)
 		}
 		if !s.negated && d.recordings[name] != nil {

@@ -12,7 +12,8 @@
 // and reuses the values that are already stored. It restores the alerts by evaluating that checkpoint again
 // (takeover.go).
 //
-// While senders' samples are outstanding, alerts are held (hold.go), and some recording rules wait (waiting.go).
+// While senders' samples are outstanding, alerts are held (hold.go), and some recording rules wait (waiting.go)
+// until their own inputs have arrived (watermarks.go).
 //
 // The package calls Rule.Eval itself, because Group.Eval can neither retry a rule nor survive a template's panic.
 package ruler

@@ -104,7 +104,12 @@ func (w *worker) awaitBacklogs(ctx context.Context, outage time.Duration) error 
 	wait, cancel := context.WithTimeout(ctx, min(outage, maxBacklogWait))
 	defer cancel()
 	since := w.progress.due.Add(-w.group.Interval())
+	ended := w.cfg.Now()
+	onlyRecords := !slices.ContainsFunc(w.group.rules, func(r *rule) bool { return r.alerting != nil })
 	for wait.Err() == nil && !w.sendersCaughtUp(wait, since) {
+		if onlyRecords && w.inputsHavePassed(wait, w.group.rules, since, ended) {
+			break
+		}
 		_ = sleep(wait, w.cfg.Timing.Interval(backlogPoll), nil)
 	}
 	return ctx.Err()

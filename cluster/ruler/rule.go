@@ -51,6 +51,8 @@ type ruleState struct {
 	previous   []result
 	heldAlerts int
 	slowRuns   int
+	// aheadUntil is the last evaluation that a deferrable rule has finished while others of its group were waiting.
+	aheadUntil time.Time
 
 	// worker.mu guards the remaining fields.
 	warning     string

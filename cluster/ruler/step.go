@@ -20,7 +20,18 @@ import (
 type pass struct {
 	step  step
 	scope scope
+	// ahead is set if only these deferrable rules have their inputs. Such a pass has no checkpoint, so the next owner
+	// repeats it, and reuses the stored values.
+	ahead []*rule
 	out   *output
+}
+
+// includes reports whether the pass evaluates a rule of its scope.
+func (p *pass) includes(r *rule) bool {
+	if p.ahead != nil {
+		return slices.Contains(p.ahead, r)
+	}
+	return p.scope != deferrableRules || r.aheadUntil.Before(p.step.at)
 }
 
 // runPasses evaluates passes with different rules together, and writes their results.
@@ -42,6 +53,12 @@ func (w *worker) runPasses(ctx context.Context, passes ...*pass) error {
 }
 
 func (w *worker) endPass(ctx context.Context, p *pass) {
+	if p.ahead != nil {
+		for _, r := range p.ahead {
+			r.aheadUntil = p.step.at
+		}
+		return
+	}
 	if p.scope == deferrableRules {
 		w.waiting.last = p.step.at
 	} else {
@@ -70,8 +87,10 @@ func (w *worker) runBatch(ctx context.Context, batch []*rule, passes []*pass) er
 	passOf := map[*rule]*pass{}
 	for _, p := range passes {
 		for _, r := range w.inScope(batch, p.scope) {
-			selected = append(selected, r)
-			passOf[r] = p
+			if p.includes(r) {
+				selected = append(selected, r)
+				passOf[r] = p
+			}
 		}
 	}
 	results, err := w.evaluateAll(ctx, selected, func(r *rule) *evaluation {

@@ -46,6 +46,7 @@ type worker struct {
 	outbox      outbox
 	waiting     waiting
 	inputs      seriesCheck
+	watermarks  watermarks
 
 	// Only the worker's goroutine changes these fields.
 	mu       sync.Mutex
@@ -182,7 +183,8 @@ func (w *worker) advance(ctx context.Context) error {
 // idle retries writes, lets waiting rules catch up, or sleeps.
 func (w *worker) idle(ctx context.Context, due time.Time) error {
 	o := &w.outbox
-	mayCatchUp := w.mayCatchUp(ctx)
+	missed := w.nextCatchUp(ctx)
+	mayCatchUp := missed != nil
 	mayRetry := len(o.queue) > 0 && !time.Now().Before(o.retryAt)
 	w.reportIncident()
 	pause := w.cfg.Timing.Stretch(maxSleep)
@@ -191,7 +193,7 @@ func (w *worker) idle(ctx context.Context, due time.Time) error {
 		pause = w.cfg.Timing.Interval(maxBackoff)
 	case mayCatchUp:
 		w.interrupted = false
-		return w.runPasses(ctx, w.nextMissed())
+		return w.runPasses(ctx, missed)
 	case mayRetry:
 		w.flush(ctx)
 		return nil
