@@ -13,9 +13,15 @@ type Alarm struct {
 	Next    []Step `json:"next"`
 	// Manual is the section that explains the alarm, relative to a node's URL.
 	Manual string `json:"manual,omitempty"`
+	// Kind is the value of the label kind under which muster_cluster_problems counts a problem.
+	Kind string `json:"kind,omitempty"`
+	// Node is set if the alarm describes the condition of one node.
+	Node string `json:"node,omitempty"`
 
-	failedNode bool
+	kind alarmKind
 }
+
+func (a Alarm) isFailedNode() bool { return a.Kind == "node_down" || a.Kind == "node_impaired" }
 
 // Step is a command that resolves an alarm or shows its cause.
 type Step struct {
@@ -25,12 +31,36 @@ type Step struct {
 }
 
 // problem adds an alarm to the status that makes the cluster unhealthy.
-func (o *Status) problem(kind problemKind, next []Step, format string, args ...any) {
-	o.problemCounts[kind]++
-	text := fmt.Sprintf(format, args...)
-	o.Problems = append(o.Problems, text)
-	failedNode := kind == problemNodeDown || kind == problemNodeImpaired
-	o.Alarms = append(o.Alarms, Alarm{Problem: true, Text: text, Next: append([]Step{}, next...), Manual: problemSections[kind], failedNode: failedNode})
+func (o *Status) problem(kind alarmKind, next []Step, format string, args ...any) {
+	o.add(Alarm{kind: kind, Problem: true, Next: next, Text: fmt.Sprintf(format, args...)})
+}
+
+// warn adds an alarm that needs attention but leaves the cluster healthy.
+func (o *Status) warn(kind alarmKind, next []Step, format string, args ...any) {
+	o.add(Alarm{kind: kind, Next: next, Text: fmt.Sprintf(format, args...)})
+}
+
+// nodeProblem is like problem, for the condition of one node.
+func (o *Status) nodeProblem(kind alarmKind, node string, next []Step, format string, args ...any) {
+	o.add(Alarm{kind: kind, Node: node, Problem: true, Next: next, Text: fmt.Sprintf(format, args...)})
+}
+
+// nodeWarning is like warn, for the condition of one node.
+func (o *Status) nodeWarning(kind alarmKind, node string, next []Step, format string, args ...any) {
+	o.add(Alarm{kind: kind, Node: node, Next: next, Text: fmt.Sprintf(format, args...)})
+}
+
+// add completes an alarm from alarmKinds, and adds it to the status.
+func (o *Status) add(a Alarm) {
+	a.Next = append([]Step{}, a.Next...)
+	a.Manual = alarmKinds[a.kind].manual
+	if a.Problem {
+		a.Kind = alarmKinds[a.kind].label
+		o.Problems = append(o.Problems, a.Text)
+	} else {
+		o.Warnings = append(o.Warnings, a.Text)
+	}
+	o.Alarms = append(o.Alarms, a)
 }
 
 // putFailedNodesFirst orders the alarms and the problems: failed nodes, then other problems, then warnings.
@@ -43,25 +73,13 @@ func (o *Status) putFailedNodesFirst() {
 
 func (a Alarm) rank() int {
 	switch {
-	case a.failedNode:
+	case a.isFailedNode():
 		return 0
 	case a.Problem:
 		return 1
 	default:
 		return 2
 	}
-}
-
-// problemOf returns a function like warn that adds problems of one kind.
-func (o *Status) problemOf(kind problemKind) func(next []Step, format string, args ...any) {
-	return func(next []Step, format string, args ...any) { o.problem(kind, next, format, args...) }
-}
-
-// warn adds an alarm that needs attention but leaves the cluster healthy.
-func (o *Status) warn(next []Step, format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	o.Warnings = append(o.Warnings, text)
-	o.Alarms = append(o.Alarms, Alarm{Text: text, Next: append([]Step{}, next...)})
 }
 
 // onNode returns the advice to run a command on the given node, for use in a status alarm.

@@ -70,20 +70,7 @@ func nodesWithOtherBucket(healths []*clusterpb.Health) (names []string) {
 	return names
 }
 
-// checkBucket checks that either every node uploads its blocks to the same bucket or none does.
 func (s clusterView) checkBucket() check {
-	found := s.each(func(name string, h *clusterpb.Health) string {
-		if !alive(h) {
-			return ""
-		}
-		return bucketProblem(name, h)
-	})
-	for _, name := range nodesWithoutBucket(s.healths) {
-		found = append(found, name+" has no bucket, unlike other nodes")
-	}
-	for _, name := range nodesWithOtherBucket(s.healths) {
-		found = append(found, name+" uploads to a different bucket than the other nodes")
-	}
 	having, waiting := 0, int64(0)
 	for _, h := range s.healths {
 		if alive(h) && h.GetReport().GetHasBucket() {
@@ -95,7 +82,7 @@ func (s clusterView) checkBucket() check {
 	if having > 0 {
 		fine = fmt.Sprintf("reachable from all %d nodes; %d blocks are waiting for upload", having, waiting)
 	}
-	return result("bucket", fine, found, "check --objstore.config on these nodes: endpoint, bucket, credentials and permissions")
+	return result("bucket", fine, nil, "check --objstore.config on these nodes: endpoint, bucket, credentials and permissions")
 }
 
 // gatewayFault is a finding about the Store Gateways, and the first node that it concerns.
@@ -166,26 +153,18 @@ func (o *Status) addGateways(healths []*clusterpb.Health, now int64) {
 		command = "muster cluster verify"
 	}
 	for _, f := range append(faults, catalogueFaults(healths, now)...) {
-		report := o.warn
-		if f.lasting {
-			report = o.problemOf(problemHistory)
+		kind := alarmGateway
+		if f.minor || (addresses == "" && !f.lasting) {
+			kind = alarmCatalogue
 		}
-		report(onNode(f.node, command), "%s", f.text)
+		o.add(Alarm{kind: kind, Problem: f.lasting, Next: onNode(f.node, command), Text: f.text})
 	}
 }
 
-// checkGateways checks that every node can use its Store Gateways. The result has no name if no
-// node has a gateway.
 func (s clusterView) checkGateways() check {
-	faults, addresses := gatewayFaults(s.healths)
-	if addresses == "" {
-		return check{}
+	fine := ""
+	if _, addresses := gatewayFaults(s.healths); addresses != "" {
+		fine = "reachable from all responding nodes: " + addresses
 	}
-	var found []string
-	for _, f := range append(faults, catalogueFaults(s.healths, s.now.UnixMilli())...) {
-		if !f.minor {
-			found = append(found, f.text)
-		}
-	}
-	return result("gateways", "reachable from all responding nodes: "+addresses, found, "check that `thanos store` is running, and the --store-gateway flags of these nodes")
+	return result("gateways", fine, nil, "check that `thanos store` is running, and the --store-gateway flags of these nodes")
 }

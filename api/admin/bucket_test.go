@@ -25,7 +25,7 @@ func TestANodeWithAnotherBucketIsNamed(t *testing.T) {
 				view.healths = append(view.healths, h)
 			}
 			warnings := strings.Join(statusOf(view.st, view.healths, "n1", nil, state.PlanSlots, time.Now()).Warnings, "\n")
-			require.Equal(t, want == "", view.checkBucket().OK, ids)
+			require.Equal(t, want == "", view.resultOf("bucket").OK, ids)
 			if want == "" {
 				require.NotContains(t, warnings, "bucket", ids)
 			} else {

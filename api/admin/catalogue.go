@@ -72,7 +72,7 @@ func (o *Status) addUnreadableBlocks(healths []*clusterpb.Health) {
 	for _, h := range healths {
 		if blocks := h.GetReport().GetCatalogue().GetDirectReads().GetUnreadable(); blocks != nil && alive(h) {
 			node := h.GetReport().GetNode()
-			o.problem(problemBlocks, onNode(node, "journalctl -u muster --grep 'damaged block'"), "in the last hour, queries on %s could not read %d of the bucket's blocks: %s; %s",
+			o.nodeProblem(alarmBucketBlocks, node, onNode(node, "journalctl -u muster --grep 'damaged block'"), "in the last hour, queries on %s could not read %d of the bucket's blocks: %s; %s",
 				node, blocks.GetCount(), blocks.GetExample(), history.DamageAdvice)
 		}
 	}

@@ -27,11 +27,11 @@ const (
 	minFreeSampleBytes = durable.MinFree
 )
 
-// result builds the outcome of one cluster check. If no problems were found, the check passes with
-// the given success text. Otherwise it fails, listing the problems and the suggested next step.
+// result builds the outcome of one cluster check from the faults that only `cluster verify` looks for. verify adds
+// the status' alarms. fine describes a check that passes, and is empty if that check is not shown.
 func result(name, fine string, found []string, next string) check {
 	if len(found) == 0 {
-		return check{Name: name, OK: true, Detail: fine}
+		return check{Name: name, OK: true, Detail: fine, Next: next}
 	}
 	return check{Name: name, Detail: strings.Join(found, "; "), Next: next}
 }
@@ -50,25 +50,16 @@ func (s clusterView) health(name string) *clusterpb.Health { return health.Of(s.
 
 func (s clusterView) checkLeader() check {
 	var alone *cluster.NoLeaderError
-	switch {
-	case errors.As(s.stale, &alone):
-		return check{Name: "leader", Detail: alone.Error(), Next: alone.Next()}
-	case s.stale != nil:
-		return check{Name: "leader", Detail: s.stale.Error(), Next: "muster cluster status"}
-	case s.leader == "":
-		return check{Name: "leader", Detail: "no leader is known", Next: "retry: an election takes a few seconds"}
-	default:
-		return check{Name: "leader", OK: true, Detail: s.leader}
+	next := "retry: an election takes a few seconds"
+	if errors.As(s.stale, &alone) {
+		next = alone.Next()
+	} else if s.stale != nil {
+		next = "muster cluster status"
 	}
+	return result("leader", s.leader, nil, next)
 }
 
 func (s clusterView) checkContact() check {
-	found := s.each(func(name string, h *clusterpb.Health) string {
-		if s.drained(name) || h.GetImpaired() != nil { // other checks name the cause of an impairment
-			return ""
-		}
-		return silentText(name, h)
-	})
 	next := "check these nodes: systemctl status muster"
 	if s.stale == nil { // removing a member requires a leader
 		next += "; if a node is permanently lost: muster cluster remove NODE --force"
@@ -82,7 +73,7 @@ func (s clusterView) checkContact() check {
 	}); len(stopped) > 0 {
 		fine = fmt.Sprintf("all nodes responded in the last %s, except those that were drained and stopped: %s", health.ContactTimeout(s.healths...), strings.Join(stopped, ", "))
 	}
-	return result("contact", fine, found, next)
+	return result("contact", fine, nil, next)
 }
 
 // silentText describes how long a node has been out of contact with the leader. It returns "" if
@@ -104,7 +95,7 @@ func (s clusterView) drained(name string) bool {
 }
 
 func (s clusterView) checkReadiness() check {
-	return result("readiness", "all responding nodes are ready", s.found("readiness"), "see /-/ready and the log of these nodes")
+	return result("readiness", "all responding nodes are ready", nil, "see /-/ready and the log of these nodes")
 }
 
 func (s clusterView) checkState() check {
@@ -113,10 +104,8 @@ func (s clusterView) checkState() check {
 	found := s.each(func(name string, h *clusterpb.Health) string {
 		r := h.GetReport()
 		switch {
-		case h.GetDiverged() != "":
-			return name + ": " + h.GetDiverged()
-		case h.GetDisputed() != "":
-			return name + ": " + h.GetDisputed()
+		case h.GetDiverged() != "" || h.GetDisputed() != "":
+			return "" // the status has an alarm
 		case !alive(h) || s.checked == 0 || r.GetGuards().GetWentBack() != "":
 			return ""
 		case r.GetCheckRevision() < s.checked:
@@ -137,7 +126,7 @@ func (s clusterView) checkState() check {
 	case at == "":
 		fine = fmt.Sprintf("equal on all responding nodes, according to the leader's checks after revision %d", s.checked)
 	}
-	return result("state", fine, slices.Concat(s.found("state"), s.impairedBy(health.CauseState), found), next)
+	return result("state", fine, found, next)
 }
 
 func (s clusterView) checkServers() check {
@@ -197,12 +186,6 @@ func (s clusterView) checkRings() check {
 	var found, fine []string
 	for _, r := range s.st.Rings() {
 		name := r.Spec.GetName()
-		if n := r.Short(); n > 0 {
-			found = append(found, fmt.Sprintf("ring %s: %d of %d slots have fewer than %d replicas", name, n, r.Table.Slots(), r.RF()))
-		}
-		if n := health.AvailabilityOf(s.st, r, s.healths).Unwritable; n > 0 {
-			found = append(found, fmt.Sprintf("ring %s: writes to %d of %d slots get 503 because the slots are below their quorum", name, n, r.Table.Slots()))
-		}
 		twice, narrow := s.spreadOf(r)
 		if twice > 0 {
 			found = append(found, fmt.Sprintf("ring %s: %d slots have two replicas on one node", name, twice))
@@ -268,12 +251,13 @@ func (s clusterView) checkClocks() check {
 			widest = max(widest, (time.Duration(h.GetClockOffsetMs()) * time.Millisecond).Abs())
 		}
 	}
-	return result("clocks", fmt.Sprintf("within %s of the leader's clock", widest.Round(time.Millisecond)), s.found("clocks"), "synchronize the clocks of these nodes: chronyc tracking, or timedatectl")
+	return result("clocks", fmt.Sprintf("within %s of the leader's clock", widest.Round(time.Millisecond)), nil, "synchronize the clocks of these nodes: chronyc tracking, or timedatectl")
 }
 
 func (s clusterView) checkCertificates() check {
-	if faults := s.servedCertificateFaults(); len(faults) > 0 {
-		return result("certificates", "", append(faults, s.found("certificates")...), "replace the certificate files on these nodes")
+	next := "on these nodes: muster cert renew"
+	if len(s.textsOf(alarmServedCertificate)) > 0 {
+		next = "replace the certificate files on these nodes"
 	}
 	least := time.Duration(1<<63 - 1)
 	for _, h := range s.healths {
@@ -281,7 +265,7 @@ func (s clusterView) checkCertificates() check {
 			least = min(least, time.UnixMilli(ms).Sub(s.now))
 		}
 	}
-	return result("certificates", fmt.Sprintf("the first certificate expires in %s", daysText(least)), s.found("certificates"), "on these nodes: muster cert renew")
+	return result("certificates", fmt.Sprintf("the first certificate expires in %s", daysText(least)), nil, next)
 }
 
 func daysText(d time.Duration) string {
@@ -305,11 +289,11 @@ func (s clusterView) checkDisks() check {
 		}
 		return fmt.Sprintf("%s: %d MiB left for samples, %d MiB needed", name, r.GetDiskFreeBytes()>>20, minFreeSampleBytes>>20)
 	})
-	return result("disks", fmt.Sprintf("at least %d MiB left", least>>20), append(s.found("disks"), found...), "free disk space on these nodes")
+	return result("disks", fmt.Sprintf("at least %d MiB left", least>>20), found, "free disk space on these nodes")
 }
 
 func (s clusterView) checkRaft() check {
-	return result("raft", "responsive on all reachable nodes", s.found("raft"), "check these nodes for a hanging disk")
+	return result("raft", "responsive on all reachable nodes", nil, "check these nodes for a hanging disk")
 }
 
 func (s clusterView) checkVersions() check {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -78,38 +79,29 @@ func (a *clusterAPI) acceptLoss(r *http.Request) (change, error) {
 
 // addCopies adds alarms for tenants whose samples are under-replicated, unreadable or lost.
 func (o *Status) addCopies(st *state.State, c *health.Coverage) {
+	members := []Step{{When: "shows which nodes are down", Command: "muster cluster members"}}
 	for _, f := range c.Findings {
 		switch {
 		case !f.IsProblem():
-			o.warn(nil, "%s", f)
+			o.warn(alarmFewCopies, nil, "%s", f)
 		case f.Kind == health.Lost && !st.Supports(state.AcceptedLosses):
-			o.problem(problemLostSamples, []Step{{When: "after the upgrade, if the samples cannot be restored from a backup", Command: acceptLossCommand}},
+			o.problem(alarmLostSamples, []Step{{When: "after the upgrade, if the samples cannot be restored from a backup", Command: acceptLossCommand}},
 				"%s; upgrade all nodes, which this problem does not prevent: `%s` needs cluster version %d", f, acceptLossCommand, state.AcceptedLosses)
 		case f.Kind == health.Lost:
-			o.problem(problemLostSamples, []Step{{When: "if the samples cannot be restored from a backup", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
+			o.problem(alarmLostSamples, []Step{{When: "if the samples cannot be restored from a backup", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
+		case f.Kind == health.Repairing:
+			o.problem(alarmRepairing, members, "%s", f)
 		default:
-			o.problem(problemReplicas, []Step{{When: "shows which nodes are down", Command: "muster cluster members"}}, "%s", f)
+			o.problem(alarmUnavailable, members, "%s", f)
 		}
 	}
 }
 
-// checkCopies fails if lost, unreadable or under-replicated samples make the cluster unhealthy.
 func (s clusterView) checkCopies() check {
-	var found, noted []string
 	next := "start the nodes that are not responding, and wait for the repairs that `muster cluster status` shows"
-	for _, f := range health.CoverageOf(s.st, s.healths, s.now.UnixMilli()).Findings {
-		if f.IsProblem() {
-			found = append(found, f.String())
-		} else {
-			noted = append(noted, f.String())
-		}
-		if f.Kind == health.Lost {
-			next = "if the samples cannot be restored from a backup: " + acceptLossCommand
-		}
+	if len(s.textsOf(alarmLostSamples)) > 0 {
+		next = "if the samples cannot be restored from a backup: " + acceptLossCommand
 	}
-	fine := "all tenants can be read, and no store is missing samples"
-	if len(noted) > 0 {
-		fine = strings.Join(noted, "; ")
-	}
-	return result("copies", fine, found, next)
+	fine := cmp.Or(strings.Join(s.textsOf(alarmFewCopies), "; "), "all tenants can be read, and no store is missing samples")
+	return result("copies", fine, nil, next)
 }

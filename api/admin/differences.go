@@ -58,5 +58,5 @@ func (v *Verification) AddSamples(since string, d Differences) {
 		next = "start the nodes that are not responding, and repeat this"
 	}
 	c := result("samples", "equal on all replicas since "+since, found, next)
-	v.Checks, v.Healthy, v.Differences = append(v.Checks, c), v.Healthy && c.OK, d.Differences
+	v.Checks, v.Healthy, v.Differences = append(v.Checks, c.withAlarms(nil)), v.Healthy && c.OK, d.Differences
 }

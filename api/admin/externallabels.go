@@ -35,7 +35,7 @@ func (o *Status) addExternalLabels(st *state.State, healths []*clusterpb.Health)
 	}
 	slices.Sort(all)
 	command := "muster settings set ignored_external_labels=" + strings.Join(slices.Concat(ignored, slices.Compact(all)), ",")
-	o.warn([]Step{{When: "if no label tells different series apart", Command: command}},
+	o.warn(alarmExternalLabels, []Step{{When: "if no label tells different series apart", Command: command}},
 		"other systems' blocks add external labels to series (%s), so samples that muster also has count twice; add the labels that only identify those systems to the setting ignored_external_labels",
 		strings.Join(tenants, "; "))
 }

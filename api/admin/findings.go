@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -23,7 +22,7 @@ const (
 // finding is a condition on one node that needs attention. It appears as a warning in the status
 // and fails the corresponding verification check.
 type finding struct {
-	check   string // name of the `muster cluster verify` check that this condition fails, if any
+	kind    alarmKind
 	command string // command to run on that node to diagnose or fix the condition
 	text    string
 }
@@ -31,59 +30,43 @@ type finding struct {
 // findingsOf returns the conditions that need attention in a node's latest health report.
 func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	r, g := h.GetReport(), h.GetReport().GetGuards()
-	add := func(check, command, format string, args ...any) {
-		all = append(all, finding{check, command, fmt.Sprintf(format, args...)})
+	add := func(kind alarmKind, command, format string, args ...any) {
+		all = append(all, finding{kind, command, fmt.Sprintf(format, args...)})
 	}
 	switch ends := time.UnixMilli(g.GetCertificateExpiresMs()); {
 	case g.GetCertificateExpiresMs() == 0:
 	case !ends.After(now):
-		add("certificates", "muster cert renew", "its certificate expired at %s: muster cert renew", momentText(ends))
+		add(alarmNodeCertificate, "muster cert renew", "its certificate expired at %s: muster cert renew", momentText(ends))
 	case ends.Sub(now) < minCertificateLife:
-		add("certificates", "muster cert renew", "its certificate expires in %s: muster cert renew", daysText(ends.Sub(now)))
-	}
-	if h.GetImpaired().GetCause() == health.CauseDisk {
-		add("raft", "dmesg | tail -n 50", "its disk hangs")
+		add(alarmNodeCertificate, "muster cert renew", "its certificate expires in %s: muster cert renew", daysText(ends.Sub(now)))
 	}
 	if !alive(h) { // the rest of an unresponsive node's report may be outdated
 		return all
 	}
 	if !r.GetReady() {
-		add("readiness", "muster health --ready", "not ready: %s", r.GetNotReadyReason())
+		add(alarmNotReady, "muster health --ready", "not ready: %s", r.GetNotReadyReason())
 	}
 	if why := g.GetWentBack(); why != "" {
-		add("state", "muster cluster verify", "%s", why)
+		add(alarmWentBack, "muster cluster verify", "%s", why)
 	}
 	switch free, wanted := g.GetRaftFreeBytes(), g.GetRaftWantedBytes(); {
 	case free < wanted && g.GetBallastGivenUp():
-		add("disks", "df -h /var/lib/muster", "%d MiB of disk left for the control state, %d MiB needed, and the ballast file has been released: it refuses changes while it is the leader", free>>20, wanted>>20)
+		add(alarmDiskSpace, "df -h /var/lib/muster", "%d MiB of disk left for the control state, %d MiB needed, and the ballast file has been released: it refuses changes while it is the leader", free>>20, wanted>>20)
 	case free < wanted:
-		add("disks", "df -h /var/lib/muster", "%d MiB of disk left for the control state, %d MiB needed: it refuses changes while it is the leader", free>>20, wanted>>20)
+		add(alarmDiskSpace, "df -h /var/lib/muster", "%d MiB of disk left for the control state, %d MiB needed: it refuses changes while it is the leader", free>>20, wanted>>20)
 	}
 	near := func(what, raise string, used, most int64) {
 		if most > 0 && used*100 >= most*limitWarning {
-			add("", "systemctl edit muster", "%d of %d %s are in use (%d%%); near the limit it refuses samples: raise %s", used, most, what, used*100/most, raise)
+			add(alarmSystemLimit, "systemctl edit muster", "%d of %d %s are in use (%d%%); near the limit it refuses samples: raise %s", used, most, what, used*100/most, raise)
 		}
 	}
 	near("file descriptors", "LimitNOFILE (ulimit -n)", r.GetDescriptors(), r.GetDescriptorsLimit())
 	near("memory maps", "the sysctl vm.max_map_count", r.GetMemoryMaps(), r.GetMemoryMapsLimit())
 	if stalled := time.Duration(g.GetStalledMs()) * time.Millisecond; stalled >= maxRaftStall {
-		add("raft", "dmesg | tail -n 50", "Raft or the disk has not responded for %s: the node's disk may be hanging", stalled.Round(time.Second))
+		add(alarmRaftStall, "dmesg | tail -n 50", "Raft or the disk has not responded for %s: the node's disk may be hanging", stalled.Round(time.Second))
 	}
 	if off := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; off.Abs() > roster.MaxClockOffset {
-		add("clocks", "timedatectl", "its clock is %s off", off.Round(time.Second))
+		add(alarmClock, "timedatectl", "its clock is %s off", off.Round(time.Second))
 	}
 	return all
-}
-
-// found returns the descriptions of all problems on any member that fail the named
-// cluster check.
-func (s clusterView) found(check string) (texts []string) {
-	for _, h := range s.healths {
-		for _, f := range findingsOf(h, s.now) {
-			if f.check == check {
-				texts = append(texts, h.GetReport().GetNode()+": "+f.text)
-			}
-		}
-	}
-	return texts
 }

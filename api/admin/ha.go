@@ -114,7 +114,7 @@ func whyPreferred(g *clusterpb.SenderGroup) string {
 func (o *Status) addSenderGroups(st *state.State) {
 	o.SenderGroups = SenderGroupsOf(st, "", statusGroups)
 	for _, id := range o.FullTenants {
-		o.warn([]Step{{When: "if the tenant needs more groups", Command: "muster tenant set " + id + " --ha-max-groups N"}},
+		o.warn(alarmSenderGroups, []Step{{When: "if the tenant needs more groups", Command: "muster tenant set " + id + " --ha-max-groups N"}},
 			"tenant %s has reached ha.max_groups: additional sender groups are stored from all their senders", id)
 	}
 }

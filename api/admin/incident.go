@@ -36,7 +36,7 @@ func (o *Status) incidentOf(st *state.State, healths []*clusterpb.Health, stale 
 		return cutOff(alone)
 	case stale != nil && alone == nil && o.Raft.Heard >= o.Raft.Needed:
 		return nil // the error explains the fault of this node
-	case !harm.isOutage() && o.problemCounts[problemNodeDown]+o.problemCounts[problemNodeImpaired] == 0:
+	case !harm.isOutage() && !slices.ContainsFunc(o.Alarms, Alarm.isFailedNode):
 		return nil
 	}
 	in := &Incident{Outage: harm.isOutage(), Consequences: []string{o.Outlook}}

@@ -58,7 +58,7 @@ func (o *Status) addUnpromoted(st *state.State, healths []*clusterpb.Health) {
 	}
 	for i, id := range slices.Sorted(maps.Keys(missing)) {
 		if i == maxNamedTenants {
-			o.warn(nil, "OTLP resources of more tenants can be merged; those tenants are listed once the first %d are corrected", maxNamedTenants)
+			o.warn(alarmOTLP, nil, "OTLP resources of more tenants can be merged; those tenants are listed once the first %d are corrected", maxNamedTenants)
 			return
 		}
 		slices.Sort(missing[id])
@@ -67,7 +67,7 @@ func (o *Status) addUnpromoted(st *state.State, healths []*clusterpb.Health) {
 		if id == "" {
 			command = "muster settings set tenant_defaults.otlp.promote_resource_attributes=" + all
 		}
-		o.warn([]Step{{When: "promotes the attributes to labels", Command: command}},
+		o.warn(alarmOTLP, []Step{{When: "promotes the attributes to labels", Command: command}},
 			"%s: OTLP resources that differ only in %s are merged into the same series, because they have no service.instance.id; add %s to otlp.promote_resource_attributes",
 			otlpSubject(id), strings.Join(missing[id], " or "), strings.Join(missing[id], ", "))
 	}
@@ -100,10 +100,10 @@ func (o *Status) addDeltas(healths []*clusterpb.Health) {
 	examples := exampleMetrics(healths, (*clusterpb.Report).GetDeltaMetrics)
 	for i, id := range slices.Sorted(maps.Keys(examples)) {
 		if i == maxNamedTenants {
-			o.warn(nil, "more tenants send OTLP deltas; they are listed once the first %d are corrected", maxNamedTenants)
+			o.warn(alarmOTLP, nil, "more tenants send OTLP deltas; they are listed once the first %d are corrected", maxNamedTenants)
 			return
 		}
-		o.warn(nil, "%s: OTLP metrics such as %q have delta temporality, so rate and increase give wrong results; "+
+		o.warn(alarmOTLP, nil, "%s: OTLP metrics such as %q have delta temporality, so rate and increase give wrong results; "+
 			"send cumulative data, for example with the collector's deltatocumulative processor, or query with sum_over_time", otlpSubject(id), examples[id])
 	}
 }
@@ -114,14 +114,14 @@ func (o *Status) addMergedScopes(st *state.State, healths []*clusterpb.Health) {
 	maps.DeleteFunc(examples, func(id, _ string) bool { return st.TenantConfig(st.Tenant(id)).PromoteScopes })
 	for i, id := range slices.Sorted(maps.Keys(examples)) {
 		if i == maxNamedTenants {
-			o.warn(nil, "OTLP scopes of more tenants are merged; those tenants are listed once the first %d are corrected", maxNamedTenants)
+			o.warn(alarmOTLP, nil, "OTLP scopes of more tenants are merged; those tenants are listed once the first %d are corrected", maxNamedTenants)
 			return
 		}
 		command := "muster tenant set " + id + " --promote-scope-metadata"
 		if id == "" {
 			command = "muster settings set tenant_defaults.otlp.promote_scope_metadata=true"
 		}
-		o.warn([]Step{{When: "promotes the scopes to labels, which starts new series", Command: command}},
+		o.warn(alarmOTLP, []Step{{When: "promotes the scopes to labels, which starts new series", Command: command}},
 			"%s: different OTLP scopes are merged into the same series of %q; set otlp.promote_scope_metadata", otlpSubject(id), examples[id])
 	}
 }

@@ -74,10 +74,10 @@ func (o *Status) addThrottled(healths []*clusterpb.Health) {
 		if t.Cause == throttle.Series {
 			next = append(next, Step{When: "refuses series beyond N permanently, which unblocks the sender's queue", Command: "muster tenant set " + t.Tenant + " --active-series N"})
 		}
-		o.warn(next, "%s", t.text())
+		o.warn(alarmMemory, next, "%s", t.text())
 	}
 	if more := len(o.Throttled) - maxNamedTenants; more > 0 {
-		o.warn([]Step{{When: "see the field throttled_tenants", Command: "muster cluster status -o json"}}, "%s throttled in the last ten minutes", state.Plural(more, "more tenant"))
+		o.warn(alarmMemory, []Step{{When: "see the field throttled_tenants", Command: "muster cluster status -o json"}}, "%s throttled in the last ten minutes", state.Plural(more, "more tenant"))
 	}
 }
 
@@ -124,7 +124,7 @@ func (o *Status) addShortages(healths []*clusterpb.Health) {
 			text += fmt.Sprintf("; tenant %s used the most, see `muster tenant usage %[1]s`", tenant)
 			next = []Step{usageStep(tenant)}
 		}
-		o.warn(next, "%s: limit active_series, raise --memory-budget or add nodes", text)
+		o.warn(alarmMemory, next, "%s: limit active_series, raise --memory-budget or add nodes", text)
 	}
 }
 
@@ -143,7 +143,7 @@ func (o *Status) addDrops(healths []*clusterpb.Health) {
 		if !r.GetHasBucket() {
 			where = "no bucket has their samples"
 		}
-		o.warn([]Step{{When: "shows each tenant's disk space", Command: "muster tenant usage"}},
+		o.warn(alarmDroppedBlocks, []Step{{When: "shows each tenant's disk space", Command: "muster tenant usage"}},
 			"%s dropped %s (%.1f MiB) of %s for disk space in the last ten minutes; %s: shorten a retention, or give the node more space",
 			r.GetNode(), state.Plural(int(d.GetBlocks()), "block"), float64(d.GetBytes())/(1<<20), tenants, where)
 	}

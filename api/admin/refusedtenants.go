@@ -40,12 +40,12 @@ func (o *Status) addRefusals(healths []*clusterpb.Health) {
 		return cmp.Or(cmp.Compare(b.GetRefusedPerSecond(), a.GetRefusedPerSecond()), cmp.Compare(a.GetTenant(), b.GetTenant()))
 	})
 	for _, r := range all[:min(len(all), maxNamedTenants)] {
-		o.warn([]Step{{When: "shows what was refused, and why", Command: "muster tenant usage " + r.GetTenant()}},
+		o.warn(alarmRefusedSamples, []Step{{When: "shows what was refused, and why", Command: "muster tenant usage " + r.GetTenant()}},
 			"tenant %s: %s samples per second are refused, and their sender drops them: %s",
 			r.GetTenant(), rateText(r.GetRefusedPerSecond()), r.GetReason())
 	}
 	if more := len(all) - maxNamedTenants; more > 0 {
-		o.warn([]Step{{Command: "muster top"}}, "samples of %d more tenants are refused", more)
+		o.warn(alarmRefusedSamples, []Step{{Command: "muster top"}}, "samples of %d more tenants are refused", more)
 	}
 }
 
@@ -107,18 +107,28 @@ func (o *Status) addLosses(healths []*clusterpb.Health) {
 		}
 		switch requests := state.Plural(int(l.count), "request"); l.kind {
 		case clusterpb.TenantLoss_LIMITED_REQUESTS:
-			o.warn(next, "%s: %s got 429 in the last two minutes because of %s; Prometheus drops them unless retry_on_http_429 is set", who, requests, l.reason)
+			o.warn(alarmRateLimit, next, "%s: %s got 429 in the last two minutes because of %s; Prometheus drops them unless retry_on_http_429 is set", who, requests, l.reason)
 		case clusterpb.TenantLoss_TLS_FAILURES:
-			o.warn(next, "%s refused %s in the last two minutes, which senders retry: %s", state.ShortList(l.nodes), state.Plural(int(l.count), "connection"), l.reason)
+			o.warn(alarmTLS, next, "%s refused %s in the last two minutes, which senders retry: %s", state.ShortList(l.nodes), state.Plural(int(l.count), "connection"), l.reason)
 		case clusterpb.TenantLoss_DROPPED_SAMPLES:
-			o.warn(next, "%s: relabel rules dropped all samples that %s received in the last two minutes (%d)", who, strings.Join(l.nodes, ", "), l.count)
+			o.warn(alarmRelabelling, next, "%s: relabel rules dropped all samples that %s received in the last two minutes (%d)", who, strings.Join(l.nodes, ", "), l.count)
 		default:
-			o.warn(next, "%s: %s refused in the last two minutes, and senders drop such requests: %s", who, requests, l.reason)
+			o.warn(l.refusalKind(), next, "%s: %s refused in the last two minutes, and senders drop such requests: %s", who, requests, l.reason)
 		}
-		o.linkTo(l.section())
 	}
 	if more > 0 {
-		o.warn([]Step{{When: "see the fields refused_requests and dropped", Command: "muster tenant usage -o json"}}, "%d more warnings about refused or dropped samples are not shown", more)
-		o.linkTo("docs/write-api.md#senders-and-refused-writes")
+		o.warn(alarmMoreRefusals, []Step{{When: "see the fields refused_requests and dropped", Command: "muster tenant usage -o json"}}, "%d more warnings about refused or dropped samples are not shown", more)
+	}
+}
+
+// refusalKind returns the kind of alarm for refused requests, whose reason begins with the HTTP status.
+func (l loss) refusalKind() alarmKind {
+	switch {
+	case strings.HasPrefix(l.reason, "401"):
+		return alarmUnauthorized
+	case strings.HasPrefix(l.reason, "403"):
+		return alarmForbidden
+	default:
+		return alarmRefusedRequests
 	}
 }

@@ -46,7 +46,7 @@ func (o *Status) addRepairs(repairs []health.StoreRepair) {
 	for _, r := range repairs {
 		of[r.Node] = repairOf(r)
 		if r.IsStuck(time.Now().UnixMilli()) {
-			o.warn(readLog(r.Node), "%s", stuckText(r))
+			o.nodeWarning(alarmStuckRepair, r.Node, readLog(r.Node), "%s", stuckText(r))
 		}
 	}
 	for i := range o.Nodes {
@@ -61,19 +61,14 @@ func stuckText(r health.StoreRepair) string {
 	return r.Node + " has been missing samples since " + timeText(r.SinceMs) + " and cannot fetch them: " + r.WaitsFor
 }
 
-// checkRepairs fails if a node cannot fetch its missing samples.
 func (s clusterView) checkRepairs() check {
-	var found, running []string
+	var running []string
 	for _, r := range health.StoreRepairs(s.st, s.healths) {
-		if r.IsStuck(s.now.UnixMilli()) {
-			found = append(found, stuckText(r))
-		} else {
-			running = append(running, r.String())
-		}
+		running = append(running, r.String())
 	}
 	fine := "no node reports missing samples"
 	if len(running) > 0 {
 		fine = strings.Join(running, "; ")
 	}
-	return result("repairs", fine, found, "fix the cause, or see the logs of these nodes")
+	return result("repairs", fine, nil, "fix the cause, or see the logs of these nodes")
 }

@@ -50,7 +50,7 @@ func TestTheStatusTellsOfRepairs(t *testing.T) {
 			if warns := strings.Contains(strings.Join(o.Warnings, "\n"), "cannot fetch them: n2 does not answer"); warns != c.warns || o.Healthy == c.away {
 				t.Errorf("healthy %v, warnings %q", o.Healthy, o.Warnings)
 			}
-			if check := s.checkRepairs(); check.OK == c.warns || got != nil && !c.warns && check.Detail != got.Text {
+			if check := s.resultOf("repairs"); check.OK == c.warns || got != nil && !c.warns && check.Detail != got.Text {
 				t.Errorf("the check says %+v", check)
 			}
 		}

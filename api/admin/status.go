@@ -64,9 +64,6 @@ type Status struct {
 
 	// NodeURL is the URL at which the responding node serves the paths in Alarm.Manual.
 	NodeURL string `json:"node_url,omitempty"`
-
-	problemCounts [problemKinds]int
-	linked        int // see linkTo
 }
 
 // IsSilent reports whether the status lists the named node as not responding.
@@ -160,7 +157,6 @@ func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 	status := statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r), a.node.Time())
 	if a.cfg.StoppedTenants != nil {
 		status.addStoppedTenants(a.cfg.StoppedTenants())
-		status.linkTo("docs/runbooks.md#mustertenantstopped")
 	}
 	if address := st.Member(a.cfg.Name).GetHttpAddress(); address != "" {
 		status.NodeURL = "http://" + address + "/"
@@ -199,17 +195,17 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	switch {
 	case stale != nil:
 		o.Leader, o.Local = "", true
-		o.problem(problemLeader, nil, "%s", DismissedText(stale))
+		o.problem(alarmNoLeader, nil, "%s", DismissedText(stale))
 		if errors.As(stale, &alone) {
-			o.problem(problemLeader, missingVoters(alone), "this is the local view of %s; %s, queries work only with --partial; %s", alone.Node, alone.Writes, alone.Next())
+			o.problem(alarmNoLeader, missingVoters(alone), "this is the local view of %s; %s, queries work only with --partial; %s", alone.Node, alone.Writes, alone.Next())
 		}
 	case leader == "":
 		o.Local = true
-		o.problem(problemLeader, nil, "no leader is known")
+		o.problem(alarmNoLeader, nil, "no leader is known")
 	}
 	o.addFindings(st, healths, sure, plan, at)
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
-		o.problem(problemLeader, nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
+		o.problem(alarmFewVoters, nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
 	}
 	harm := o.impactOf(st, sure, now)
 	o.Outlook = o.outlookOf(st, sure, harm)
@@ -249,7 +245,7 @@ func (o *Status) addRing(st *state.State, r *state.Ring, healths []*clusterpb.He
 	}
 	o.Rings = append(o.Rings, rs)
 	if rs.Short > 0 {
-		o.problem(problemReplicas, ringSteps(rs.Name), "ring %s: %d of %d slots have fewer than %d replicas", rs.Name, rs.Short, rs.Slots, rs.ReplicationFactor)
+		o.problem(alarmShortSlots, ringSteps(rs.Name), "ring %s: %d of %d slots have fewer than %d replicas", rs.Name, rs.Short, rs.Slots, rs.ReplicationFactor)
 	}
 	service := health.AvailabilityOf(st, r, healths)
 	if n := service.Unwritable; n > 0 {
@@ -260,10 +256,10 @@ func (o *Status) addRing(st *state.State, r *state.Ring, healths []*clusterpb.He
 				affected += ": " + state.ShortList(ids)
 			}
 		}
-		o.problem(problemWrites, ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503 because the slots are below their quorum%s", rs.Name, n, rs.Slots, affected)
+		o.problem(alarmNoQuorum, ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503 because the slots are below their quorum%s", rs.Name, n, rs.Slots, affected)
 	}
 	if n := service.Unreadable; n > 0 {
-		o.warn(ringSteps(rs.Name), "ring %s: query results for recent samples are incomplete for %d of %d slots", rs.Name, n, rs.Slots)
+		o.warn(alarmUnreadableSlots, ringSteps(rs.Name), "ring %s: query results for recent samples are incomplete for %d of %d slots", rs.Name, n, rs.Slots)
 	}
 }
 
@@ -285,22 +281,17 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 		if health.IsStoppedAfterDrain(st, m, healths) {
 			n.State = drained
 		} else if n.Impaired != "" {
-			o.problem(problemNodeImpaired, mendNode(m, h.GetImpaired()), "%s runs but counts as failed: it %s", n.Name, n.Impaired)
+			o.nodeProblem(impairmentKind(h.GetImpaired()), n.Name, mendNode(m, h.GetImpaired()), "%s runs but counts as failed: it %s", n.Name, n.Impaired)
 		} else if line := silentText(n.Name, h); line != "" {
-			o.problem(problemNodeDown, reviveNode(n.Name, o.Leader != ""), "%s", line)
+			o.nodeProblem(alarmNodeDown, n.Name, reviveNode(n.Name, o.Leader != ""), "%s", line)
 		} else {
 			o.warnOf(n, h)
 		}
 		if n.Diverged != "" {
-			o.problem(problemControlState, []Step{{Command: "muster cluster verify"}}, "%s: %s", n.Name, n.Diverged)
+			o.nodeProblem(alarmDiverged, n.Name, []Step{{Command: "muster cluster verify"}}, "%s: %s", n.Name, n.Diverged)
 		}
 		if text := bucketProblem(n.Name, h); text != "" && alive(h) {
-			report := o.warn
-			if bucketFailingFor(h) >= bucketGracePeriod {
-				report = o.problemOf(problemBucket)
-			}
-			report(readLog(n.Name), "%s", text)
-			o.linkTo(problemSections[problemBucket])
+			o.add(Alarm{kind: alarmBucketFails, Node: n.Name, Problem: bucketFailingFor(h) >= bucketGracePeriod, Next: readLog(n.Name), Text: text})
 		}
 		o.Nodes = append(o.Nodes, n)
 	}
@@ -369,10 +360,9 @@ func supportedVersion(healths []*clusterpb.Health) uint32 {
 // already shows that problem elsewhere.
 func (o *Status) warnOf(n NodeStatus, h *clusterpb.Health) {
 	for _, f := range findingsOf(h, time.Now()) {
-		shown := f.check == "readiness" && (n.NotReadyReason == n.Diverged || n.Leaving != "") || f.check == "state" && f.text == n.NotReadyReason
+		shown := (f.kind == alarmNotReady && (n.NotReadyReason == n.Diverged || n.Leaving != "")) || (f.kind == alarmWentBack && f.text == n.NotReadyReason)
 		if !shown {
-			o.warn(onNode(n.Name, f.command), "%s: %s", n.Name, f.text)
-			o.linkTo(findingSections[f.check])
+			o.nodeWarning(f.kind, n.Name, onNode(n.Name, f.command), "%s: %s", n.Name, f.text)
 		}
 	}
 }

@@ -83,8 +83,12 @@ func (o *Status) addFailedProbes(live []*clusterpb.Health, section string, faile
 	text := fmt.Sprintf("Alertmanager %q %s %s for %s%s; check it, and its URL and credentials on %s: %s",
 		section, failure, who, lasted, outcome, node, quoteForAlarm(failed[node].GetError()))
 	if everywhere && section == "default" && lasted >= alertmanagerProblemAfter {
-		o.problem(problemAlertmanager, readLog(node), "%s", text)
+		o.problem(alarmAlertmanager, readLog(node), "%s", text)
 		return
 	}
-	o.warn(readLog(node), "%s", text)
+	o.warn(alarmRules, readLog(node), "%s", text)
+}
+
+func (clusterView) checkAlertmanager() check {
+	return result("alertmanager", "", nil, "start the Alertmanager, or correct --alertmanager.url or --alertmanager.config-file")
 }

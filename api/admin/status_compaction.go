@@ -58,22 +58,22 @@ func (o *Status) addCompaction(healths []*clusterpb.Health, now int64) {
 			cause = c.GetDenied()
 		}
 		if kept := c.GetKept(); kept != nil {
-			o.problem(problemBlocks, readLog(node), "%s keeps blocks that compaction has replaced: %s; restore the replacement's files, or remove both marks from all its inputs and then delete it", node, kept.GetExample())
+			o.problem(alarmBucketBlocks, readLog(node), "%s keeps blocks that compaction has replaced: %s; restore the replacement's files, or remove both marks from all its inputs and then delete it", node, kept.GetExample())
 		}
 		if failed := c.GetFailed(); failed != nil {
-			o.warn(readLog(node), "%d of %s's jobs in the bucket failed and will be retried: %s", failed.GetCount(), node, failed.GetExample())
+			o.nodeWarning(alarmCompaction, node, readLog(node), "%d of %s's jobs in the bucket failed and will be retried: %s", failed.GetCount(), node, failed.GetExample())
 		}
 		if compactionLag(c, now) > maxCompactionLag {
-			o.warn(readLog(node), "compaction on %s is behind, so long queries are slower: the oldest of %d pending jobs has been due since %s", node, c.GetPendingJobs(), state.TimeText(c.GetDueMs()))
+			o.nodeWarning(alarmCompaction, node, readLog(node), "compaction on %s is behind, so long queries are slower: the oldest of %d pending jobs has been due since %s", node, c.GetPendingJobs(), state.TimeText(c.GetDueMs()))
 		}
 		if unerased := c.GetUnerased(); unerased != nil {
 			next := Step{When: "on a machine with room for two blocks", Command: "muster bucket erase --objstore.config-file /etc/muster/objstore.yml"}
-			o.warn([]Step{next}, "%s cannot erase deleted series from %d of the bucket's blocks, including %s of tenant %s: check its free disk space, or run `muster bucket erase`", node, unerased.GetCount(), cmp.Or(c.GetUnerasedBlock(), "blocks"), unerased.GetExample())
+			o.warn(alarmCompaction, []Step{next}, "%s cannot erase deleted series from %d of the bucket's blocks, including %s of tenant %s: check its free disk space, or run `muster bucket erase`", node, unerased.GetCount(), cmp.Or(c.GetUnerasedBlock(), "blocks"), unerased.GetExample())
 		}
 	}
 	if len(denied) > 0 {
 		next := Step{When: "if a Thanos Compactor runs", Command: "muster settings set history=read"}
-		o.warn([]Step{next}, "%s cannot compact or delete blocks, because a test deletion failed: %s; allow deletions in the whole bucket, or run a Thanos Compactor and `muster settings set history=read`", state.ShortList(denied), cause)
+		o.warn(alarmCompaction, []Step{next}, "%s cannot compact or delete blocks, because a test deletion failed: %s; allow deletions in the whole bucket, or run a Thanos Compactor and `muster settings set history=read`", state.ShortList(denied), cause)
 	}
 }
 

@@ -33,16 +33,16 @@ func (o *Status) addClaim(healths []*clusterpb.Health) {
 		switch c := h.GetReport().GetCatalogue().GetClaim(); {
 		case !alive(h) || c.GetRefusal() == "":
 		case c.GetBehind() != "":
-			o.problem(problemBucketClaim, onNode(node, "grep OBJSTORE /etc/muster/muster.env"),
+			o.nodeProblem(alarmBucketClaim, node, onNode(node, "grep OBJSTORE /etc/muster/muster.env"),
 				"%s and %s use different copies of the bucket, so %s keeps its blocks instead of uploading them: give all nodes the same bucket", node, c.GetBehind(), node)
 		case !refused.GetContested():
 			refused = c
 		}
 	}
 	if refused.GetContested() {
-		o.problem(problemBucketClaim, takeOverSteps, "%s; the nodes keep their blocks", refused.GetRefusal())
+		o.problem(alarmBucketClaim, takeOverSteps, "%s; the nodes keep their blocks", refused.GetRefusal())
 	} else if refused != nil {
-		o.warn(takeOverSteps, "%s", refused.GetRefusal())
+		o.warn(alarmPendingClaim, takeOverSteps, "%s", refused.GetRefusal())
 	}
 }
 
@@ -68,27 +68,27 @@ func (o *Status) addBlockFaults(st *state.State, healths []*clusterpb.Health) {
 	lister := listerOf(healths)
 	s := lister.GetCatalogue().GetSummary()
 	log := readLog(lister.GetNode())
-	add := func(alarm func([]Step, string, ...any), next []Step, blocks *clusterpb.SomeBlocks, format string) {
+	add := func(alarm func(alarmKind, []Step, string, ...any), kind alarmKind, next []Step, blocks *clusterpb.SomeBlocks, format string) {
 		if blocks != nil {
-			alarm(next, format, blockCount(blocks), blocks.GetExample())
+			alarm(kind, next, format, blockCount(blocks), blocks.GetExample())
 		}
 	}
-	add(o.warn, []Step{{When: "shows the pending uploads", Command: "muster cluster blocks"}}, s.GetRestoring(),
+	add(o.warn, alarmLostBlocks, []Step{{When: "shows the pending uploads", Command: "muster cluster blocks"}}, s.GetRestoring(),
 		"the bucket has lost %s, and waits until all nodes have uploaded the samples that they still have: %s")
 	if lostBlocks(st, healths) != nil {
-		o.warn([]Step{{When: "if the blocks cannot be restored", Command: acceptLossCommand}},
+		o.warn(alarmLostBlocks, []Step{{When: "if the blocks cannot be restored", Command: acceptLossCommand}},
 			"%s; queries of those times are not complete; if a lifecycle rule deletes old blocks, set a shorter bucket_retention", lostBlocksText(s))
 	}
-	add(o.problemOf(problemBlocks), log, s.GetOrphaned(),
+	add(o.problem, alarmBucketBlocks, log, s.GetOrphaned(),
 		"deletion marks hide samples that no other block has, in %s such as %s: restore the replacement that a mark names, or remove the block's two marks")
-	add(o.problemOf(problemBucketClaim), takeOverSteps, s.GetMarkedByCopy(),
+	add(o.problem, alarmBucketClaim, takeOverSteps, s.GetMarkedByCopy(),
 		"a copy of this cluster has marked %s for deletion, such as %s; the nodes ignore these marks, but Thanos follows them: stop the copy, and take over to remove them")
-	add(o.warn, log, s.GetWrittenByCopy(),
+	add(o.warn, alarmLostBlocks, log, s.GetWrittenByCopy(),
 		"a copy of this cluster has written %s from other blocks, such as %s, possibly without series that it has deleted: move them out of the bucket, and back if the status then reports a loss")
 	if s.GetBadRecord() != "" {
-		o.warn(log, "some blocks in the bucket are not compacted: %s", s.GetBadRecord())
+		o.warn(alarmLostBlocks, log, "some blocks in the bucket are not compacted: %s", s.GetBadRecord())
 	}
-	add(o.warn, log, s.GetUnreadable(),
+	add(o.warn, alarmLostBlocks, log, s.GetUnreadable(),
 		"the bucket does not return the meta.json of %s, such as %s, so queries of earlier times get a warning: restore the file from its archive class, allow reading it, or move the block away")
 }
 
@@ -105,24 +105,14 @@ func isMoveUnchecked(healths []*clusterpb.Health) bool {
 	return slices.ContainsFunc(healths, func(h *clusterpb.Health) bool { return alive(h) && differs(h.GetReport()) })
 }
 
-// checkHistory fails if the bucket has lost blocks or may lack some after a move, or if only an operator can let the
-// nodes upload again. Otherwise the result has no name.
+// checkHistory fails if the bucket may lack blocks after a move.
 func (s clusterView) checkHistory() check {
-	var found Status
-	found.addClaim(s.healths)
-	found.Warnings = nil
-	found.addBlockFaults(s.st, s.healths)
-	all := slices.Concat(found.Problems, found.Warnings)
-	switch {
-	case len(all) > 0:
-		return result("history", "", all, "see `muster cluster status`")
-	case isMoveUnchecked(s.healths):
-		return check{
-			Name:   "history",
-			Detail: "the bucket's address has changed, and it has not been checked for the blocks of all nodes yet",
-			Next:   "keep the old bucket, and repeat this command when all nodes have run for two minutes",
-		}
-	default:
-		return check{}
+	if !isMoveUnchecked(s.healths) {
+		return result("history", "", nil, "see `muster cluster status`")
+	}
+	return check{
+		Name:   "history",
+		Detail: "the bucket's address has changed, and it has not been checked for the blocks of all nodes yet",
+		Next:   "keep the old bucket, and repeat this command when all nodes have run for two minutes",
 	}
 }

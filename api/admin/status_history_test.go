@@ -34,12 +34,12 @@ func TestVerifyFailsUntilAMovedBucketIsChecked(t *testing.T) {
 			for _, h := range view.healths {
 				h.Report.Catalogue.Locations = health.BucketLocations(membersAt(c.checked))
 			}
-			require.Equal(t, c.fails, view.checkHistory() != check{}, "without a lister")
+			require.Equal(t, c.fails, view.resultOf("history") != check{}, "without a lister")
 			lister := view.healths[0].GetReport().GetCatalogue()
 			lister.Summary = &clusterpb.BucketSummary{}
-			require.Equal(t, c.fails, view.checkHistory() != check{}, "with a lister")
+			require.Equal(t, c.fails, view.resultOf("history") != check{}, "with a lister")
 			lister.Locations = health.BucketLocations(view.healths)
-			require.Zero(t, view.checkHistory(), "after the next listing")
+			require.Zero(t, view.resultOf("history"), "after the next listing")
 		})
 	}
 }

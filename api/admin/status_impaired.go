@@ -26,14 +26,15 @@ func mendNode(m *clusterpb.Member, why *clusterpb.Impairment) []Step {
 	}
 }
 
-// impairedBy describes the members that are impaired by a cause.
-func (s clusterView) impairedBy(cause string) []string {
-	return s.each(func(name string, h *clusterpb.Health) string {
-		if h.GetImpaired().GetCause() != cause {
-			return ""
-		}
-		return name + " " + h.GetImpaired().GetReason()
-	})
+func impairmentKind(why *clusterpb.Impairment) alarmKind {
+	switch why.GetCause() {
+	case health.CauseDisk:
+		return alarmHungDisk
+	case health.CauseLink:
+		return alarmBrokenLink
+	default:
+		return alarmStaleState
+	}
 }
 
 // failingLinks describes the links between running members whose pings fail.
@@ -52,13 +53,13 @@ func failingLinks(healths []*clusterpb.Health) (found []string) {
 }
 
 func (s clusterView) checkLinks() check {
-	if len(s.st.Members()) < 2 {
-		return check{}
-	}
 	fine := "all responding nodes reach each other"
 	if slices.ContainsFunc(s.healths, func(h *clusterpb.Health) bool { return alive(h) && h.GetReport().GetSelfCheck() == nil }) {
 		fine = "no failing link is known; nodes with an older release do not check their links"
 	}
-	return result("links", fine, append(s.impairedBy(health.CauseLink), failingLinks(s.healths)...),
+	if len(s.st.Members()) < 2 {
+		fine = ""
+	}
+	return result("links", fine, failingLinks(s.healths),
 		"every node must reach every other node's member port: check firewalls, routes and packet loss")
 }

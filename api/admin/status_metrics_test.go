@@ -51,12 +51,12 @@ func TestProblemsAreExportedByKind(t *testing.T) {
 			view := localView{st: st, leader: "n1", health: &clusterpb.Health{Role: "leader", Report: &clusterpb.Report{Node: "n1", Ready: true}}}
 			c.change(&view)
 			reg := prometheus.NewPedanticRegistry()
-			reg.MustRegister(NewProblemCollector(view))
+			reg.MustRegister(NewProblemCollector("n1", view))
 			families, err := reg.Gather()
 			require.NoError(t, err)
-			require.Len(t, families[0].GetMetric(), int(problemKinds))
+			require.Len(t, families[1].GetMetric(), 13)
 			var got []string
-			for _, m := range families[0].GetMetric() {
+			for _, m := range families[1].GetMetric() {
 				for range int(m.GetGauge().GetValue()) {
 					got = append(got, m.GetLabel()[0].GetValue())
 				}
@@ -69,7 +69,7 @@ func TestProblemsAreExportedByKind(t *testing.T) {
 func TestTheManualExplainsEachKindOfProblem(t *testing.T) {
 	page, err := os.ReadFile("../../docs/runbooks.md")
 	require.NoError(t, err)
-	for _, label := range problemLabels {
+	for label := range noProblems() {
 		require.Contains(t, string(page), "\n| `"+label+"` | ")
 	}
 }
@@ -85,11 +85,11 @@ func (*slowView) Time() time.Time {
 func TestSlowProblemCountsAreCachedForAtMostAMinute(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		view := &slowView{localView{st: statetest.New(t, time.Now, nil).State(), health: &clusterpb.Health{Role: "leader", Report: &clusterpb.Report{Node: "n1"}}}}
-		c := problemCollector{node: view}
-		require.Equal(t, 1, c.count()[problemLeader])
+		c := problemCollector{name: "n1", node: view}
+		require.Equal(t, 1, c.counts.Get(c.count)["leader"].all)
 		view.leader = "n1"
-		require.Equal(t, 1, c.count()[problemLeader])
+		require.Equal(t, 1, c.counts.Get(c.count)["leader"].all)
 		time.Sleep(time.Minute)
-		require.Zero(t, c.count()[problemLeader])
+		require.Zero(t, c.counts.Get(c.count)["leader"].all)
 	})
 }

@@ -23,7 +23,7 @@ func (o *Status) addDoubledMetrics(st *state.State, healths []*clusterpb.Health)
 	}
 	tenants := slices.Sorted(maps.Keys(metrics))
 	for _, id := range tenants[:min(len(tenants), doubled.MaxTenants)] {
-		o.warn([]Step{{When: "lists the tenant's rule groups", Command: "muster rules list --tenant " + id}}, "%s", doubledText(id, metrics[id]))
+		o.warn(alarmDoubledMetrics, []Step{{When: "lists the tenant's rule groups", Command: "muster rules list --tenant " + id}}, "%s", doubledText(id, metrics[id]))
 	}
 }
 

@@ -31,17 +31,17 @@ func (o *Status) addRules(st *state.State, healths []*clusterpb.Health) {
 	}
 	list := []Step{{When: "shows each group's owner, lag and error", Command: "muster rules list"}}
 	if !evaluated {
-		o.warn(list, "no node evaluates rules, so no new alert fires: rules need a leader and an active node that is ready")
+		o.warn(alarmRules, list, "no node evaluates rules, so no new alert fires: rules need a leader and an active node that is ready")
 	}
 	if failing.count > 0 {
-		o.warn(list, "%s: %s", failing.describe("failing"), quoteForAlarm(failing.example.GetError()))
+		o.warn(alarmRules, list, "%s: %s", failing.describe("failing"), quoteForAlarm(failing.example.GetError()))
 	}
 	if late.count > 0 {
 		cause := ""
 		if text := late.example.GetError(); text != "" {
 			cause = ": " + quoteForAlarm(text)
 		}
-		o.warn(list, "%s, by %s%s", late.describe("late"), time.Duration(late.example.GetLagMs()/1000)*time.Second, cause)
+		o.warn(alarmRules, list, "%s, by %s%s", late.describe("late"), time.Duration(late.example.GetLagMs()/1000)*time.Second, cause)
 	}
 	o.addUnreachableAlertmanagers(live)
 	o.addUndelivered(live, false, "are not delivered")
@@ -88,7 +88,7 @@ func (o *Status) addUndelivered(live []*clusterpb.Health, partly bool, outcome s
 		}
 	}
 	if oldest != nil {
-		o.warn(readLog(node), "notifications of %s %s; on %s they have failed for %s: %s", state.ShortList(slices.Sorted(maps.Keys(tenants))),
+		o.warn(alarmRules, readLog(node), "notifications of %s %s; on %s they have failed for %s: %s", state.ShortList(slices.Sorted(maps.Keys(tenants))),
 			outcome, node, time.Duration(oldest.GetFailingMs()/1000)*time.Second, quoteForAlarm(oldest.GetError()))
 	}
 }
@@ -113,7 +113,7 @@ func (o *Status) addLackingAlertmanagers(st *state.State, live []*clusterpb.Heal
 		if len(withAlertmanager(live, name)) > 0 {
 			outcome = "must rely on other nodes to send"
 		}
-		o.warn(onNode(nodes[name][0], "grep ALERTMANAGER /etc/muster/muster.env"), "Alertmanager %q is not configured on %s, which %s the alerts of %s: %s",
+		o.warn(alarmRules, onNode(nodes[name][0], "grep ALERTMANAGER /etc/muster/muster.env"), "Alertmanager %q is not configured on %s, which %s the alerts of %s: %s",
 			name, state.ShortList(nodes[name]), outcome, state.ShortList(tenants[name]), remedy)
 	}
 }

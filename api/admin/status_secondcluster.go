@@ -26,7 +26,7 @@ func (o *Status) addTakenAddresses(healths []*clusterpb.Health) {
 				continue
 			}
 			shown[name] = true
-			o.warn([]Step{{Command: "muster token create --role node"}, rejoinStep(name)},
+			o.warn(alarmSecondCluster, []Step{{Command: "muster token create --role node"}, rejoinStep(name)},
 				"another cluster (%s) answers at %s, the address of %s, and writes to that node do not reach this cluster: "+
 					"restart it with an empty data directory and without --init-single, then run `muster cluster join --replace`",
 				taken.GetCluster(), taken.GetAddress(), name)
@@ -43,7 +43,7 @@ func (o *Status) addOtherBackups(healths []*clusterpb.Health) {
 		}
 		name := h.GetReport().GetNode()
 		restore := Step{When: "instead, if no other member is left", On: name, Command: "muster cluster init --from-snapshot FILE"}
-		o.warn([]Step{rejoinStep(name), restore},
+		o.warn(alarmSecondCluster, []Step{rejoinStep(name), restore},
 			"%s created this cluster with --init-single less than a day ago, but the bucket has another cluster's backups (%s): %s",
 			name, state.ShortList(backups), SecondClusterAdvice)
 	}

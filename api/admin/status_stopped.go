@@ -17,6 +17,6 @@ func (o *Status) addStoppedTenants(lastWrites map[string]time.Time) {
 	tenants := slices.Sorted(maps.Keys(lastWrites))
 	last := slices.MaxFunc(slices.Collect(maps.Values(lastWrites)), time.Time.Compare)
 	next := []Step{{When: "if the senders have stopped for good", Command: "muster tenant suspend " + tenants[0]}}
-	o.warn(next, "the senders of %s have stopped, no new sample has arrived since %s: check them and the load balancer",
+	o.warn(alarmStoppedTenants, next, "the senders of %s have stopped, no sample has arrived since %s: check them and the load balancer",
 		state.ShortList(tenants), last.UTC().Format(time.RFC3339))
 }

@@ -41,24 +41,12 @@ func (o *Status) addServedCertificates(healths []*clusterpb.Health, now time.Tim
 				next = readLog(node)
 			}
 			if fault := servedCertificateFault(c, now); fault != "" {
-				o.problem(problemCertificate, next, "%s: %s, so clients cannot connect", node, fault)
+				o.nodeProblem(alarmServedCertificate, node, next, "%s: %s, so clients cannot connect", node, fault)
 			} else if left < servedCertificateNotice {
-				o.warn(next, "%s: the TLS certificate of --%s expires in %s", node, c.GetFlag(), daysText(left))
+				o.nodeWarning(alarmCertificateExpires, node, next, "%s: the TLS certificate of --%s expires in %s", node, c.GetFlag(), daysText(left))
 			}
 		}
 	}
-}
-
-// servedCertificateFaults returns the faults of all responding nodes.
-func (s clusterView) servedCertificateFaults() (texts []string) {
-	for _, h := range s.healths {
-		for _, c := range h.GetReport().GetServedCertificates() {
-			if fault := servedCertificateFault(c, s.now); fault != "" && alive(h) {
-				texts = append(texts, h.GetReport().GetNode()+": "+fault)
-			}
-		}
-	}
-	return texts
 }
 
 // firstExpiry returns the earliest expiry of all certificates that a node serves, in Unix milliseconds, or 0.

@@ -12,12 +12,12 @@ import (
 // addStorage adds alarms for damaged blocks and for tenants whose TSDB too few replicas can open.
 func (o *Status) addStorage(st *state.State, healths []*clusterpb.Health) {
 	for _, c := range health.ClosedTenants(st, healths) {
-		o.problem(problemWrites, readLog(c.Nodes[0]), "%s", closedTenantText(c))
+		o.problem(alarmClosedTenant, readLog(c.Nodes[0]), "%s", closedTenantText(c))
 	}
 	for _, h := range healths {
 		r := h.GetReport()
 		if alive(h) && len(r.GetDamagedBlocks()) > 0 {
-			o.warn(onNode(r.GetNode(), "ls -l "+r.GetDamagedBlocks()[0].GetFolder()), "%s: the node skips them, and other replicas, if any, serve their time range; %s", damagedText(r), damagedAdvice)
+			o.nodeWarning(alarmLocalBlocks, r.GetNode(), onNode(r.GetNode(), "ls -l "+r.GetDamagedBlocks()[0].GetFolder()), "%s: the node skips them, and other replicas, if any, serve their time range; %s", damagedText(r), damagedAdvice)
 		}
 	}
 }
@@ -44,18 +44,10 @@ func closedTenantText(c health.ClosedTenant) string {
 	return fmt.Sprintf("tenant %s: writes to %d %s get 503, because %s cannot open it: %s", c.Tenant, c.Slots, slots, strings.Join(c.Nodes, ", "), c.Cause)
 }
 
-// checkBlocks looks for damaged blocks and for tenants that cannot be opened.
 func (s clusterView) checkBlocks() check {
-	found := s.each(func(_ string, h *clusterpb.Health) string {
-		if !alive(h) || len(h.GetReport().GetDamagedBlocks()) == 0 {
-			return ""
-		}
-		return damagedText(h.GetReport())
-	})
 	next := damagedAdvice
-	for _, c := range health.ClosedTenants(s.st, s.healths) {
-		found = append(found, closedTenantText(c))
+	if len(s.textsOf(alarmClosedTenant)) > 0 {
 		next = "see the logs of these nodes"
 	}
-	return result("blocks", "no block is damaged", found, next)
+	return result("blocks", "no block is damaged", nil, next)
 }

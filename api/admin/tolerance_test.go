@@ -64,9 +64,9 @@ func TestToleranceAdviceNamesTheCauseAndTheCommand(t *testing.T) {
 
 func TestToleranceAdviceBeginsWithALoss(t *testing.T) {
 	o := &Status{ToleranceLimit: "query results are already incomplete"}
-	o.problem(problemBucket, readLog("n1"), "unrelated")
+	o.problem(alarmBucketFails, readLog("n1"), "unrelated")
 	require.Empty(t, o.acceptLossSteps())
-	o.problem(problemLostSamples, []Step{{Command: acceptLossCommand}}, "lost")
+	o.problem(alarmLostSamples, []Step{{Command: acceptLossCommand}}, "lost")
 	var c toleranceCauses
 	c.addTemporary(o)
 	require.Equal(t, acceptLossCommand, c.next[0].Command)

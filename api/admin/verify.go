@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster"
@@ -43,6 +44,10 @@ type clusterView struct {
 	// or 0 if that request failed.
 	checked uint64
 	now     time.Time
+	// skew is the cluster time minus now.
+	skew time.Duration
+	// alarms is set by verify.
+	alarms []Alarm
 }
 
 // verify runs all checks on the cluster. To compare the nodes' control states, the leader commits a
@@ -61,6 +66,7 @@ func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 	}
 	s.leader, _ = a.node.Leader()
 	s.st, s.healths, s.servers, s.now = a.node.State(), healthsOf(a.node), a.node.Servers(), time.Now()
+	s.skew = a.node.Time().Sub(s.now)
 	a.stamp(w, r, s.st)
 	send(w, http.StatusOK, s.verify())
 }
@@ -114,19 +120,66 @@ func (a *clusterAPI) awaitStateCheck(ctx context.Context, revision uint64) {
 	})
 }
 
-// verify runs all checks, in the order in which an operator should address failures.
 func (s clusterView) verify() Verification {
+	s.alarms = s.allAlarms()
+	return s.runChecks()
+}
+
+// runChecks runs all checks, in the order in which an operator should address failures.
+func (s clusterView) runChecks() Verification {
 	o := Verification{Cluster: s.st.Cluster().GetName(), Healthy: true, Revision: s.st.Revision()}
 	for _, look := range []func() check{
 		s.checkLeader, s.checkContact, s.checkLinks, s.checkReadiness, s.checkState, s.checkServers, s.checkVoters, s.checkRings, s.checkEpochs,
-		s.checkClocks, s.checkCertificates, s.checkDisks, s.checkBlocks, s.checkCopies, s.checkRepairs, s.checkBucket, s.checkHistory, s.checkGateways, s.checkRaft, s.checkVersions, s.checkSnapshots, s.checkTombstones,
+		s.checkClocks, s.checkCertificates, s.checkDisks, s.checkBlocks, s.checkCopies, s.checkRepairs, s.checkBucket, s.checkHistory, s.checkGateways,
+		s.checkAlertmanager, s.checkRaft, s.checkVersions, s.checkSnapshots, s.checkTombstones,
 	} {
-		c := look()
-		if c.Name == "" { // the check does not apply to this cluster
+		c := look().withAlarms(s.alarms)
+		if c.Detail == "" { // the check does not apply to this cluster
 			continue
 		}
 		o.Checks = append(o.Checks, c)
 		o.Healthy = o.Healthy && c.OK
 	}
 	return o
+}
+
+// allAlarms returns the status' alarms, and the findings that the status omits for failed and departing nodes.
+func (s clusterView) allAlarms() []Alarm {
+	all := statusOf(s.st, s.healths, s.leader, s.stale, nil, s.now.Add(s.skew)).Alarms
+	for _, h := range s.healths {
+		node := h.GetReport().GetNode()
+		for _, f := range findingsOf(h, s.now) {
+			if !slices.ContainsFunc(all, func(a Alarm) bool { return a.kind == f.kind && a.Node == node }) {
+				all = append(all, Alarm{kind: f.kind, Node: node, Text: node + ": " + f.text})
+			}
+		}
+	}
+	return all
+}
+
+// textsOf returns the texts of the alarms of one kind.
+func (s clusterView) textsOf(kind alarmKind) (texts []string) {
+	for _, a := range s.alarms {
+		if a.kind == kind {
+			texts = append(texts, a.Text)
+		}
+	}
+	return texts
+}
+
+// withAlarms returns the final result of a check, which also fails on the alarms that alarmKinds assigns to it.
+func (c check) withAlarms(alarms []Alarm) check {
+	var found []string
+	for _, a := range alarms {
+		if alarmKinds[a.kind].check == c.Name {
+			found = append(found, a.Text)
+		}
+	}
+	if !c.OK && !slices.Contains(found, c.Detail) {
+		found = append(found, c.Detail)
+	}
+	if len(found) == 0 {
+		return check{Name: c.Name, OK: true, Detail: c.Detail}
+	}
+	return check{Name: c.Name, Detail: strings.Join(found, "; "), Next: c.Next}
 }

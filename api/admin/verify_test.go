@@ -29,6 +29,16 @@ func healthyView(t *testing.T) clusterView {
 	}
 }
 
+// resultOf returns one check of the whole verification, or a zero check if it is not shown.
+func (s clusterView) resultOf(name string) check {
+	for _, c := range s.verify().Checks {
+		if c.Name == name {
+			return c
+		}
+	}
+	return check{}
+}
+
 func TestEachCheckCanFail(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -124,7 +134,7 @@ func TestChecksOfTheStateItself(t *testing.T) {
 		b.call("PUT", "/tenants/a", `{}`, 200)
 		b.call("DELETE", "/tenants/a?now=true", "", 200)
 		s := clusterView{st: b.node.State(), now: time.Now()}
-		if c := s.checkRings(); c.OK || !strings.Contains(c.Detail, "16 of 16 slots have fewer than 3 replicas") || !strings.Contains(c.Detail, "below their quorum") {
+		if c := s.resultOf("rings"); c.OK || !strings.Contains(c.Detail, "16 of 16 slots have fewer than 3 replicas") || !strings.Contains(c.Detail, "below their quorum") {
 			t.Errorf("one node for three replicas: %+v", c)
 		}
 		if c := s.checkTombstones(); !c.OK || c.Detail != "1" {

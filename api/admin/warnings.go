@@ -243,7 +243,7 @@ func (o *Status) addUnusedBucketRetention(st *state.State, healths []*clusterpb.
 		return true
 	})
 	if len(names) > 0 {
-		o.warn([]Step{{When: "on each node", Command: "grep OBJSTORE /etc/muster/muster.env"}},
+		o.warn(alarmNoBucket, []Step{{When: "on each node", Command: "grep OBJSTORE /etc/muster/muster.env"}},
 			"bucket_retention has no effect for %s: no node has a bucket, so samples are deleted after their retention", state.ShortList(names))
 	}
 }

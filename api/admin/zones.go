@@ -24,7 +24,7 @@ func (o *Status) addZones(st *state.State, healths []*clusterpb.Health, now int6
 		if z.Voters > 0 {
 			effects = append(effects, fmt.Sprintf("the cluster has no leader: it has %d of %d voters", z.Voters, o.Raft.Voters))
 		}
-		o.warn([]Step{{When: "shows the zones; use at least three, with equal total weights", Command: "muster ring plan"}},
+		o.warn(alarmZones, []Step{{When: "shows the zones; use at least three, with equal total weights", Command: "muster ring plan"}},
 			"if zone %s fails, %s", z.Zone, strings.Join(effects, ", and "))
 	}
 }

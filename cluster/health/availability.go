@@ -128,6 +128,13 @@ func FailureTolerance(s *state.State, healths []*clusterpb.Health, now int64) in
 	return max(0, min(writeTolerance(s, healths, absent), coverageWithout(s, healths, absent, now).tolerance))
 }
 
+// ServesWithoutImpaired reports whether changes, writes and complete queries need neither the impaired nor the
+// unresponsive members.
+func ServesWithoutImpaired(s *state.State, healths []*clusterpb.Health, now int64) bool {
+	failed := Impaired(healths).OrElse(NotHeardFor(healths, ContactTimeout(healths...)))
+	return writeTolerance(s, healths, failed) >= 0 && len(coverageWithout(s, healths, failed, now).Of(Unavailable)) == 0
+}
+
 // ReadLimit returns a message that names the queries that would fail if one more node failed. It
 // returns "" if queries tolerate another failure, or if writes or Raft tolerate none either.
 func ReadLimit(s *state.State, healths []*clusterpb.Health, now int64) string {

@@ -19,12 +19,28 @@ groups:
   - name: muster-cluster
     rules:
       - alert: MusterUnhealthy
-        expr: max by (job, kind) (muster_cluster_problems) > 0
+        # The second metric stands in on nodes of release 0.7.0, which lack the first.
+        expr: |
+          max by (job, kind) (
+            (muster_cluster_critical_problems or muster_cluster_problems{kind!="node_down"})
+              unless on (job, instance) muster_cluster_has_leader == 0
+          ) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} is unhealthy ({{ $labels.kind }}): muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterunhealthy
+      - alert: MusterDegraded
+        expr: |
+          max by (job, kind) (
+            muster_cluster_problems{kind=~"node_down|replicas"} - muster_cluster_critical_problems
+              unless muster_cluster_problems{kind="node_down"} <= on (job) group_left count by (job) (up{job=~"muster.*"} == 0)
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has lost redundancy ({{ $labels.kind }}): muster cluster status"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterdegraded
       - alert: MusterNodeDown
         expr: up{job=~"muster.*"} == 0
         for: 5m
@@ -33,16 +49,23 @@ groups:
           summary: "{{ $labels.instance }} is down: check its log and start it"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternodedown
       - alert: MusterNoLeader
-        expr: muster_cluster_has_leader == 0
+        expr: max by (job) (muster_cluster_has_leader or up{job=~"muster.*"} == 0) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no Raft leader: start the voters that are down, and check the network between members"
+          summary: "{{ $labels.job }} has no Raft leader: start the voters that are down, and check the network between members"
+          runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternoleader
+      - alert: MusterNoLeader
+        expr: muster_cluster_has_leader == 0 and on (job) muster_cluster_has_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no Raft leader, unlike other nodes: check its network, and that it is a member"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternoleader
       - alert: MusterNodeImpaired
-        expr: max by (job, cause) (muster_cluster_impaired) > 0
+        expr: max by (job, cause) (muster_cluster_impaired unless on (job, instance) muster_cluster_has_leader == 0) > 0
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: a node runs, but counts as failed because of its {{ $labels.cause }}: muster cluster status"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musternodeimpaired
@@ -277,7 +300,7 @@ groups:
           summary: "{{ $labels.job }}: {{ $value }} rule groups are late or skip evaluations: muster rules list"
           runbook_url: http://{{ range query "topk(1, up{job=~'muster.*'})" }}{{ .Labels.instance }}{{ end }}/docs/runbooks.md#musterrulegroupslate
       - alert: MusterNotificationsFail
-        expr: increase(muster_rule_notifications_failed_total[10m]) > 0
+        expr: increase(muster_rule_notifications_failed_total[10m]) > 0 unless on (job, instance) max_over_time(muster_cluster_has_leader[2m]) == 0
         for: 15m
         labels: {severity: critical}
         annotations:

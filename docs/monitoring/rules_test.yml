@@ -240,3 +240,25 @@ tests:
             exp_annotations: {summary: "a has stopped writing: check its senders and the load balancer", runbook_url: "http://n1/docs/runbooks.md#mustertenantstopped"}
       - eval_time: 15m
         alertname: MusterTenantStopped
+
+  - name: tolerated faults are warnings, and a cluster without a leader pages once
+    interval: 1m
+    input_series:
+      - {series: 'muster_cluster_has_leader{job="muster-cut", instance="n1"}', values: 1x20}
+      - {series: 'muster_cluster_problems{job="muster-cut", instance="n1", kind="node_down"}', values: 1x20}
+      - {series: 'muster_cluster_critical_problems{job="muster-cut", instance="n1", kind="node_down"}', values: 0x20}
+      - {series: 'muster_cluster_has_leader{job="muster-cut", instance="n3"}', values: 0x20}
+      - {series: 'muster_cluster_problems{job="muster-cut", instance="n3", kind="writes"}', values: 1x20}
+      - {series: 'muster_rule_notifications_failed_total{job="muster-cut", instance="n3"}', values: 0+1x20}
+      - {series: 'muster_cluster_has_leader{job="muster-split", instance="n1"}', values: 0x20}
+      - {series: 'muster_cluster_has_leader{job="muster-split", instance="n2"}', values: 0x20}
+      - {series: 'up{job="muster-dead", instance="n1"}', values: 0x20}
+    promql_expr_test:
+      - expr: count by (job, alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{job="muster-cut", alertname="MusterDegraded", severity="warning"}', value: 1}
+          - {labels: '{job="muster-cut", alertname="MusterNoLeader", severity="warning"}', value: 1}
+          - {labels: '{job="muster-split", alertname="MusterNoLeader", severity="critical"}', value: 1}
+          - {labels: '{job="muster-dead", alertname="MusterNoLeader", severity="critical"}', value: 1}
+          - {labels: '{job="muster-dead", alertname="MusterNodeDown", severity="warning"}', value: 1}

@@ -78,6 +78,9 @@ func (b *bed) rulesAndDashboardsFindTheirData(t *testing.T) {
 			switch n := node.(type) {
 			case *parser.BinaryExpr:
 				n.ReturnBool = n.Op.IsComparisonOperator()
+				if n.Op == parser.LUNLESS { // its rewritten right side matches every series
+					n.Op = parser.LAND
+				}
 			case *parser.VectorSelector:
 				if strings.HasPrefix(n.Name, "muster_") {
 					family := regexp.MustCompile("_(bucket|sum|count)$").ReplaceAllString(n.Name, "")

@@ -124,7 +124,7 @@ func (s *statusRecorder) Write(b []byte) (int, error) { return len(b), nil }
 // operatorRoutes returns the handler of the operator port and the Unix socket. admin.Authorize
 // checks access to each route.
 func (n *Node) operatorRoutes(senders *reports.Senders) http.Handler {
-	n.Reg.MustRegister(admin.NewProblemCollector(n.Cluster))
+	n.Reg.MustRegister(admin.NewProblemCollector(n.cfg.Name, n.Cluster))
 	mux := &n.operatorRouter
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.Reg, promhttp.HandlerOpts{Registry: n.Reg, EnableOpenMetrics: true}))
 	mux.HandleFunc("/-/healthy", serveHealthy)
