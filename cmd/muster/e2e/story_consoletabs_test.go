@@ -113,6 +113,7 @@ func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 	b.sees("who", "admin")
 	b.goTo("tenants/team-a")
 	b.sees("limits", "no limit")
+	b.sees("limits", "2,000 default")
 	b.click("change-limits")
 	b.write("active_series", "1e") // the browser reports this invalid number as "", which must not be taken to mean the default limit
 	b.click("next")
@@ -121,6 +122,7 @@ func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 	})
 	b.write("active_series", "\b\b")
 	b.write("samples_per_second", "5000")
+	b.write("rules", "70")
 	b.click("next")
 	b.until("the change was tried", func() bool {
 		return evaluate[bool](b, `document.querySelector('[data-test=confirm]')?.disabled === false`)
@@ -128,6 +130,7 @@ func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 	b.click("confirm")
 	b.sees("limits", "5,000")
 	require.Contains(t, n.cli(0, "tenant", "show", "team-a"), `"samples_per_second": 5000`)
+	require.Contains(t, n.cli(0, "tenant", "show", "team-a"), `"rules": 70`)
 
 	b.goTo("query?expr=time()&show=table&end=1790000000")
 	b.sees("answer", "1790000000")

@@ -77,38 +77,34 @@ function Hour({ of }) {
     ${of.refused.some((n) => n > 0) && graph('Refused samples per minute', of.refused, { of: '--c5' })}</div>`
 }
 
-/** Built-in limits, used if neither the tenant nor the settings specify one. 0 means no limit. */
-const limitDefaults = {
-  active_series: 0, new_series_per_second: 0, samples_per_second: 0, burst_samples: 0, request_bytes: 0, series_per_request: 0, samples_per_request: 0,
-  label_names_per_series: 64, label_name_length: 1024, label_value_length: 4096, exemplars: 100000,
-}
+/** Returns the name and value of each limit. The API reports a limit either as the tenant's own or as a default. */
+const effectiveLimits = (tenant) => Object.entries({ ...tenant.effective_defaults?.limits, ...tenant.limits }).sort(([a], [b]) => a < b ? -1 : 1)
 
 const zeroLimits = { burst_samples: 'one minute of the rate', exemplars: exact(1048576) }
 const limitText = (name, value) => (value ? exact(value) : zeroLimits[name] || 'no limit')
 
 /** Shows the tenant's effective limits and its usage of them. */
 function Limits({ t, of, me }) {
-  const cluster = useLive('/settings?consistency=local', 30000), [editing, setEditing] = useState(false)
-  const defaults = { ...limitDefaults, ...cluster.data?.tenant_defaults?.limits }
+  const [editing, setEditing] = useState(false)
   return html`
     <${Card} title="Limits" name="limits" tools=${of.data && me.can('operator') && html`<button class="button small" onClick=${() => setEditing(true)} data-test="change-limits">Change</button>`}>
       <div class="stack">
         <${LimitUse} t=${t} />
-        <${Loaded} of=${of}>${({ limits = {} }) => html`
-          <dl class="pairs">${Object.entries(defaults).map(([name, value]) => html`
-            <dt>${words(name)}</dt><dd class="num">${limitText(name, limits[name] ?? value)}${limits[name] == null && html` <small class="faint">default</small>`}</dd>`)}</dl>`}<//>
+        <${Loaded} of=${of}>${(tenant) => html`
+          <dl class="pairs">${effectiveLimits(tenant).map(([name, value]) => html`
+            <dt>${words(name)}</dt><dd class="num">${limitText(name, value)}${tenant.limits?.[name] == null && html` <small class="faint">default</small>`}</dd>`)}</dl>`}<//>
       </div>
-      ${editing && html`<${ChangeLimits} tenant=${of.data} defaults=${defaults} onClose=${() => { setEditing(false); of.refresh() }} />`}
+      ${editing && html`<${ChangeLimits} tenant=${of.data} onClose=${() => { setEditing(false); of.refresh() }} />`}
     <//>`
 }
 
 /** A dialog that edits the limits and then previews the change. */
-function ChangeLimits({ tenant, defaults, onClose }) {
+function ChangeLimits({ tenant, onClose }) {
   const [limits, setLimits] = useState(tenant.limits || {}), [ready, setReady] = useState(false), next = useRef(false)
-  const path = '/tenants/' + encodeURIComponent(tenant.id)
+  const path = '/tenants/' + encodeURIComponent(tenant.id), names = effectiveLimits(tenant).map(([name]) => name)
   if (ready) {
     const { ring, version, created, created_by, changed, changed_by, fsync_since, effective_defaults, ...spec } = tenant
-    const flags = Object.keys(defaults).filter((name) => limits[name] !== tenant.limits?.[name]).map((name) => ` --${name.replaceAll('_', '-')} ${limits[name] ?? 'default'}`).join('')
+    const flags = names.filter((name) => limits[name] !== tenant.limits?.[name]).map((name) => ` --${name.replaceAll('_', '-')} ${limits[name] ?? 'default'}`).join('')
     return html`
       <${Change} title=${'Change the limits of ' + tenant.id} verb="Apply" change=${{ method: 'PUT', path, body: { ...spec, limits }, ifVersion: version }}
         command=${flags && `muster tenant set ${shellWord(tenant.id)}${flags}`} onClose=${onClose}><p class="soft">The limits apply cluster-wide, starting with the next request.</p><//>`
@@ -120,8 +116,8 @@ function ChangeLimits({ tenant, defaults, onClose }) {
   return html`
     <${Dialog} title=${'Limits of ' + tenant.id} onClose=${() => next.current || onClose()}>
       <p class="soft">0 means no limit. Leave a field empty to use the default.</p>
-      <div class="fields">${Object.entries(defaults).map(([name, value]) => html`
-        <label class="field"><span>${words(name)}</span><input type="number" min="0" step="1" placeholder=${value} value=${limits[name] ?? ''} onInput=${(e) => choose(name, e.target.value)} data-test=${name} /></label>`)}</div>
+      <div class="fields">${names.map((name) => html`
+        <label class="field"><span>${words(name)}</span><input type="number" min="0" step="1" placeholder=${tenant.effective_defaults?.limits?.[name] ?? 'default'} value=${limits[name] ?? ''} onInput=${(e) => choose(name, e.target.value)} data-test=${name} /></label>`)}</div>
       <footer><button type="button" class="button" onClick=${onClose}>Close</button><button type="button" class="button main" onClick=${(e) => { if (e.currentTarget.form.reportValidity()) { next.current = true; setReady(true) } }} data-test="next">Next</button></footer>
     <//>`
 }
