@@ -61,6 +61,6 @@ func TestOneNodeThatReachesTheAlertmanagerIsEnough(t *testing.T) {
 		require.Regexp(t, "every node .* 502 Bad Gateway: no upstream", status)
 		down.Store(false)
 		time.Sleep(20 * time.Second)
-		require.NotContains(t, b.cli(0, "cluster", "status"), "no alert arrives")
+		require.NotContains(t, b.awaitHealthy(0), "no alert arrives")
 	})
 }

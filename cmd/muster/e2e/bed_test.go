@@ -156,6 +156,9 @@ func (b *bed) add(change ...func(*server.Config)) {
 			Hold: 2 * time.Second, Batch: 200 * time.Millisecond, Commit: 250 * time.Millisecond,
 		},
 	}
+	if testkit.WorldOf(b.t) == nil {
+		cfg.Timing.Fresh = patientFresh
+	}
 	any := cfg.Advertise + ":0"
 	cfg.Write, cfg.HTTP, cfg.GRPC, cfg.Peer = any, any, any, any
 	for _, f := range change {
@@ -226,15 +229,15 @@ func (b *bed) stop(i int) {
 }
 
 // cli runs a command against node i and requires it to succeed. Because the leader can change on a
-// busy machine, it retries while there is no leader or the status is unhealthy.
+// busy machine, it retries while there is no leader.
 func (b *bed) cli(i int, args ...string) string {
 	b.t.Helper()
 	out, msg, code := b.try(i, args...)
-	for deadline := time.Now().Add(testkit.Patience); (code == exitNoLeader || code == exitUnhealthy) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(testkit.Patience); code == exitNoLeader && time.Now().Before(deadline); {
 		<-time.After(50 * time.Millisecond)
 		out, msg, code = b.try(i, args...)
 	}
-	require.Zero(b.t, code, "muster %s: %s", strings.Join(args, " "), msg)
+	require.Zero(b.t, code, "muster %s: %s%s", strings.Join(args, " "), msg, out)
 	return out
 }
 

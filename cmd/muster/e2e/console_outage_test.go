@@ -12,7 +12,7 @@ import (
 
 func TestConsolesTellAnOutageFromAToleratedFailure(t *testing.T) {
 	t.Parallel()
-	n := slottedBed(t, 3, 3, fewSlots)
+	n := slottedBed(t, 3, 3, fewSlots, detectFailures)
 	n.write(0, "team-a", batch("m", 1, time.Now().UnixMilli())...)
 	n.cli(0, "rules", "apply", "-t", "team-a", yamlFile(t, "groups: [{name: g, rules: [{alert: Down, expr: up == 0}]}]"))
 	operator := browse(t, openConsole(t, n.nodes[0].cfg.DataDir))

@@ -37,7 +37,7 @@ func TestATenantFollowsAnAlertIntoItsConsole(t *testing.T) {
 		}
 	}))
 	t.Cleanup(alertmanager.Close)
-	n := slottedBed(t, 3, 3, fewSlots, func(c *server.Config) {
+	n := slottedBed(t, 3, 3, fewSlots, detectFailures, func(c *server.Config) {
 		var err error
 		c.Alertmanagers, err = notify.FromURLs(alertmanager.URL)
 		require.NoError(t, err)

@@ -48,6 +48,8 @@ func (m *machines) section(page, heading string) (outputs []string) {
 			m.serve(i, words[2:])
 		case words[1] == "token":
 			m.token = matchIn(m.t, m.cli(i, words[1:]...), `(MUSTER1\.\S+)`)
+		case words[2] == "status":
+			outputs = append(outputs, m.awaitHealthy(i, words[3:]...))
 		case words[2] == "join":
 			_, notes, code := m.try(i, words[1:]...)
 			require.Zero(m.t, code, notes)
@@ -126,7 +128,7 @@ func TestFromOneMachineToThreeAsTheManualSays(t *testing.T) {
 		require.Contains(t, lastJoin, "`muster ring set default --replication-factor 3 --data-dir "+m.path(2, "data")+"`")
 		testkit.Until(t, "a node may fail", func() bool {
 			time.Sleep(time.Second)
-			return strings.Contains(m.cli(0, "cluster", "status"), "failure tolerance 1")
+			return strings.Contains(m.awaitHealthy(0), "failure tolerance 1")
 		})
 		m.stop(0)
 		write(1)

@@ -68,7 +68,7 @@ func awaitTolerance(b *bed, i int) {
 	b.settle()
 	testkit.Eventually(b.t, "a failure is tolerated", func() error {
 		var s admin.Status
-		out := b.cli(i, "cluster", "status", "-o", "json")
+		out := b.awaitHealthy(i, "-o", "json")
 		require.NoError(b.t, json.Unmarshal([]byte(out), &s))
 		if s.FailureTolerance < 1 || strings.Contains(out, "if zone") {
 			return fmt.Errorf("tolerance %d (%s), warnings %v", s.FailureTolerance, s.ToleranceLimit, s.Warnings)

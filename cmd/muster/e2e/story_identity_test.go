@@ -93,7 +93,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 		require.InDelta(t, 100*(1+len(b.nodes)), b.queryCount(t, 1, now), 0)
 		testkit.Eventually(b.t, "the status shows where they are", func() error {
 			var st admin.Status
-			if err := json.Unmarshal([]byte(b.cli(0, "cluster", "status", "-o", "json")), &st); err != nil {
+			if err := json.Unmarshal([]byte(b.awaitHealthy(0, "-o", "json")), &st); err != nil {
 				return err
 			}
 			for i, n := range st.Nodes {

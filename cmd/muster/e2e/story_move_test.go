@@ -126,7 +126,7 @@ func moveInManyBatches(t *testing.T, b *bed) {
 	b.rests(0)
 	require.NotNil(t, b.moving(0))
 	require.Contains(t, b.cli(0, "ring", "show"), "waits: maintenance is on")
-	require.Contains(t, b.cli(0, "cluster", "status"), "waiting: maintenance is on")
+	require.Contains(t, b.awaitHealthy(0), "waiting: maintenance is on")
 	_, msg, code := b.try(1, "ring", "rebalance", "--timeout", "1ms")
 	require.Equal(t, exitFailed, code, msg)
 	require.Contains(t, msg, "continues in the background")

@@ -130,7 +130,7 @@ func TestTheStatusCoversEveryServedCertificate(t *testing.T) {
 			b.cli(0, remote...)
 
 			writeCertificate(t, file, 0, certificateLife)
-			require.NotContains(t, b.cli(0, "cluster", "status"), "TLS")
+			require.NotContains(t, b.awaitHealthy(0), "TLS")
 			b.cli(0, "cluster", "verify")
 		}
 	})
