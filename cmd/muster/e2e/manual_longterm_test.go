@@ -149,6 +149,9 @@ func (p *pageFollower) follow(page, heading string) {
 			case "useradd":
 			case "muster":
 				command := matchIn(t, line, `muster ([^|>\n]*)`)
+				if command == "cluster status" { // the page has just started or restarted services
+					p.awaitHealthy(0)
+				}
 				p.shell("cat " + p.save("stdout", p.cli(0, strings.Fields(command)...)) + " " + strings.SplitN(line, command, 2)[1])
 			case "systemctl":
 				p.shell(script)
