@@ -93,3 +93,21 @@ func TestSlowProblemCountsAreCachedForAtMostAMinute(t *testing.T) {
 		require.Zero(t, c.counts.Get(c.count)["leader"].all)
 	})
 }
+
+func TestMissingReplicasAreCriticalUnlessARepairProgresses(t *testing.T) {
+	fetching := NodeStatus{Repair: &Repair{}}
+	blocked := NodeStatus{Repair: &Repair{HeldUpBy: "the disk is full"}}
+	for name, c := range map[string]struct {
+		status   Status
+		critical bool
+	}{
+		"fetching":               {Status{Nodes: []NodeStatus{{}, fetching}}, false},
+		"paused for maintenance": {Status{Maintenance: true}, false},
+		"waiting for a node":     {Status{Alarms: []Alarm{{Kind: "node_down"}}}, false},
+		"never started":          {Status{Nodes: []NodeStatus{{}}}, true},
+		"one of two is blocked":  {Status{Nodes: []NodeStatus{fetching, blocked}}, true},
+		"blocked in maintenance": {Status{Nodes: []NodeStatus{blocked}, Maintenance: true}, true},
+	} {
+		require.Equal(t, c.critical, c.status.isCritical(Alarm{kind: alarmRepairing}, nil), name)
+	}
+}
