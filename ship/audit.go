@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // Audit compares a listing with the blocks that should exist. It withdraws the marks whose reason has ended
@@ -29,7 +30,13 @@ type Audit struct {
 	AllClusters bool
 	// IsUnwanted reports whether a full bucket keeps a block from being marked.
 	IsUnwanted func(*catalogue.Block) bool
-	Log        *slog.Logger
+	// Rechecks verifies reported damage. If it is nil, the reports are trusted.
+	Rechecks *recheck.Checker
+	Log      *slog.Logger
+
+	// HasNewFaults is set by Inventory.Count if the catalogue has faults that Former lacks.
+	HasNewFaults bool
+	repeated     bool // whether Count has returned ErrUnconfirmed
 }
 
 // tenantAudit is the audit of one tenant's blocks.
@@ -156,6 +163,12 @@ func (a *tenantAudit) damageOf(ctx context.Context, b *catalogue.Block) (string,
 	}
 	m, err := readBack(ctx, a.inventory.Bucket, b.ID.String())
 	if err != nil {
+		return "", err
+	}
+	if err := verifyFiles(ctx, a.inventory.Bucket, m); !errors.Is(err, errIncomplete) {
+		return "", err
+	}
+	if err := CheckReads(ctx, a.inventory.Bucket); err != nil {
 		return "", err
 	}
 	err = verifyFiles(ctx, a.inventory.Bucket, m)

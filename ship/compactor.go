@@ -41,6 +41,8 @@ func (c *Compactor) Compact(ctx context.Context, of Erasure, blocks []catalogue.
 	output, err := t.rewrite(ctx, inputs, proceed)
 	var unread *inputError
 	if errors.As(err, &unread) {
+		i := slices.IndexFunc(blocks, func(b catalogue.Block) bool { return b.ID == unread.Block })
+		noteFailure(c.Rechecks, &blocks[i], err)
 		return fmt.Errorf("block %s: %w", unread.Block, err)
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/recheck"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 	"github.com/muster-metrics/muster/tsdb/exported"
@@ -23,7 +24,15 @@ var (
 	errMissingFile = fmt.Errorf("%w: a file is missing", errUnreadable)
 	// errWithheld indicates that the bucket has an object, which may be intact, but does not return it.
 	errWithheld = errors.New("not readable in the bucket")
+	errDownload = errors.New("the download has failed")
 )
+
+// noteFailure makes a block a suspect if an error concerns its objects.
+func noteFailure(rechecks *recheck.Checker, b *catalogue.Block, err error) {
+	if errors.Is(err, errUnreadable) || errors.Is(err, errWithheld) || errors.Is(err, errDownload) {
+		rechecks.NoteDownload(b)
+	}
+}
 
 // download is the local copy of a block in the bucket. Its files are fetched when they are needed.
 type download struct {
@@ -58,10 +67,13 @@ func (d *download) fetch(ctx context.Context, name string) error {
 	if err == nil {
 		return nil
 	}
-	if d.bucket.IsObjNotFoundErr(err) {
+	switch {
+	case d.bucket.IsObjNotFoundErr(err):
 		err = errMissingFile
-	} else if bucket.IsUnreadable(err) {
+	case bucket.IsUnreadable(err):
 		err = fmt.Errorf("%w: %w", errWithheld, err)
+	case !errors.Is(err, ErrTooLarge):
+		err = fmt.Errorf("%w: %w", errDownload, err)
 	}
 	return fmt.Errorf("%w (%s)", err, name)
 }

@@ -279,6 +279,7 @@ func (t *tenantEraser) visit(ctx context.Context, b catalogue.Block) (_ Obstacle
 		t.Notef("block %s is %v\n", b.ID, err)
 		return cmp.Or(t.obstacle(b), BlockOversized), ids, nil
 	}
+	noteFailure(t.Rechecks, &b, err)
 	unreadable := errors.Is(err, errUnreadable) || errors.Is(err, errWithheld)
 	if !unreadable || ctx.Err() != nil {
 		return reason, ids, cmp.Or(ctx.Err(), err)

@@ -258,6 +258,7 @@ func (n *Inventory) readMarks(ctx context.Context, blocks []catalogue.Block) err
 	err := each(ctx, unread, func(ctx context.Context, b *catalogue.Block) error {
 		mark, err := readMark(ctx, n.Bucket, b.ID, deletionMark)
 		switch {
+		case err == nil && mark == (deletion{}): // the response may be a proxy's page, so the next listing reads it again
 		case err == nil:
 			b.Mark = mark.entry(n.header.Cluster, n.listed[b.ID].markMs)
 		case n.Bucket.IsObjNotFoundErr(err):
@@ -328,6 +329,9 @@ func (n *Inventory) Count(ctx context.Context) error {
 	}
 	slices.SortFunc(c.Damaged, ulid.ULID.Compare)
 	c.Unreadable = slices.DeleteFunc(slices.Clone(c.Damaged), func(id ulid.ULID) bool { return !n.listed[id].unreadable })
+	if err := n.confirmFaults(ctx, c); err != nil {
+		return err
+	}
 	n.counted.Store(&count{c, unfinished})
 	return nil
 }

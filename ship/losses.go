@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 const (
@@ -91,23 +92,13 @@ func (a *tenantAudit) damaged(ctx context.Context, former map[ulid.ULID]catalogu
 	for i := range a.blocks {
 		b := &a.blocks[i]
 		l := a.inventory.listed[b.ID]
-		damage := ""
-		for _, r := range a.Members {
-			if r != nil {
-				damage = max(damage, r.Damaged[b.ID])
-			}
+		if b.Marked || !a.counts(b) {
+			continue
 		}
-		// A member's report lasts until the files change, even if the member forgets it.
-		files := l.filesMs + int64(l.files)
-		reportedFor := former[b.ID].ReportedFor
-		if damage != "" {
-			reportedFor = cmp.Or(reportedFor, files)
-		} else if reportedFor != 0 && reportedFor == files {
-			damage = former[b.ID].Damage
-		}
+		damage, reportedFor := a.reportedDamage(b, former[b.ID])
 		changed := l.filesMs > l.modifiedMs && l.filesMs != b.CheckedMs
 		suspect := changed || !l.hasMeta || l.damaged || l.files < b.Files
-		if (damage == "" && !suspect) || b.Marked || !a.counts(b) {
+		if damage == "" && !suspect {
 			continue
 		}
 		switch seen, err := a.damageOf(ctx, b); {
@@ -123,6 +114,35 @@ func (a *tenantAudit) damaged(ctx context.Context, former map[ulid.ULID]catalogu
 		}
 	}
 	return found
+}
+
+// reportedDamage returns the Damage and ReportedFor of a block in which a member has found damage, now or before the
+// former listing. This node's own reads start and end the loss, because the fault may be in the member's connection.
+func (a *tenantAudit) reportedDamage(b *catalogue.Block, former catalogue.Loss) (damage string, reportedFor int64) {
+	var current, recorded string
+	for _, r := range a.Members {
+		if r != nil {
+			current = max(current, r.Damaged[b.ID])
+		}
+	}
+	if former.ReportedFor != 0 {
+		recorded = former.Damage
+	}
+	damage = cmp.Or(current, recorded)
+	if damage == "" {
+		return "", 0
+	}
+	l := a.inventory.listed[b.ID]
+	files := l.filesMs + int64(l.files)
+	verdict := a.Rechecks.Judge(b, recheck.Report{Damage: damage, Files: files})
+	stillReported := current != "" || former.ReportedFor == files
+	switch {
+	case verdict == recheck.Pending:
+		return recorded, former.ReportedFor
+	case verdict == recheck.Damaged, verdict == recheck.Unverifiable && stillReported:
+		return damage, cmp.Or(former.ReportedFor, files)
+	}
+	return "", 0
 }
 
 // settle reports whether a loss is over, and otherwise makes it final once the members can add nothing.

@@ -20,7 +20,7 @@ type verification struct {
 	err error
 }
 
-// verificationLifetime is how long a verification applies to further inputs and sweeps.
+// verificationLifetime is how long confirmed damage applies to further sweeps. Other results apply to one sweep.
 const verificationLifetime = time.Hour
 
 // mayReplace reports whether the block out may have the samples of the block in. Either may lack the replica label,
@@ -101,6 +101,7 @@ func (p *sweepPass) verifyChecksums(ctx context.Context, b catalogue.Block) erro
 	local := &download{Block: b, bucket: p.bucket, limits: p.Limits, dir: dir}
 	defer local.remove()
 	err := local.fetchAll(ctx)
+	noteFailure(p.Rechecks, &b, err)
 	if errors.Is(err, ErrTooLarge) {
 		return fmt.Errorf("verify its replacement %s: %w", b.ID, err)
 	}

@@ -32,7 +32,7 @@ type UploadReport struct {
 	Busy      []string `json:"busy,omitempty"`
 	// Lacks lists the losses whose samples the nodes lack because of a restore or a wrong clock.
 	Lacks []ulid.ULID `json:"lacks,omitempty"`
-	// Damaged holds the errors of the blocks in which queries or compactions have recently found damage.
+	// Damaged holds the errors of the blocks in which the node has found damage. Release 0.7.0 does not confirm it first.
 	Damaged map[ulid.ULID]string `json:"damaged,omitempty"`
 }
 

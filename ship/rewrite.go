@@ -19,6 +19,7 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/merge"
+	"github.com/muster-metrics/muster/ship/recheck"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/dedup"
 	"github.com/muster-metrics/muster/tsdb/deleted"
@@ -36,6 +37,8 @@ type Rewriter struct {
 	// Store names the upload records of the new blocks. Default "erase".
 	Store  string
 	Limits RewriteLimits
+	// Rechecks verifies the blocks that could not be read. It may be nil.
+	Rechecks *recheck.Checker
 	// Now returns the time for IDs and marks. Default time.Now.
 	Now func() time.Time
 }
@@ -215,15 +218,6 @@ type inputError struct {
 func (e *inputError) Error() string { return e.Err.Error() }
 func (e *inputError) Unwrap() error { return e.Err }
 
-// DamagedBlock returns the block whose damage has caused the error of a compaction, if any.
-func DamagedBlock(err error) (ulid.ULID, bool) {
-	var input *inputError
-	if !errors.As(err, &input) || !errors.Is(err, errUnreadable) {
-		return ulid.ULID{}, false
-	}
-	return input.Block, true
-}
-
 // metaOfOutput returns the meta.json of a rewrite. The output has the inputs' whole time range, so that it covers them
 // and takes their place in a Thanos Compactor's plans.
 func metaOfOutput(inputs []*download, out blockdir.Block, now time.Time) (Meta, error) {
@@ -285,6 +279,7 @@ func (t *tenantRewriter) verifyReplacement(ctx context.Context, b *catalogue.Blo
 	if changed := t.checkUnmarked(ctx, b.ID, deletionMark); changed != nil {
 		return changed
 	}
+	noteFailure(t.Rechecks, b, err)
 	if errors.Is(err, errUnreadable) {
 		return fmt.Errorf("%w: %s is %w", ErrBadReplacement, b.ID, err)
 	}

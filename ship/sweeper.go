@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // Sweeper deletes the marked blocks that this cluster owns or has marked, and its unfinished uploads. It deletes
@@ -37,6 +38,8 @@ type Sweeper struct {
 	// Dir is a directory for verifying one replacement at a time, within the Limits. Default TMPDIR.
 	Dir    string
 	Limits RewriteLimits
+	// Rechecks verifies the replacements that could not be read. It may be nil.
+	Rechecks *recheck.Checker
 
 	verifying semaphore // guards verified
 	verified  map[ulid.ULID]verification
@@ -75,7 +78,10 @@ func (s *Sweeper) Sweep(ctx context.Context) Swept {
 	if s.verified == nil {
 		s.verifying, s.verified = newSemaphore(), map[ulid.ULID]verification{}
 	}
-	maps.DeleteFunc(s.verified, func(_ ulid.ULID, v verification) bool { return time.Since(v.at) > verificationLifetime })
+	damaged := s.Rechecks.Damaged()
+	maps.DeleteFunc(s.verified, func(id ulid.ULID, v verification) bool {
+		return v.err == nil || damaged[id] == nil || time.Since(v.at) > verificationLifetime
+	})
 	p := &sweepPass{Sweeper: s, bucket: s.Purger.Bucket, listed: last.catalogue}
 	if monitored, ok := p.bucket.(*MonitoredBucket); ok {
 		p.bucket = monitored.Unmonitored() // a locked object must not delay uploads

@@ -77,6 +77,8 @@ type Config struct {
 	// Doubted reports whether the blocks for which Uploaded returns true may be missing from the
 	// bucket. It may be nil.
 	Doubted func() bool
+	// Suspected reports whether the bucket's copy of a time range may be damaged, so that local blocks must stay. It may be nil.
+	Suspected func(key Key, mint, maxt int64) bool
 	// Unannounced reports whether a tenant may lack samples that were dropped for disk space, although
 	// readers do not know of that drop. Its Status is then not Replayed. It may be nil.
 	Unannounced func(Key) bool

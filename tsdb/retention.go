@@ -127,7 +127,13 @@ func (c *Config) expired(key Key, s Settings) func(blockSpan) bool {
 		keep = s.RetentionIfFull
 	}
 	end := c.DeletionTime().Add(-keep).UnixMilli()
-	return func(b blockSpan) bool { return keep > 0 && b.maxt <= end && c.shipped(key, b.id) }
+	return func(b blockSpan) bool {
+		return keep > 0 && b.maxt <= end && c.shipped(key, b.id) && !c.isSuspected(key, b)
+	}
+}
+
+func (c *Config) isSuspected(key Key, b blockSpan) bool {
+	return c.Suspected != nil && c.Suspected(key, b.mint, b.maxt)
 }
 
 func (c *Config) mayArchive() bool { return c.Archive == nil || c.Archive() }

@@ -224,7 +224,7 @@ func (s Space) neededWithout(exempt int64) int64 {
 // of the present.
 func (t *tenant) mayDrop(b blockSpan) bool {
 	c := &t.d.cfg
-	return b.maxt <= c.oldestInHead() && !c.bucketMayLack(t.key, b.id)
+	return b.maxt <= c.oldestInHead() && !c.bucketMayLack(t.key, b.id) && !c.isSuspected(t.key, b)
 }
 
 // Execute deletes the blocks of a drop that may still be dropped. After a crash, each block is either

@@ -236,3 +236,18 @@ func TestTinyTenantsDoNotMakeASmallTenantLarge(t *testing.T) {
 	users := append(slices.Repeat([]diskUser{{bytes: 1, blocks: old}}, 100), diskUser{bytes: 50, blocks: old}, diskUser{bytes: 1000, blocks: recent})
 	require.Equal(t, 101, nextToDrop(users))
 }
+
+func TestABlockStaysWhileItsCopyInTheBucketIsSuspected(t *testing.T) {
+	suspected := true
+	b := newSpaceBed(t, func(c *Config) {
+		c.Suspected = func(_ Key, mint, _ int64) bool { return suspected && mint < minuteOfBed(1) }
+	})
+	b.SetTenants([]Settings{{Key: globex, Retention: time.Second}}, nil)
+	b.retainAll(t.Context())
+	require.Len(t, b.archived(globex), 1)
+	b.free = 0
+	b.execute(b.Space().Plan(true))
+	require.Len(t, b.archived(acme), 1)
+	suspected = false
+	require.Equal(t, 2, b.execute(b.Space().Plan(true)))
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/reader"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // DefaultTimeout is half of the default query timeout, so that a query can still return a partial
@@ -41,6 +42,8 @@ type Config struct {
 	Holdings Holdings
 	// Cache holds the pages of direct reads.
 	Cache *reader.Cache
+	// Rechecks repeats the direct reads that fail. It may be nil.
+	Rechecks *recheck.Checker
 	// Busy reports whether queries are queued on this node. Reads then give up early on a gateway
 	// that responds to no read, and so free their places. It may be nil.
 	Busy   func() bool

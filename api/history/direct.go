@@ -5,48 +5,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/oklog/ulid/v2"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-metrics/muster/ring"
-	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/reader"
 )
 
 const (
 	// parallelBlocks is the number of blocks that one read works on at once.
 	parallelBlocks = 16
-	// damageMemory is how long the status shows a damaged block after the last query that failed on it.
-	damageMemory = time.Hour
 
-	// DamageAdvice is the next step if a block is damaged.
-	DamageAdvice = "restore the block's files in the bucket, or delete the block"
+	// DamageAdvice is the next step if a block stays unreadable.
+	DamageAdvice = "restore the block's files in the bucket or the access to them, and delete the block only if no node can read it any more"
 	// EnableAdvice names the two ways to make queries read the bucket.
 	EnableAdvice = "--store-gateway.address or `muster settings set history=read`"
 )
 
 // direct reads blocks from the bucket without a Store Gateway.
-type direct struct {
-	watchdog
-
-	mu      sync.Mutex
-	damaged map[ulid.ULID]damage
-}
-
-// damage is the latest failure of a block.
-type damage struct {
-	tenant string
-	err    error
-	at     time.Time
-}
+type direct struct{ watchdog }
 
 func newDirect(cfg Config) *direct {
-	return &direct{watchdog: watchdog{cfg: cfg, isDown: func() bool { return false }}, damaged: map[ulid.ULID]damage{}}
+	return &direct{watchdog: watchdog{cfg: cfg, isDown: func() bool { return false }}}
 }
 
 // read is Client.read for the bucket. If an object is missing, a compaction may have replaced its block, so the
@@ -63,9 +45,11 @@ func (d *direct) read(ctx context.Context, sel Selection, send func(context.Cont
 	}
 	for i, n := range p.needs {
 		failure := results[i]
-		if errors.Is(failure, reader.ErrDamaged) || bucket.IsArchived(failure) {
-			d.noteDamage(n, failure)
-			failure = fmt.Errorf("%w; %s", failure, DamageAdvice)
+		if reader.IsBucketFault(failure) {
+			d.cfg.Rechecks.NoteQuery(failure)
+		}
+		if errors.Is(failure, reader.ErrDamaged) {
+			failure = fmt.Errorf("the bucket has sent a wrong response, or %w; `muster cluster status` reports lasting damage within five minutes", failure)
 		}
 		switch {
 		case failure == nil || n.salvage:
@@ -129,6 +113,7 @@ func (d *direct) readBlocks(ctx context.Context, sel Selection, send func(contex
 	}
 	for i := range results {
 		if err != nil && errors.Is(results[i], context.Canceled) {
+			d.cfg.Rechecks.NoteQuery(results[i])
 			results[i] = sel.Failures.noteBucket(fmt.Errorf("the bucket sent %w", err))
 		}
 	}
@@ -153,51 +138,15 @@ func (f *Failures) noteBucket(err error) error {
 	return f.bucket
 }
 
-func (d *direct) noteDamage(n need, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if _, known := d.damaged[n.ID]; !known {
-		d.cfg.Log.Error("damaged block in the bucket", "tenant", n.Tenant, "block", n.ID.String(), "err", err)
-	}
-	d.damaged[n.ID] = damage{n.Tenant, err, time.Now()}
-}
-
 // DirectStatus describes a node's own reads of the bucket.
 type DirectStatus struct {
 	CacheBytes, CacheLimitBytes int64
-	// Damage has an error for each live block that a query has found damaged in the last hour.
+	// Damage is the result of recheck.Checker.Unreadable.
 	Damage []error
 }
 
 // DirectStatus returns the status of a client without gateways.
 func (c *Client) DirectStatus() DirectStatus {
-	d, listed := c.direct, c.catalogue.Latest()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	maps.DeleteFunc(d.damaged, func(id ulid.ULID, last damage) bool {
-		b := listed.Find(last.tenant, id)
-		return b == nil || !b.IsLive() || time.Since(last.at) > damageMemory
-	})
-	out := DirectStatus{CacheBytes: d.cfg.Cache.Bytes(), CacheLimitBytes: d.cfg.Cache.Limit()}
-	for _, id := range slices.SortedFunc(maps.Keys(d.damaged), ulid.ULID.Compare) {
-		out.Damage = append(out.Damage, d.damaged[id].err)
-	}
-	return out
-}
-
-// Damaged returns the errors of the blocks in which queries have recently found damage.
-func (c *Client) Damaged() map[ulid.ULID]error {
-	out := map[ulid.ULID]error{}
-	if c.direct == nil {
-		return out
-	}
-	c.direct.mu.Lock()
-	defer c.direct.mu.Unlock()
-	for id, last := range c.direct.damaged {
-		// A listing sees for itself whether an object is missing.
-		if errors.Is(last.err, reader.ErrDamaged) && !errors.Is(last.err, reader.ErrMissing) && time.Since(last.at) <= damageMemory {
-			out[id] = last.err
-		}
-	}
-	return out
+	cfg := &c.direct.cfg
+	return DirectStatus{CacheBytes: cfg.Cache.Bytes(), CacheLimitBytes: cfg.Cache.Limit(), Damage: cfg.Rechecks.Unreadable()}
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/reader"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // uploadFiles uploads whole blocks.
@@ -49,7 +51,13 @@ func (k *testBucket) readers(nodes int, objects objstore.Bucket, cacheBytes int6
 	})
 	t.Cleanup(cache.Close)
 	k.pages = cache
-	client, err := history.New(history.Config{Cache: cache, Catalogue: k.Cache, Holdings: &k.holdings})
+	rechecks := recheck.New(recheck.Config{
+		Verify: cache.Verify, CheckBucket: func(context.Context) error { return nil }, Catalogue: k.Latest, Log: slog.New(slog.DiscardHandler),
+	})
+	var running sync.WaitGroup
+	running.Go(func() { _ = rechecks.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	client, err := history.New(history.Config{Rechecks: rechecks, Cache: cache, Catalogue: k.Cache, Holdings: &k.holdings})
 	require.NoError(t, err)
 	b := k.clusterWith(nodes, client, change...)
 	settings := state.DefaultSettings()
@@ -119,6 +127,8 @@ func TestADeletedBlockIsReplacedFromANewCatalogue(t *testing.T) {
 		k, m := b.bucket, b.members[0]
 		require.NoError(t, k.Bucket.Delete(t.Context(), older.ID.String()+"/index"))
 		require.Contains(t, m.query("a", countAll).requireIncomplete(t), older.ID.String()+" is damaged: index does not exist")
+		require.Empty(t, m.api.cfg.History.DirectStatus().Damage)
+		time.Sleep(2 * recheck.Delay)
 		require.Len(t, m.api.cfg.History.DirectStatus().Damage, 1)
 
 		compacted := blockOf("a", "n1", older.Series[0], newer.Series[0])

@@ -149,7 +149,7 @@ func (x TenantLoss_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantLoss_Kind.Descriptor instead.
 func (TenantLoss_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31, 0}
 }
 
 type Dismissal_Kind int32
@@ -212,7 +212,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{67, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{68, 0}
 }
 
 type ProposeRequest struct {
@@ -2476,7 +2476,8 @@ type CatalogueStatus struct {
 	Compaction *Compaction  `protobuf:"bytes,6,opt,name=compaction,proto3" json:"compaction,omitempty"`
 	Claim      *ClaimStatus `protobuf:"bytes,7,opt,name=claim,proto3" json:"claim,omitempty"`
 	// The catalogue's field of the same name. With a summary, it is from the catalogue that the summary describes.
-	Locations     string `protobuf:"bytes,8,opt,name=locations,proto3" json:"locations,omitempty"`
+	Locations     string           `protobuf:"bytes,8,opt,name=locations,proto3" json:"locations,omitempty"`
+	Doubted       []*DoubtedBlocks `protobuf:"bytes,9,rep,name=doubted,proto3" json:"doubted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2567,6 +2568,76 @@ func (x *CatalogueStatus) GetLocations() string {
 	return ""
 }
 
+func (x *CatalogueStatus) GetDoubted() []*DoubtedBlocks {
+	if x != nil {
+		return x.Doubted
+	}
+	return nil
+}
+
+// DoubtedBlocks is the time range of blocks in the bucket that may be damaged. Members keep their copies of it.
+type DoubtedBlocks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty for all tenants.
+	Tenant  string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	MinTime int64  `protobuf:"varint,2,opt,name=min_time,json=minTime,proto3" json:"min_time,omitempty"`
+	// Exclusive.
+	MaxTime       int64 `protobuf:"varint,3,opt,name=max_time,json=maxTime,proto3" json:"max_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DoubtedBlocks) Reset() {
+	*x = DoubtedBlocks{}
+	mi := &file_clusterpb_control_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DoubtedBlocks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DoubtedBlocks) ProtoMessage() {}
+
+func (x *DoubtedBlocks) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DoubtedBlocks.ProtoReflect.Descriptor instead.
+func (*DoubtedBlocks) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *DoubtedBlocks) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *DoubtedBlocks) GetMinTime() int64 {
+	if x != nil {
+		return x.MinTime
+	}
+	return 0
+}
+
+func (x *DoubtedBlocks) GetMaxTime() int64 {
+	if x != nil {
+		return x.MaxTime
+	}
+	return 0
+}
+
 // ClaimStatus is the result of a node's last read of the cluster's claim in the bucket.
 type ClaimStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2586,7 +2657,7 @@ type ClaimStatus struct {
 
 func (x *ClaimStatus) Reset() {
 	*x = ClaimStatus{}
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2598,7 +2669,7 @@ func (x *ClaimStatus) String() string {
 func (*ClaimStatus) ProtoMessage() {}
 
 func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2611,7 +2682,7 @@ func (x *ClaimStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStatus.ProtoReflect.Descriptor instead.
 func (*ClaimStatus) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClaimStatus) GetCounter() uint64 {
@@ -2674,7 +2745,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2757,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2770,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Compaction) GetReady() bool {
@@ -2771,7 +2842,7 @@ type DirectReads struct {
 
 func (x *DirectReads) Reset() {
 	*x = DirectReads{}
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2783,7 +2854,7 @@ func (x *DirectReads) String() string {
 func (*DirectReads) ProtoMessage() {}
 
 func (x *DirectReads) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2796,7 +2867,7 @@ func (x *DirectReads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReads.ProtoReflect.Descriptor instead.
 func (*DirectReads) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DirectReads) GetCacheBytes() int64 {
@@ -2857,7 +2928,7 @@ type BucketSummary struct {
 
 func (x *BucketSummary) Reset() {
 	*x = BucketSummary{}
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +2940,7 @@ func (x *BucketSummary) String() string {
 func (*BucketSummary) ProtoMessage() {}
 
 func (x *BucketSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +2953,7 @@ func (x *BucketSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketSummary.ProtoReflect.Descriptor instead.
 func (*BucketSummary) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BucketSummary) GetBlocks() int64 {
@@ -3015,7 +3086,7 @@ type AddedLabels struct {
 
 func (x *AddedLabels) Reset() {
 	*x = AddedLabels{}
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3098,7 @@ func (x *AddedLabels) String() string {
 func (*AddedLabels) ProtoMessage() {}
 
 func (x *AddedLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3111,7 @@ func (x *AddedLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddedLabels.ProtoReflect.Descriptor instead.
 func (*AddedLabels) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AddedLabels) GetTenant() string {
@@ -3067,7 +3138,7 @@ type SomeBlocks struct {
 
 func (x *SomeBlocks) Reset() {
 	*x = SomeBlocks{}
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3079,7 +3150,7 @@ func (x *SomeBlocks) String() string {
 func (*SomeBlocks) ProtoMessage() {}
 
 func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3092,7 +3163,7 @@ func (x *SomeBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SomeBlocks.ProtoReflect.Descriptor instead.
 func (*SomeBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SomeBlocks) GetCount() int64 {
@@ -3124,7 +3195,7 @@ type StoreGateway struct {
 
 func (x *StoreGateway) Reset() {
 	*x = StoreGateway{}
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3136,7 +3207,7 @@ func (x *StoreGateway) String() string {
 func (*StoreGateway) ProtoMessage() {}
 
 func (x *StoreGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3149,7 +3220,7 @@ func (x *StoreGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreGateway.ProtoReflect.Descriptor instead.
 func (*StoreGateway) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StoreGateway) GetAddress() string {
@@ -3194,7 +3265,7 @@ type TenantLoss struct {
 
 func (x *TenantLoss) Reset() {
 	*x = TenantLoss{}
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3206,7 +3277,7 @@ func (x *TenantLoss) String() string {
 func (*TenantLoss) ProtoMessage() {}
 
 func (x *TenantLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3219,7 +3290,7 @@ func (x *TenantLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantLoss.ProtoReflect.Descriptor instead.
 func (*TenantLoss) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TenantLoss) GetTenant() string {
@@ -3263,7 +3334,7 @@ type UnpromotedAttributes struct {
 
 func (x *UnpromotedAttributes) Reset() {
 	*x = UnpromotedAttributes{}
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3275,7 +3346,7 @@ func (x *UnpromotedAttributes) String() string {
 func (*UnpromotedAttributes) ProtoMessage() {}
 
 func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3288,7 +3359,7 @@ func (x *UnpromotedAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpromotedAttributes.ProtoReflect.Descriptor instead.
 func (*UnpromotedAttributes) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UnpromotedAttributes) GetTenant() string {
@@ -3317,7 +3388,7 @@ type TenantMetric struct {
 
 func (x *TenantMetric) Reset() {
 	*x = TenantMetric{}
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3329,7 +3400,7 @@ func (x *TenantMetric) String() string {
 func (*TenantMetric) ProtoMessage() {}
 
 func (x *TenantMetric) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3342,7 +3413,7 @@ func (x *TenantMetric) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantMetric.ProtoReflect.Descriptor instead.
 func (*TenantMetric) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TenantMetric) GetTenant() string {
@@ -3374,7 +3445,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3457,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3470,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -3453,7 +3524,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3465,7 +3536,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3478,7 +3549,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -3560,7 +3631,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +3643,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3585,7 +3656,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -3674,7 +3745,7 @@ type Watermark struct {
 
 func (x *Watermark) Reset() {
 	*x = Watermark{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3686,7 +3757,7 @@ func (x *Watermark) String() string {
 func (*Watermark) ProtoMessage() {}
 
 func (x *Watermark) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3699,7 +3770,7 @@ func (x *Watermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watermark.ProtoReflect.Descriptor instead.
 func (*Watermark) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Watermark) GetRevision() uint64 {
@@ -3742,7 +3813,7 @@ type MissedStore struct {
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3825,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3838,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -3826,7 +3897,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3838,7 +3909,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3851,7 +3922,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -3893,7 +3964,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +3976,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +3989,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -3961,7 +4032,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4044,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[40]
+	mi := &file_clusterpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4057,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -4067,7 +4138,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4150,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[41]
+	mi := &file_clusterpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4163,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{41}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -4159,7 +4230,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4171,7 +4242,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[42]
+	mi := &file_clusterpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4184,7 +4255,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{42}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -4249,7 +4320,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4261,7 +4332,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[43]
+	mi := &file_clusterpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4274,7 +4345,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{43}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -4315,7 +4386,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4327,7 +4398,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[44]
+	mi := &file_clusterpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4340,7 +4411,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{44}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -4409,7 +4480,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4492,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[45]
+	mi := &file_clusterpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4505,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -4464,7 +4535,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4547,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[46]
+	mi := &file_clusterpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4560,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{46}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -4514,7 +4585,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4526,7 +4597,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[47]
+	mi := &file_clusterpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4539,7 +4610,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{47}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 type LogResponse struct {
@@ -4562,7 +4633,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,7 +4645,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[48]
+	mi := &file_clusterpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,7 +4658,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{48}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -4659,7 +4730,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4671,7 +4742,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[49]
+	mi := &file_clusterpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4684,7 +4755,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{49}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -4739,7 +4810,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +4822,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[50]
+	mi := &file_clusterpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +4835,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{50}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -4874,7 +4945,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4886,7 +4957,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[51]
+	mi := &file_clusterpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4899,7 +4970,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{51}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Health) GetReport() *Report {
@@ -4970,7 +5041,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4982,7 +5053,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[52]
+	mi := &file_clusterpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4995,7 +5066,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{52}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -5033,7 +5104,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5116,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[53]
+	mi := &file_clusterpb_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5129,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{53}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -5105,7 +5176,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5117,7 +5188,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[54]
+	mi := &file_clusterpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5130,7 +5201,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{54}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -5148,7 +5219,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5160,7 +5231,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[55]
+	mi := &file_clusterpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5173,7 +5244,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{55}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 type HandLeadershipRequest struct {
@@ -5188,7 +5259,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5200,7 +5271,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[56]
+	mi := &file_clusterpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5213,7 +5284,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{56}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -5240,7 +5311,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5252,7 +5323,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[57]
+	mi := &file_clusterpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5265,7 +5336,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{57}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -5295,7 +5366,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5378,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[58]
+	mi := &file_clusterpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5391,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{58}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -5353,7 +5424,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5436,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[59]
+	mi := &file_clusterpb_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5449,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{59}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -5400,7 +5471,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5412,7 +5483,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[60]
+	mi := &file_clusterpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5425,7 +5496,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{60}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -5453,7 +5524,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[61]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5465,7 +5536,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[61]
+	mi := &file_clusterpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5478,7 +5549,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{61}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -5532,7 +5603,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[62]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5544,7 +5615,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[62]
+	mi := &file_clusterpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5557,7 +5628,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{62}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -5704,7 +5775,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[63]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5716,7 +5787,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[63]
+	mi := &file_clusterpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5729,7 +5800,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{63}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -5802,7 +5873,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[64]
+	mi := &file_clusterpb_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5814,7 +5885,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[64]
+	mi := &file_clusterpb_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5827,7 +5898,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{64}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Announcement) GetNode() string {
@@ -5871,7 +5942,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[65]
+	mi := &file_clusterpb_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +5954,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[65]
+	mi := &file_clusterpb_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +5967,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{65}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -5941,7 +6012,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[66]
+	mi := &file_clusterpb_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5953,7 +6024,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[66]
+	mi := &file_clusterpb_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5966,7 +6037,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{66}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -6016,7 +6087,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[67]
+	mi := &file_clusterpb_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6028,7 +6099,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[67]
+	mi := &file_clusterpb_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6041,7 +6112,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{67}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -6341,7 +6412,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x11UnfinishedErasure\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xdd\x03\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x99\x04\n" +
 	"\x0fCatalogueStatus\x12\x1b\n" +
 	"\tlisted_ms\x18\x01 \x01(\x03R\blistedMs\x12I\n" +
 	"\aimports\x18\x02 \x03(\v2/.muster.cluster.v1.CatalogueStatus.ImportsEntryR\aimports\x12\x14\n" +
@@ -6352,10 +6423,15 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"compaction\x18\x06 \x01(\v2\x1d.muster.cluster.v1.CompactionR\n" +
 	"compaction\x124\n" +
 	"\x05claim\x18\a \x01(\v2\x1e.muster.cluster.v1.ClaimStatusR\x05claim\x12\x1c\n" +
-	"\tlocations\x18\b \x01(\tR\tlocations\x1a:\n" +
+	"\tlocations\x18\b \x01(\tR\tlocations\x12:\n" +
+	"\adoubted\x18\t \x03(\v2 .muster.cluster.v1.DoubtedBlocksR\adoubted\x1a:\n" +
 	"\fImportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x93\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"]\n" +
+	"\rDoubtedBlocks\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x19\n" +
+	"\bmin_time\x18\x02 \x01(\x03R\aminTime\x12\x19\n" +
+	"\bmax_time\x18\x03 \x01(\x03R\amaxTime\"\x93\x01\n" +
 	"\vClaimStatus\x12\x18\n" +
 	"\acounter\x18\x01 \x01(\x04R\acounter\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x16\n" +
@@ -6695,7 +6771,7 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_clusterpb_control_proto_goTypes = []any{
 	(Refusal_Kind)(0),               // 0: muster.cluster.v1.Refusal.Kind
 	(TenantLoss_Kind)(0),            // 1: muster.cluster.v1.TenantLoss.Kind
@@ -6723,79 +6799,80 @@ var file_clusterpb_control_proto_goTypes = []any{
 	(*Erasure)(nil),                 // 23: muster.cluster.v1.Erasure
 	(*UnfinishedErasure)(nil),       // 24: muster.cluster.v1.UnfinishedErasure
 	(*CatalogueStatus)(nil),         // 25: muster.cluster.v1.CatalogueStatus
-	(*ClaimStatus)(nil),             // 26: muster.cluster.v1.ClaimStatus
-	(*Compaction)(nil),              // 27: muster.cluster.v1.Compaction
-	(*DirectReads)(nil),             // 28: muster.cluster.v1.DirectReads
-	(*BucketSummary)(nil),           // 29: muster.cluster.v1.BucketSummary
-	(*AddedLabels)(nil),             // 30: muster.cluster.v1.AddedLabels
-	(*SomeBlocks)(nil),              // 31: muster.cluster.v1.SomeBlocks
-	(*StoreGateway)(nil),            // 32: muster.cluster.v1.StoreGateway
-	(*TenantLoss)(nil),              // 33: muster.cluster.v1.TenantLoss
-	(*UnpromotedAttributes)(nil),    // 34: muster.cluster.v1.UnpromotedAttributes
-	(*TenantMetric)(nil),            // 35: muster.cluster.v1.TenantMetric
-	(*RefusedTenant)(nil),           // 36: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                  // 37: muster.cluster.v1.Repair
-	(*Gap)(nil),                     // 38: muster.cluster.v1.Gap
-	(*Watermark)(nil),               // 39: muster.cluster.v1.Watermark
-	(*MissedStore)(nil),             // 40: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),            // 41: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),            // 42: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),         // 43: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),               // 44: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),            // 45: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),              // 46: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                  // 47: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),       // 48: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),      // 49: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),              // 50: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),             // 51: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),        // 52: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),       // 53: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                  // 54: muster.cluster.v1.Health
-	(*PingRequest)(nil),             // 55: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),            // 56: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),         // 57: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),        // 58: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),   // 59: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil),  // 60: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),            // 61: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),           // 62: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),        // 63: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),       // 64: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),             // 65: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),            // 66: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),            // 67: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),            // 68: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),           // 69: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),               // 70: muster.cluster.v1.Dismissal
-	nil,                             // 71: muster.cluster.v1.CatalogueStatus.ImportsEntry
-	nil,                             // 72: muster.cluster.v1.BucketSummary.TenantBytesEntry
-	(*Command)(nil),                 // 73: muster.cluster.v1.Command
-	(*UploadProgress)(nil),          // 74: muster.cluster.v1.UploadProgress
-	(*ShardCount)(nil),              // 75: muster.cluster.v1.ShardCount
-	(*Member)(nil),                  // 76: muster.cluster.v1.Member
+	(*DoubtedBlocks)(nil),           // 26: muster.cluster.v1.DoubtedBlocks
+	(*ClaimStatus)(nil),             // 27: muster.cluster.v1.ClaimStatus
+	(*Compaction)(nil),              // 28: muster.cluster.v1.Compaction
+	(*DirectReads)(nil),             // 29: muster.cluster.v1.DirectReads
+	(*BucketSummary)(nil),           // 30: muster.cluster.v1.BucketSummary
+	(*AddedLabels)(nil),             // 31: muster.cluster.v1.AddedLabels
+	(*SomeBlocks)(nil),              // 32: muster.cluster.v1.SomeBlocks
+	(*StoreGateway)(nil),            // 33: muster.cluster.v1.StoreGateway
+	(*TenantLoss)(nil),              // 34: muster.cluster.v1.TenantLoss
+	(*UnpromotedAttributes)(nil),    // 35: muster.cluster.v1.UnpromotedAttributes
+	(*TenantMetric)(nil),            // 36: muster.cluster.v1.TenantMetric
+	(*RefusedTenant)(nil),           // 37: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                  // 38: muster.cluster.v1.Repair
+	(*Gap)(nil),                     // 39: muster.cluster.v1.Gap
+	(*Watermark)(nil),               // 40: muster.cluster.v1.Watermark
+	(*MissedStore)(nil),             // 41: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),            // 42: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),            // 43: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),         // 44: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),               // 45: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),            // 46: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),              // 47: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                  // 48: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),       // 49: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),      // 50: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),              // 51: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),             // 52: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),        // 53: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),       // 54: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                  // 55: muster.cluster.v1.Health
+	(*PingRequest)(nil),             // 56: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),            // 57: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),         // 58: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),        // 59: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),   // 60: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil),  // 61: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),            // 62: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),           // 63: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),        // 64: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),       // 65: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),             // 66: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),            // 67: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),            // 68: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),            // 69: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),           // 70: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),               // 71: muster.cluster.v1.Dismissal
+	nil,                             // 72: muster.cluster.v1.CatalogueStatus.ImportsEntry
+	nil,                             // 73: muster.cluster.v1.BucketSummary.TenantBytesEntry
+	(*Command)(nil),                 // 74: muster.cluster.v1.Command
+	(*UploadProgress)(nil),          // 75: muster.cluster.v1.UploadProgress
+	(*ShardCount)(nil),              // 76: muster.cluster.v1.ShardCount
+	(*Member)(nil),                  // 77: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	73, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	74, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
 	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	47, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	45, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	41, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	42, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	74, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
-	44, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	37, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	40, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	38, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	39, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
-	36, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	33, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
-	34, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
-	35, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
-	35, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
-	32, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
-	75, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
+	48, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	46, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	42, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	43, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	75, // 7: muster.cluster.v1.Report.uploads:type_name -> muster.cluster.v1.UploadProgress
+	45, // 8: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	38, // 9: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	41, // 10: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	39, // 11: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	40, // 12: muster.cluster.v1.Report.watermarks:type_name -> muster.cluster.v1.Watermark
+	37, // 13: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	34, // 14: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	35, // 15: muster.cluster.v1.Report.unpromoted_attributes:type_name -> muster.cluster.v1.UnpromotedAttributes
+	36, // 16: muster.cluster.v1.Report.delta_metrics:type_name -> muster.cluster.v1.TenantMetric
+	36, // 17: muster.cluster.v1.Report.merged_scopes:type_name -> muster.cluster.v1.TenantMetric
+	33, // 18: muster.cluster.v1.Report.store_gateways:type_name -> muster.cluster.v1.StoreGateway
+	76, // 19: muster.cluster.v1.Report.needed_shards:type_name -> muster.cluster.v1.ShardCount
 	25, // 20: muster.cluster.v1.Report.catalogue:type_name -> muster.cluster.v1.CatalogueStatus
 	23, // 21: muster.cluster.v1.Report.erasure:type_name -> muster.cluster.v1.Erasure
 	20, // 22: muster.cluster.v1.Report.throttled_tenants:type_name -> muster.cluster.v1.ThrottledTenant
@@ -6812,81 +6889,82 @@ var file_clusterpb_control_proto_depIdxs = []int32{
 	19, // 33: muster.cluster.v1.RulerStatus.undelivered:type_name -> muster.cluster.v1.UndeliveredAlerts
 	17, // 34: muster.cluster.v1.RulerStatus.unreachable:type_name -> muster.cluster.v1.UnreachableAlertmanager
 	24, // 35: muster.cluster.v1.Erasure.unfinished:type_name -> muster.cluster.v1.UnfinishedErasure
-	71, // 36: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
-	29, // 37: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
-	28, // 38: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
-	27, // 39: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
-	26, // 40: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
-	31, // 41: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 42: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 43: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 44: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	72, // 45: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
-	31, // 46: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 47: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 48: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 49: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 50: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 51: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 52: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 53: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
-	31, // 54: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
-	30, // 55: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
-	1,  // 56: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	38, // 57: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
-	38, // 58: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 59: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	43, // 60: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	54, // 61: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	70, // 62: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	46, // 63: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	43, // 64: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 65: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	12, // 66: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
-	13, // 67: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
-	13, // 68: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
-	5,  // 69: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 70: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	76, // 71: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	76, // 72: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 73: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	67, // 74: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	67, // 75: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	67, // 76: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	67, // 77: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	70, // 78: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 79: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 80: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 81: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 82: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	52, // 83: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	55, // 84: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	57, // 85: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	59, // 86: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	61, // 87: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	50, // 88: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	48, // 89: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	65, // 90: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	68, // 91: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	63, // 92: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 93: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 94: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 95: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	53, // 96: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	56, // 97: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	58, // 98: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	60, // 99: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	62, // 100: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	51, // 101: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	49, // 102: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	66, // 103: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	69, // 104: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	64, // 105: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	93, // [93:106] is the sub-list for method output_type
-	80, // [80:93] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	72, // 36: muster.cluster.v1.CatalogueStatus.imports:type_name -> muster.cluster.v1.CatalogueStatus.ImportsEntry
+	30, // 37: muster.cluster.v1.CatalogueStatus.summary:type_name -> muster.cluster.v1.BucketSummary
+	29, // 38: muster.cluster.v1.CatalogueStatus.direct_reads:type_name -> muster.cluster.v1.DirectReads
+	28, // 39: muster.cluster.v1.CatalogueStatus.compaction:type_name -> muster.cluster.v1.Compaction
+	27, // 40: muster.cluster.v1.CatalogueStatus.claim:type_name -> muster.cluster.v1.ClaimStatus
+	26, // 41: muster.cluster.v1.CatalogueStatus.doubted:type_name -> muster.cluster.v1.DoubtedBlocks
+	32, // 42: muster.cluster.v1.Compaction.failed:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 43: muster.cluster.v1.Compaction.kept:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 44: muster.cluster.v1.Compaction.unerased:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 45: muster.cluster.v1.DirectReads.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	73, // 46: muster.cluster.v1.BucketSummary.tenant_bytes:type_name -> muster.cluster.v1.BucketSummary.TenantBytesEntry
+	32, // 47: muster.cluster.v1.BucketSummary.unserved:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 48: muster.cluster.v1.BucketSummary.unloaded:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 49: muster.cluster.v1.BucketSummary.damaged:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 50: muster.cluster.v1.BucketSummary.restoring:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 51: muster.cluster.v1.BucketSummary.lost:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 52: muster.cluster.v1.BucketSummary.marked_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 53: muster.cluster.v1.BucketSummary.written_by_copy:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 54: muster.cluster.v1.BucketSummary.orphaned:type_name -> muster.cluster.v1.SomeBlocks
+	32, // 55: muster.cluster.v1.BucketSummary.unreadable:type_name -> muster.cluster.v1.SomeBlocks
+	31, // 56: muster.cluster.v1.BucketSummary.added_labels:type_name -> muster.cluster.v1.AddedLabels
+	1,  // 57: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	39, // 58: muster.cluster.v1.Watermark.gaps:type_name -> muster.cluster.v1.Gap
+	39, // 59: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 60: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	44, // 61: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	55, // 62: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	71, // 63: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	47, // 64: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	44, // 65: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 66: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	12, // 67: muster.cluster.v1.Health.impaired:type_name -> muster.cluster.v1.Impairment
+	13, // 68: muster.cluster.v1.PingRequest.condition:type_name -> muster.cluster.v1.Condition
+	13, // 69: muster.cluster.v1.PingResponse.condition:type_name -> muster.cluster.v1.Condition
+	5,  // 70: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 71: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	77, // 72: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	77, // 73: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 74: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	68, // 75: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	68, // 76: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	68, // 77: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	68, // 78: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	71, // 79: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 80: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 81: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 82: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 83: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	53, // 84: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	56, // 85: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	58, // 86: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	60, // 87: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	62, // 88: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	51, // 89: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	49, // 90: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	66, // 91: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	69, // 92: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	64, // 93: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 94: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 95: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 96: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	54, // 97: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	57, // 98: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	59, // 99: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	61, // 100: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	63, // 101: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	52, // 102: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	50, // 103: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	67, // 104: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	70, // 105: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	65, // 106: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	94, // [94:107] is the sub-list for method output_type
+	81, // [81:94] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -6896,14 +6974,14 @@ func file_clusterpb_control_proto_init() {
 	}
 	file_clusterpb_state_proto_init()
 	file_clusterpb_command_proto_init()
-	file_clusterpb_control_proto_msgTypes[36].OneofWrappers = []any{}
+	file_clusterpb_control_proto_msgTypes[37].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   70,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // minAuditInterval is the shortest time after a listing at which a failed query or compaction, or a member's
@@ -27,6 +28,7 @@ type causes struct {
 	locations             string
 	// failures counts the blocks that the members' queries and compactions have failed on.
 	failures int64
+	verdicts int64 // see recheck.Checker.Verdicts
 }
 
 func (p *Cleaner) currentCauses() causes {
@@ -36,6 +38,7 @@ func (p *Cleaner) currentCauses() causes {
 		mayDestroy: p.cfg.Claim.Refusal(claim.Destroy) == nil,
 		takenMs:    cluster.GetBucketClaim().GetTakenMs(),
 		acceptedMs: cluster.GetAcceptedBlocksMs(),
+		verdicts:   p.cfg.Rechecks.Verdicts(),
 		locations:  health.BucketLocations(p.cfg.Cluster.Health()),
 	}
 	for _, h := range p.cfg.Cluster.Health() {
@@ -51,14 +54,17 @@ func (p *Cleaner) isAuditDue(ctx context.Context, now time.Time) bool {
 		return false
 	}
 	current := p.currentCauses()
-	failed := current.failures > p.causes.failures
+	failed := current.failures > p.causes.failures || current.verdicts != p.causes.verdicts
+	current.verdicts = p.causes.verdicts
 	current.failures = p.causes.failures
 	if current != p.causes || (failed && now.Sub(p.listedAt) >= minAuditInterval) {
 		return true
 	}
 	listed := p.cfg.Marker.Inventory.Catalogue()
 	reports := sync.OnceValue(func() map[string]*ship.UploadReport { return p.cfg.Reports(ctx, listed.Heard) })
-	due := now.Sub(p.listedAt) >= minAuditInterval && p.hasLateReport(reports)
+	// New faults may come from an outage of only some objects.
+	due := p.cfg.Marker.Inventory.Audit.HasNewFaults && now.Sub(p.listedAt) >= recheck.Delay
+	due = due || (now.Sub(p.listedAt) >= minAuditInterval && p.hasLateReport(reports))
 	for _, losses := range listed.Losses {
 		due = due || slices.ContainsFunc(losses, func(l catalogue.Loss) bool { return l.FinalMs == 0 && ship.HaveUploadedAgain(reports(), &l) })
 	}
@@ -93,9 +99,6 @@ type lateReports struct {
 // has left.
 func (p *Cleaner) hasLateReport(reports func() map[string]*ship.UploadReport) bool {
 	audit := p.cfg.Marker.Inventory.Audit
-	if audit == nil {
-		return false
-	}
 	healths := p.cfg.Cluster.Health()
 	for node, report := range audit.Members {
 		if report.IsComplete() {
@@ -132,6 +135,7 @@ func (p *Cleaner) newAudit(ctx context.Context, st *state.State, former *catalog
 		Locations:   locations,
 		IsUnwanted:  func(b *catalogue.Block) bool { return full && isUnwanted(st, b, now) },
 		AllClusters: p.cfg.AllClusters,
+		Rechecks:    p.cfg.Rechecks,
 		Log:         p.cfg.Log,
 	}
 }

@@ -2,6 +2,8 @@ package cleaner
 
 import (
 	"context"
+	"io"
+	"strings"
 	"testing"
 
 	"github.com/oklog/ulid/v2"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // In a move to another bucket, a new leader lists it while the former leader restarts. Only that node knows of its last upload.
@@ -35,4 +38,35 @@ func TestAListingIsRepeatedWhenAMissingMemberReports(t *testing.T) {
 	require.True(t, listsAgain())
 	require.Len(t, p.cfg.Catalogue.Latest().LossesOf("a"), 1)
 	require.False(t, listsAgain(), "the listing had all reports")
+}
+
+// pagedBucket responds to a number of reads of meta.json with a page.
+type pagedBucket struct {
+	*faultyBucket
+	pages int
+}
+
+func (b *pagedBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	if b.pages > 0 && strings.HasSuffix(name, "meta.json") {
+		b.pages--
+		return io.NopCloser(strings.NewReader("<p>Back soon")), nil
+	}
+	return b.faultyBucket.Get(ctx, name)
+}
+
+func TestAListingWithNewFaultsIsRepeated(t *testing.T) {
+	for pages, want := range map[int][]int{1: {0, 0}, 2: {1, 0}, 100: {1, 1}} {
+		f := newFixture(t)
+		f.putBlock("a", "n1")
+		p := f.newPurger("n1")
+		p.cfg.Marker.Inventory.Bucket = &pagedBucket{f.bucket, pages}
+		p.cfg.Reports = func(context.Context, map[string]int64) map[string]*ship.UploadReport { return nil }
+		for _, damaged := range want {
+			f.run(p)
+			require.Len(t, p.cfg.Catalogue.Latest().Damaged, damaged, "%d pages", pages)
+			f.advance(recheck.Delay)
+		}
+		f.run(p)
+		require.NotEqual(t, f.now, p.listedAt, "a known fault causes no further listing")
+	}
 }

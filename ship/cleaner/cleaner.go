@@ -19,6 +19,7 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // Schedule controls how often the blocks in the bucket are counted and the blocks of deleted
@@ -79,6 +80,8 @@ type Config struct {
 	// are not audited. Both may be nil.
 	Claim   *claim.Keeper
 	Reports func(ctx context.Context, heard map[string]int64) map[string]*ship.UploadReport
+	// Rechecks verifies suspect blocks. It may be nil.
+	Rechecks *recheck.Checker
 	// AllClusters is true if queries also read the blocks of other clusters.
 	AllClusters bool
 	// MayDelete reports whether this node may delete blocks now. Only RunSweeps needs it and the next two

@@ -118,7 +118,7 @@ func (p *Cleaner) recentImports(latest *catalogue.Catalogue, imported string, no
 // not stop retention.
 func (p *Cleaner) publish(ctx, counting context.Context) error {
 	if !p.counted {
-		if err := p.cfg.Marker.Inventory.Count(counting); err != nil {
+		if err := p.countConfirmed(ctx, counting); err != nil {
 			return err
 		}
 		if err := p.reopenErasures(ctx); err != nil {
@@ -131,6 +131,18 @@ func (p *Cleaner) publish(ctx, counting context.Context) error {
 		return nil
 	}
 	return err
+}
+
+// countConfirmed builds the catalogue, from a second listing if the first has new faults.
+func (p *Cleaner) countConfirmed(ctx, counting context.Context) error {
+	inventory := p.cfg.Marker.Inventory
+	if err := inventory.Count(counting); !errors.Is(err, ship.ErrUnconfirmed) {
+		return err
+	}
+	if err := inventory.List(ctx); err != nil {
+		return errors.Join(err, ship.ErrRelist)
+	}
+	return inventory.Count(counting)
 }
 
 // count writes a new catalogue if one is due, or if a store has left since the last listing. After a
@@ -195,5 +207,9 @@ func (p *Cleaner) relist(ctx context.Context, tenant string) error {
 	if err := p.list(ctx, time.Now(), tenant); err != nil {
 		return err
 	}
-	return p.publish(ctx, ctx)
+	err := p.publish(ctx, ctx)
+	if errors.Is(err, ship.ErrRelist) {
+		p.listedAt = time.Time{}
+	}
+	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 // sweep is the progress of deleting blocks. One sweep follows each count of the bucket.
@@ -20,6 +21,22 @@ type sweep struct {
 	sweeper  ship.Sweeper
 	failures atomic.Pointer[[]error]
 	deleted  prometheus.Counter
+	// repeatAt is the time of the sweep that confirms new failures, or zero.
+	repeatAt time.Time
+}
+
+// report publishes the failures of a sweep, unless they are new or the bucket does not work. The sweep is then repeated.
+func (s *sweep) report(ctx context.Context, failures []error) {
+	known := *cmp.Or(s.failures.Load(), new([]error))
+	isNew := func(err error) bool {
+		return !slices.ContainsFunc(known, func(other error) bool { return other.Error() == err.Error() })
+	}
+	if slices.ContainsFunc(failures, isNew) && (s.repeatAt.IsZero() || ship.CheckReads(ctx, s.sweeper.Purger.Bucket) != nil) {
+		s.repeatAt = time.Now().Add(recheck.Delay)
+		return
+	}
+	s.repeatAt = time.Time{}
+	s.failures.Store(&failures)
 }
 
 func newSweep(cfg Config) *sweep {
@@ -40,7 +57,10 @@ func newSweep(cfg Config) *sweep {
 	}
 	unwanted := func(b *catalogue.Block) bool { return isUnwanted(cfg.Cluster.State(), b, cfg.DeletionTime()) }
 	return &sweep{
-		sweeper: ship.Sweeper{Dir: cfg.ScratchDir, Limits: cfg.Limits, Delay: cfg.DeleteDelay, Now: now, IsWanted: isWanted, IsUnwanted: unwanted},
+		sweeper: ship.Sweeper{
+			Dir: cfg.ScratchDir, Limits: cfg.Limits, Rechecks: cfg.Rechecks,
+			Delay: cfg.DeleteDelay, Now: now, IsWanted: isWanted, IsUnwanted: unwanted,
+		},
 		deleted: promauto.With(cfg.Reg).NewCounter(prometheus.CounterOpts{
 			Name: "muster_bucket_deleted_blocks_total", Help: "Marked blocks and unfinished uploads that this node has deleted from the bucket.",
 		}),
@@ -63,15 +83,20 @@ func (p *Cleaner) RunSweeps(ctx context.Context) error {
 		listed := marker.Inventory.Catalogue()
 		if listed == nil { // another node lists the bucket
 			s.failures.Store(nil)
+			s.repeatAt = time.Time{}
 			return
 		}
-		if listed.ListedMs == sweptMs || s.sweeper.Now().IsZero() || !p.IsLister() {
+		due := listed.ListedMs != sweptMs
+		if !s.repeatAt.IsZero() {
+			due = time.Now().After(s.repeatAt)
+		}
+		if !due || s.sweeper.Now().IsZero() || !p.IsLister() {
 			return
 		}
 		sweptMs = listed.ListedMs
 		got := s.sweeper.Sweep(ctx)
 		s.deleted.Add(float64(got.Deleted))
-		s.failures.Store(&got.Failures)
+		s.report(ctx, got.Failures)
 		if got.Deleted > 0 {
 			p.cfg.Log.Info("deleted blocks from the bucket", "blocks", got.Deleted)
 		}

@@ -44,7 +44,7 @@ func (t *tenant) planErasure(all ship.Deletions, listed *catalogue.Catalogue, st
 			e.last.retryAt = time.Time{}
 		}
 	}
-	if t.erasure.last.err != nil {
+	if t.erasure.last.confirmed {
 		status.Failures = append(status.Failures, t.erasure.last.err)
 	}
 	if len(status.Unerased) == 0 {
@@ -74,16 +74,23 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 	case ctx.Err() != nil, errors.Is(err, errOutdated):
 		return
 	case err != nil:
-		e.last = e.last.again(fmt.Errorf("erase series of tenant %s: %w", t.id, err))
+		e.last = w.failAgain(ctx, e.last, fmt.Errorf("erase series of tenant %s: %w", t.id, err))
 		w.failures.Inc()
 		w.cfg.Log.Warn("failed to erase deleted series in the bucket, retrying", "tenant", t.id, "backoff", e.last.backoff, "err", err)
 		return
 	}
 	e.awaited = t.stillListed(got.Left, w.cfg.Catalogue.Latest())
 	blocked := slices.DeleteFunc(got.Left, func(b ship.LeftBlock) bool { return !b.NeedsOperator() })
+	damaged := slices.ContainsFunc(blocked, func(b ship.LeftBlock) bool { return b.Reason == ship.BlockDamaged })
+	if damaged && len(blocked) > e.blocked {
+		e.last = w.failAgain(ctx, e.last, errors.New("a block is unreadable"))
+		if !e.last.confirmed {
+			return
+		}
+	}
 	e.blocked = len(blocked)
 	e.last = failure{retryAt: time.Now().Add(eraseInterval)}
-	if slices.ContainsFunc(blocked, func(b ship.LeftBlock) bool { return b.Reason == ship.BlockDamaged }) {
+	if damaged {
 		e.last.retryAt = time.Now().Add(damagedEraseInterval)
 	}
 	if e.blocked > 0 {
@@ -96,6 +103,9 @@ func (w *Worker) erase(ctx context.Context, t *tenant) {
 func (w *Worker) reportErased(ctx context.Context, of ship.Erasure, d ship.Deletion) error {
 	listed, err := w.cfg.Catalogue.Current("") // fails if a member uploads to another bucket
 	if err != nil {
+		return err
+	}
+	if err := ship.CheckReads(ctx, w.cfg.Bucket); err != nil { // a proxy's page lists as an empty bucket
 		return err
 	}
 	if err := d.CheckLosses(w.cfg.Cluster.State(), listed.LossesOf(of.Target.Tenant)); err != nil {

@@ -15,18 +15,42 @@ import (
 )
 
 // A failed job waits minBackoff, and twice as long after each further failure.
-const minBackoff, maxBackoff = 5 * time.Minute, 24 * time.Hour
+const minBackoff, maxBackoff = 2 * time.Minute, 24 * time.Hour
 
 // failure is the last error of a job.
 type failure struct {
 	err     error
 	backoff time.Duration
 	retryAt time.Time
+	// confirmed is true if a passing error of the bucket cannot be the cause. Only then does the status have the error.
+	confirmed bool
 }
 
+// again returns the failure that follows f, which may be zero.
 func (f failure) again(err error) failure {
 	backoff := min(max(2*f.backoff, minBackoff), maxBackoff)
-	return failure{err, backoff, time.Now().Add(backoff)}
+	return failure{err, backoff, time.Now().Add(backoff), f.err != nil || errors.Is(err, ship.ErrTooLarge)}
+}
+
+// failAgain is like failure.again, but counts from the start while the bucket does not work.
+func (w *Worker) failAgain(ctx context.Context, last failure, err error) failure {
+	if last.err != nil && ship.CheckReads(ctx, w.cfg.Bucket) != nil {
+		last = failure{}
+	}
+	return last.again(err)
+}
+
+// endBackoffs makes the work due that a repaired block may have held up.
+func (t *tenant) endBackoffs() {
+	for key, f := range t.failed {
+		if !errors.Is(f.err, ship.ErrTooLarge) {
+			f.retryAt = time.Time{}
+			t.failed[key] = f
+		}
+	}
+	if e := t.erasure; e != nil && (e.last.err != nil || e.blocked > 0) {
+		e.last.retryAt = time.Time{}
+	}
 }
 
 type finishedJob struct {
@@ -66,7 +90,7 @@ func (t *tenant) planJob(planner Planner, listed *catalogue.Catalogue, status *S
 		}
 		status.PendingJobs++
 		status.DueMs = min(cmp.Or(status.DueMs, job.DueMs), job.DueMs)
-		if failed {
+		if last.confirmed {
 			status.Failures = append(status.Failures, last.err)
 		}
 	}
@@ -88,10 +112,10 @@ func (w *Worker) compact(ctx context.Context, t *tenant, job Job) {
 	case isDivided(job, err):
 		// The backoff has no limit, because a window with too many labels downloads all its indexes on each attempt.
 		backoff := max(4*t.failed[job.Key].backoff, time.Hour)
-		t.failed[job.Key] = failure{err, backoff, time.Now().Add(backoff)}
+		t.failed[job.Key] = failure{err: err, backoff: backoff, retryAt: time.Now().Add(backoff)}
 		w.cfg.Log.Info("compacting smaller windows instead", "tenant", t.id, "mint", job.Key.start, "reason", err)
 	default:
-		t.failed[job.Key] = t.failed[job.Key].again(fmt.Errorf("compact tenant %s: %w", t.id, err))
+		t.failed[job.Key] = w.failAgain(ctx, t.failed[job.Key], fmt.Errorf("compact tenant %s: %w", t.id, err))
 		w.failures.Inc()
 		w.cfg.Log.Warn("failed to compact blocks in the bucket, retrying", "tenant", t.id, "backoff", t.failed[job.Key].backoff, "err", err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/catalogue"
 	"github.com/muster-metrics/muster/ship/claim"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 const (
@@ -37,7 +38,7 @@ type Cluster interface {
 	Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 }
 
-// Config holds the dependencies of a Worker. Only Claim, Timing and Reg are optional.
+// Config holds the dependencies of a Worker. Only Claim, Rechecks, Timing and Reg are optional.
 type Config struct {
 	// Node and Store are this node's name and the ID of its store.
 	Node, Store string
@@ -47,6 +48,7 @@ type Config struct {
 	Bucket    *ship.MonitoredBucket
 	Catalogue *catalogue.Cache
 	Claim     *claim.Keeper
+	Rechecks  *recheck.Checker
 	// ConfirmUpload checks with the leader that a tenant may upload.
 	ConfirmUpload func(context.Context, ship.Source) error
 	Limits        ship.RewriteLimits
@@ -83,6 +85,9 @@ type Worker struct {
 
 	denied  error
 	probeAt time.Time
+	// repairs and badMetas are recheck.Checker.Repairs and the number of unreadable meta.json files at the last plan.
+	repairs  int64
+	badMetas int
 
 	status           atomic.Pointer[Status]
 	merged, failures prometheus.Counter
@@ -108,6 +113,7 @@ func New(cfg Config) *Worker {
 	}
 	rewriter := ship.Rewriter{
 		Bucket: cfg.Bucket.Unmonitored(), Dir: cfg.Dir, Store: cfg.Store + "-compact", Limits: cfg.Limits, Now: cfg.Now, Confirm: w.confirm,
+		Rechecks: cfg.Rechecks,
 		Notef: func(format string, args ...any) {
 			cfg.Log.Debug("rewriting blocks in the bucket", "step", strings.TrimSpace(fmt.Sprintf(format, args...)))
 		},
@@ -203,6 +209,10 @@ func (w *Worker) plan() (assigned []*tenant) {
 	listed := w.cfg.Catalogue.Latest()
 	planner := Planner{NowMs: w.cfg.Now().UnixMilli(), MaxBytes: w.cfg.Limits.InputBytes(), UndoMs: w.cfg.Cluster.State().DeletionDelay()}
 	status := &Status{Ready: true}
+	repairs := w.cfg.Rechecks.Repairs()
+	repaired := repairs != w.repairs || len(listed.Damaged) < w.badMetas
+	w.repairs = repairs
+	w.badMetas = len(listed.Damaged)
 	former := w.tenants
 	w.tenants = map[string]*tenant{}
 	w.cfg.Cluster.State().WalkTenantsWithData(func(spec *clusterpb.Tenant) {
@@ -213,6 +223,9 @@ func (w *Worker) plan() (assigned []*tenant) {
 		w.tenants[t.id] = t
 		assigned = append(assigned, t)
 		planner.Tenant, planner.Incarnation = t.id, spec.GetIncarnation()
+		if repaired {
+			t.endBackoffs()
+		}
 		t.planJob(planner, listed, status)
 		t.planErasure(ship.DeletionsOf(spec), listed, status)
 	})

@@ -102,7 +102,11 @@ func TestAFailedJobBacksOffAndIsReported(t *testing.T) {
 			require.True(t, b.round(t.Context()), "the window of 2 days")
 			time.Sleep(backoff - time.Second)
 			require.False(t, b.round(t.Context()))
-			require.Regexp(t, `tenant a: block \w{26}: .*missing \(index\)`, b.Status().Failures[0])
+			if backoff == minBackoff {
+				require.Empty(t, b.Status().Failures, "one failure is only a suspicion")
+			} else {
+				require.Regexp(t, `tenant a: block \w{26}: .*missing \(index\)`, b.Status().Failures[0])
+			}
 			time.Sleep(time.Second)
 		}
 	})

@@ -131,7 +131,7 @@ func (r *read) request(ctx context.Context, name string, send func() error) erro
 	case c.cfg.Bucket.IsObjNotFoundErr(err):
 		return fmt.Errorf("%s %w", name, ErrMissing)
 	default:
-		return externalError{fmt.Errorf("fetch %s: %w", name, err)}
+		return externalError{requestError{fmt.Errorf("fetch %s: %w", name, err)}}
 	}
 }
 

@@ -26,12 +26,17 @@ func (c *Cache) Labels(ctx context.Context, q Query, name string, visit func(str
 		}
 		return nil
 	}
-	return c.run(ctx, q, func(r *read) error {
-		if name == "" {
-			return r.labelNames(ctx, emit)
-		}
-		return r.labelValues(ctx, name, emit)
+	err := c.run(ctx, q, func(r *read) error { return r.labels(ctx, name, emit) })
+	return withPart(err, q, func(ctx context.Context, r *read) error {
+		return r.labels(ctx, name, func(...string) error { return nil })
 	})
+}
+
+func (r *read) labels(ctx context.Context, name string, emit func(...string) error) error {
+	if name == "" {
+		return r.labelNames(ctx, emit)
+	}
+	return r.labelValues(ctx, name, emit)
 }
 
 // ExternalLabels returns the external labels of the query's block.
@@ -41,7 +46,7 @@ func (c *Cache) ExternalLabels(ctx context.Context, q Query) (ls labels.Labels, 
 		ls = r.index.external
 		return nil
 	})
-	return ls, err
+	return ls, withPart(err, q, func(context.Context, *read) error { return nil })
 }
 
 func (r *read) labelNames(ctx context.Context, emit func(...string) error) error {

@@ -49,6 +49,16 @@ func external(err error) error {
 
 func isExternal(err error) bool { return errors.As(err, new(externalError)) }
 
+// requestError wraps the error of a request to the bucket.
+type requestError struct{ error }
+
+func (e requestError) Unwrap() error { return e.error }
+
+// IsBucketFault reports whether a read has failed because of the bucket or the block, and not the node or the caller.
+func IsBucketFault(err error) bool {
+	return errors.Is(err, ErrDamaged) || errors.As(err, new(requestError))
+}
+
 // read is one attempt at a query.
 type read struct {
 	Query
@@ -77,14 +87,20 @@ func (c *Cache) run(ctx context.Context, q Query, step func(*read) error) error 
 			return ctx.Err()
 		case lacksSpace(err) && !overflowed:
 			overflowed = true
-		case isExternal(err):
-			return fmt.Errorf("block %s cannot be read: %w", q.Block.ID, err)
-		case retried:
-			return fmt.Errorf("block %s %w: %w", q.Block.ID, ErrDamaged, err)
+		case isExternal(err), retried:
+			return r.describe(err)
 		default:
 			retried = true
 		}
 	}
+}
+
+// describe returns the error of a read whose last attempt has failed.
+func (r *read) describe(err error) error {
+	if isExternal(err) {
+		return fmt.Errorf("block %s cannot be read: %w", r.Block.ID, err)
+	}
+	return fmt.Errorf("block %s %w: %w", r.Block.ID, ErrDamaged, err)
 }
 
 func (r *read) acquire(name string) *file {

@@ -27,7 +27,8 @@ const (
 // heap, or nil if skipChunks is set. Several series may have the same labels after external labels are applied.
 func (c *Cache) Series(ctx context.Context, q Query, skipChunks bool, visit func(labels.Labels, []chunks.Meta) error) error {
 	s := &scan{skipChunks: skipChunks, visit: visit}
-	return c.run(ctx, q, func(r *read) error { return r.eachSeries(ctx, s) })
+	err := c.run(ctx, q, func(r *read) error { return r.eachSeries(ctx, s) })
+	return withPart(err, q, batchFrom(s.next, skipChunks))
 }
 
 // scan holds the state that the attempts of a query share.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/catalogue"
 )
 
@@ -71,13 +70,8 @@ func describe(b *catalogue.Block) string {
 // Damaged returns ship.UploadReport.Damaged.
 func (w *Watcher) Damaged() map[ulid.ULID]string {
 	out := map[ulid.ULID]string{}
-	for id, err := range w.History.Damaged() {
+	for id, err := range w.Rechecks.Damaged() {
 		out[id] = reports.Excerpt(err)
-	}
-	for _, err := range w.Compaction.Status().Failures {
-		if id, damaged := ship.DamagedBlock(err); damaged {
-			out[id] = reports.Excerpt(err)
-		}
 	}
 	return out
 }

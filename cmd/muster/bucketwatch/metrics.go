@@ -14,7 +14,7 @@ var (
 	bytesDesc = prometheus.NewDesc("muster_bucket_tenant_bytes",
 		"Size of a tenant's blocks in the bucket, without marked and superseded blocks. Only the node that lists the bucket exports it.", []string{"tenant"}, nil)
 	unservedDesc = prometheus.NewDesc("muster_bucket_unserved_blocks",
-		"Blocks that queries need and no Store Gateway serves, by age: young (queries warn) or old (queries fail). Of the nodes with gateways, only the node that lists the bucket exports it. A node that reads the bucket itself exports the blocks that it has found damaged in the last hour, as old.", []string{"age"}, nil)
+		"Blocks that queries need and no Store Gateway serves, by age: young (queries warn) or old (queries fail). Of the nodes with gateways, only the node that lists the bucket exports it. A node that reads the bucket itself exports the blocks that failed a query in the last hour and still fail when it repeats the read, as old.", []string{"age"}, nil)
 	lostDesc = prometheus.NewDesc("muster_bucket_lost_blocks",
 		"Missing and damaged blocks whose loss is not accepted, and needed blocks with a deletion mark. Only the node that lists the bucket exports it.", nil, nil)
 	readOnlyDesc = prometheus.NewDesc("muster_bucket_read_only",

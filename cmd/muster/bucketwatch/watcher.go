@@ -24,6 +24,7 @@ import (
 	"github.com/muster-metrics/muster/ship/claim"
 	"github.com/muster-metrics/muster/ship/cleaner"
 	"github.com/muster-metrics/muster/ship/compaction"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 const (
@@ -42,10 +43,13 @@ type Watcher struct {
 	Compaction *compaction.Worker
 	Claim      *claim.Keeper
 	History    *history.Client
+	Rechecks   *recheck.Checker
+	Health     func() []*clusterpb.Health
 	State      func() *state.State
 	Timing     timing.Timing
 
-	last atomic.Pointer[summary] // nil unless this node writes the catalogue
+	last   atomic.Pointer[summary] // nil unless this node writes the catalogue
+	doubts atomic.Pointer[[]*clusterpb.DoubtedBlocks]
 }
 
 type summary struct {
@@ -68,6 +72,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	var settled bool
 	var tenants int
 	timing.Every(ctx, w.Timing.Interval(interval), func() {
+		w.gatherDoubts()
 		st, now := w.State(), inputs{catalogue: w.Catalogue.Latest()}
 		if now.catalogue == nil || !w.Cleaner.Lists() {
 			w.last.Store(nil)
@@ -134,6 +139,7 @@ func count(blocks **clusterpb.SomeBlocks, example string) {
 // Status describes this node's catalogue for a heartbeat.
 func (w *Watcher) Status() *clusterpb.CatalogueStatus {
 	out := &clusterpb.CatalogueStatus{DirectReads: w.directReads(), Compaction: w.compactionStatus(), Claim: w.Claim.Status()}
+	out.Doubted = doubtsOf(w.Rechecks.Doubted())
 	if c := w.Catalogue.Latest(); c != nil {
 		out.ListedMs, out.Imports = c.ListedMs, c.Imports
 		out.Locations = c.Locations

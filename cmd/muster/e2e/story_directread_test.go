@@ -13,6 +13,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/ship/recheck"
 )
 
 func TestNodesReadImportedBlocksWithoutAGateway(t *testing.T) {
@@ -53,6 +54,7 @@ func TestNodesReadImportedBlocksWithoutAGateway(t *testing.T) {
 		out, msg, code := b.try(2, count...)
 		require.NotZero(t, code)
 		require.Contains(t, out+msg, "block "+id+" is damaged")
+		time.Sleep(recheck.Delay)
 		statusShows(id)
 		require.NoError(t, os.WriteFile(files[0], []byte(sound), 0o600))
 		require.Contains(t, b.cli(2, count...), `"1000"`)

@@ -6,12 +6,17 @@ import (
 	"math"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/thanos-io/objstore"
+
 	"github.com/muster-metrics/muster/api/history"
 	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/ship/bucket"
 	"github.com/muster-metrics/muster/ship/reader"
+	"github.com/muster-metrics/muster/ship/recheck"
 	"github.com/muster-metrics/muster/ship/stall"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
@@ -19,6 +24,10 @@ import (
 // newBucketReads builds the client that reads the bucket, if the node has a bucket or Store Gateways.
 func (n *Node) newBucketReads() (err error) {
 	cfg := n.cfg.StoreGateway
+	if n.bucket != nil {
+		n.newRechecks()
+		cfg.Rechecks = n.rechecks
+	}
 	component := "gateway"
 	if len(cfg.Shards) == 0 {
 		if n.bucket == nil {
@@ -45,13 +54,28 @@ func (n *Node) newBucketReads() (err error) {
 const defaultCacheBytes = 10 << 30
 
 func (n *Node) newBucketCache() {
-	const maxFiles = 8192 // an eighth of Linux' default limit on memory maps
 	n.stallGuard = stall.New(n.bucket.Unmonitored(), n.cfg.Timing)
-	n.bucketCache = reader.New(reader.Config{
-		Bucket:   n.stallGuard,
+	n.bucketCache = n.newBlockReader(n.stallGuard, n.Reg)
+}
+
+func (n *Node) newRechecks() {
+	n.rechecks = recheck.New(recheck.Config{
+		// No query waits for this reader, and it keeps no files between two calls.
+		Verify:      n.newBlockReader(n.bucket.Unmonitored(), nil).Verify,
+		CheckBucket: func(ctx context.Context) error { return ship.CheckReads(ctx, n.bucket) },
+		Catalogue:   n.Catalogue.Latest,
+		Timing:      n.cfg.Timing,
+		Log:         n.component("ship"),
+	})
+}
+
+func (n *Node) newBlockReader(from objstore.Bucket, reg prometheus.Registerer) *reader.Cache {
+	const maxFiles = 8192 // an eighth of Linux' default limit on memory maps
+	return reader.New(reader.Config{
+		Bucket:   from,
 		Dir:      n.cfg.DataDir,
 		HasSpace: n.TSDB.Space().FitsTemporary,
-		Reg:      n.Reg,
+		Reg:      reg,
 		Limits: reader.Usage{
 			Disk:  cmp.Or(n.cfg.BucketCacheBytes, min(defaultCacheBytes, oslimit.DiskBytes(n.cfg.DataDir)/10)),
 			Heap:  cmp.Or(n.cfg.MemoryBudget, math.MaxInt64) / 16,

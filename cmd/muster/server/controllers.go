@@ -54,6 +54,7 @@ func (n *Node) newControllers() {
 	}
 	if n.bucket != nil {
 		n.claim = n.newClaim()
+		purge.Rechecks = n.rechecks
 		purge.Claim = n.claim
 		purge.AllClusters = n.cfg.StoreGateway.AllClusters
 		purge.Reports = n.shipMembers.Reports
@@ -75,6 +76,8 @@ func (n *Node) newControllers() {
 			Cleaner:    n.Cleaner,
 			Compaction: n.compaction,
 			Claim:      n.claim,
+			Rechecks:   n.rechecks,
+			Health:     n.Cluster.ReportedHealth,
 			History:    n.bucketReads,
 			State:      n.Cluster.State,
 			Timing:     n.cfg.Timing,
@@ -93,6 +96,7 @@ func (n *Node) newCompaction(dir string, limits ship.RewriteLimits) *compaction.
 		Bucket:        n.bucket,
 		Catalogue:     n.Catalogue,
 		Claim:         n.claim,
+		Rechecks:      n.rechecks,
 		ConfirmUpload: n.confirmUpload,
 		Replayed:      n.Ready.replayed.Load,
 		Now:           n.now,

@@ -128,7 +128,7 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 		n.notifier.Run,
 	}
 	if n.Shipper != nil {
-		components = append(components, n.claim.Run, n.Shipper.Run, n.Catalogue.Run, n.bucketWatch.Run, n.compaction.Run, n.Cleaner.RunSweeps)
+		components = append(components, n.claim.Run, n.Shipper.Run, n.Catalogue.Run, n.bucketWatch.Run, n.compaction.Run, n.Cleaner.RunSweeps, n.rechecks.Run)
 		g.Go(func() error { n.bucket.Run(ctx, n.warnBucketFails); return nil })
 	}
 	if n.holdings != nil {
