@@ -16,7 +16,7 @@ func newMetrics(r *Ruler) *metrics {
 		func() float64 { return float64(len(r.allWorkers())) })
 	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "muster_rule_groups_failing", Help: "Rule groups on this node in which a rule's last evaluation failed."},
 		func() float64 { return float64(r.Report().GetFailingGroups()) })
-	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "muster_rule_groups_late", Help: "Rule groups on this node that are behind their schedule, or have recently skipped evaluations."},
+	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "muster_rule_groups_late", Help: "Rule groups on this node that are behind their schedule, or have recently skipped evaluations. Waiting for a sender does not count."},
 		func() float64 { return float64(r.Report().GetLateGroups()) })
 	return &metrics{
 		evaluations: f.NewHistogram(prometheus.HistogramOpts{

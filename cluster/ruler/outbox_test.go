@@ -29,6 +29,7 @@ func TestAlertsDoNotWaitForWrites(t *testing.T) {
 				runUntil(30 * time.Minute)
 				requireBetween(t, b.firstSent("Late", false), 6*time.Minute, 7*time.Minute+10*time.Second)
 				require.Len(t, b.samples(CheckpointMetric), 2)
+				require.EqualValues(t, 1, b.ruler.Report().GetLateGroups())
 				b.fail()
 				runUntil(36 * time.Minute)
 				b.requireFiring("Late")

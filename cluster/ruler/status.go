@@ -27,6 +27,9 @@ type GroupStatus struct {
 	// Lag is how long the oldest unfinished evaluation has been due.
 	Lag  time.Duration
 	Late bool
+	// awaitsInputs is true if the group is late only because recording rules wait for their inputs. That happens whenever
+	// a tenant's last sender is switched off, and delays no alert.
+	awaitsInputs bool
 	// Delay explains why evaluations wait or are skipped, or why alerts are held. Error and Warning hold the first error
 	// and warning of the rules.
 	Delay, Error, Warning string
@@ -64,13 +67,15 @@ func (w *worker) status(now time.Time) (GroupStatus, *group) {
 	if g == nil {
 		return s, nil
 	}
-	s.Late = s.Lag > max(lateAfter, min(g.Interval(), maxOverrun))
+	allowed := max(lateAfter, min(g.Interval(), maxOverrun))
+	s.Late = s.Lag > allowed
+	s.awaitsInputs = p.awaitsInputs && now.Sub(p.due) <= allowed
 	if now.Sub(p.skippedAt) < skipsReportedFor {
-		s.Late = true
+		s.Late, s.awaitsInputs = true, false
 		s.Delay = cmp.Or(s.Delay, "evaluations were skipped: they take longer than the interval, or were missed for more than an hour")
 	}
 	if now.Sub(p.droppedAt) < skipsReportedFor {
-		s.Late = true
+		s.Late, s.awaitsInputs = true, false
 		s.Warning = "results were dropped, because they could not be written for too long"
 	}
 	for _, r := range g.rules {
@@ -96,7 +101,8 @@ func (w *worker) reportIncident() {
 		reasons = append(reasons, "write the results: "+err.Error())
 	}
 	incident := strings.Join(slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" }), "; ")
-	w.update(func(p *progress) { p.open, p.incident = open, incident })
+	awaitsInputs := w.waiting.reason != "" && w.outbox.failure == nil && len(w.outbox.queue) == 0
+	w.update(func(p *progress) { p.open, p.incident, p.awaitsInputs = open, incident, awaitsInputs })
 }
 
 // Report returns the ruler's part of a heartbeat.
@@ -114,7 +120,7 @@ func (r *Ruler) Report() *clusterpb.RulerStatus {
 		if s.Error != "" {
 			out.Failing = append(out.Failing, problem(s.Error))
 		}
-		if s.Late {
+		if s.Late && !s.awaitsInputs {
 			out.Late = append(out.Late, problem(s.Delay))
 		}
 	}

@@ -123,3 +123,15 @@ func TestARuleWaitsForASeriesThatBeginsInTheBacklog(t *testing.T) {
 		require.GreaterOrEqual(t, len(b.samples("seen")), 3*6-3)
 	})
 }
+
+func TestWaitingForASenderRaisesNoAlarm(t *testing.T) {
+	withBed(t, func(t *testing.T, b *bed) {
+		b.startRelay("up", 5*time.Second, lagsFrom(time.Hour, 0))
+		b.putFile("a", "groups:"+offsetGroup("g", `{record: seen, expr: source}`)+offsetGroup("other", `{record: source, expr: up}`))
+		for at := 8 * time.Minute; at < 20*time.Minute; at += 7 * time.Second {
+			runUntil(at)
+			require.Zero(t, b.ruler.Report().GetLateGroups(), "at %s", at)
+			require.True(t, b.status("a").Late, "the list of groups shows the wait")
+		}
+	})
+}

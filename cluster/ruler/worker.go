@@ -65,6 +65,8 @@ type progress struct {
 	// open is the oldest evaluation that lacks results although its alerts are sent. incident gives the reasons.
 	open     time.Time
 	incident string
+	// awaitsInputs is true if that evaluation waits for samples of senders or other groups.
+	awaitsInputs bool
 }
 
 func (r *Ruler) startWorker(life context.Context, key Key) *worker {
